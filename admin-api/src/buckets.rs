@@ -18,7 +18,7 @@ routes! {
     GetBucket = GET "/v1/buckets/{}", Root, path(bucket: String) -> BucketDetails;
 
     /// Creates a bucket if it does not exist, and applies settings to it. If the body is invalid, no bucket is created.
-    SetBucket = PUT "/v1/buckets/{}", Root, path(bucket: String), body(WantedBucket = json) -> BucketDetails;
+    SetBucket = PUT "/v1/buckets/{}", Root, path(bucket: String), body(BucketSettingsUpdate = json) -> BucketDetails;
 
     /// Replaces both quotas of a bucket.
     SetBucketQuota = PUT "/v1/buckets/{}/quota", Root, path(bucket: String), body(BucketQuota = json) -> BucketDetails;
@@ -69,7 +69,6 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// Converts a bucket's rows.
     #[must_use]
     pub fn new(row: BucketRow, usage: BucketUsageRow) -> Self {
         Self {
@@ -110,10 +109,10 @@ pub struct BucketDetails {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub struct WantedBucket {
+pub struct BucketSettingsUpdate {
     /// The new versioning state.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub versioning: Option<WantedVersioning>,
+    pub versioning: Option<VersioningUpdate>,
     /// The new bucket policy document.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<Box<RawValue>>,
@@ -123,18 +122,18 @@ pub struct WantedBucket {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
-pub enum WantedVersioning {
+pub enum VersioningUpdate {
     /// Each write creates a new version.
     Enabled,
     /// Existing versions are kept, and writes replace the null version.
     Suspended,
 }
 
-impl From<WantedVersioning> for Versioning {
-    fn from(wanted: WantedVersioning) -> Self {
-        match wanted {
-            WantedVersioning::Enabled => Self::Enabled,
-            WantedVersioning::Suspended => Self::Suspended,
+impl From<VersioningUpdate> for Versioning {
+    fn from(requested: VersioningUpdate) -> Self {
+        match requested {
+            VersioningUpdate::Enabled => Self::Enabled,
+            VersioningUpdate::Suspended => Self::Suspended,
         }
     }
 }
@@ -157,7 +156,7 @@ mod tests {
     use super::BucketQuota;
 
     #[test]
-    fn a_quota_is_a_number_a_text_or_none() {
+    fn quota_accepts_number_string_or_null() {
         for (json, expected) in [
             (r#"{"bytes": 210000000}"#, Some(210_000_000)),
             (r#"{"bytes": 210000000.0, "objects": null}"#, Some(210_000_000)),

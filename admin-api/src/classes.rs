@@ -5,7 +5,7 @@ use crate::route::routes;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::mem::discriminant;
 use ullage_model::admin::class_update::ClassChange;
-use ullage_model::fat::rows::{Bounds, ClassRow, majority};
+use ullage_model::fat::rows::{ClassRow, PlacementConstraints, majority};
 use ullage_model::units;
 
 routes! {
@@ -27,7 +27,7 @@ routes! {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Class {
-    /// The name that S3 clients give as the storage class.
+    /// The name that S3 clients specify as the storage class.
     pub name: String,
     /// The replication factor.
     pub copies: u32,
@@ -37,7 +37,7 @@ pub struct Class {
     pub zones: u32,
     /// The required device class, or null for any.
     pub device_class: Option<String>,
-    /// The highest vendor price, in millionths of the cluster's currency per GiB and month.
+    /// The maximum vendor price, in millionths of the cluster's currency per GiB-month.
     pub max_price: Option<u64>,
     /// The minimum number of pieces into which a vendor splits a chunk.
     pub pieces: u32,
@@ -45,11 +45,12 @@ pub struct Class {
     pub chunk_bytes: u64,
     /// The allowed regions. An empty list allows all.
     pub regions: Vec<String>,
-    /// The highest round-trip time from the writing gateway to a vendor, in milliseconds.
+    /// The maximum round-trip time from the writing gateway to a vendor, in milliseconds.
     pub max_latency_ms: Option<u32>,
-    /// The lowest recent availability of a vendor, from 0 to 1.
+    /// The minimum recent availability of a vendor, from 0 to 1.
     pub min_availability: Option<f64>,
-    /// The most copies of a chunk at vendors of one owner. Gateways without this feature omit the field.
+    /// The maximum number of copies of a chunk on vendors with the same owner. Gateways without this feature
+    /// omit the field.
     #[serde(deserialize_with = "crate::parse::present")]
     #[cfg_attr(test, schemars(with = "Option<u32>"))]
     pub max_copies_per_owner: Option<Option<u32>>,
@@ -92,7 +93,7 @@ pub struct ClassRule {
     /// The required device class.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub device_class: Option<String>,
-    /// The highest vendor price, in millionths of the cluster's currency per GiB and month.
+    /// The maximum vendor price, in millionths of the cluster's currency per GiB-month.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_price: Option<u64>,
     /// The minimum number of pieces into which a vendor splits a chunk.
@@ -104,7 +105,7 @@ pub struct ClassRule {
     /// The allowed regions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub regions: Option<Vec<String>>,
-    /// The highest round-trip time from the writing gateway to a vendor, in milliseconds.
+    /// The maximum round-trip time from the writing gateway to a vendor, in milliseconds.
     #[serde(
         default,
         deserialize_with = "units::milliseconds",
@@ -112,11 +113,12 @@ pub struct ClassRule {
     )]
     #[cfg_attr(test, schemars(with = "Option<crate::contract_tests::Quantity>"))]
     pub max_latency_ms: Option<u64>,
-    /// The lowest recent availability of a vendor, from 0 to 1.
+    /// The minimum recent availability of a vendor, from 0 to 1.
     #[serde(default, deserialize_with = "share", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(with = "Option<crate::contract_tests::Share>"))]
     pub min_availability: Option<f64>,
-    /// The most copies of a chunk at vendors of one owner. Null removes the limit, and omitting the field keeps it.
+    /// The maximum number of copies of a chunk on vendors with the same owner. Null removes the limit, and
+    /// omitting the field keeps it.
     #[serde(
         default,
         deserialize_with = "crate::parse::present",
@@ -140,7 +142,7 @@ impl ClassRule {
             chunk_bytes: self.chunk_bytes,
             pieces: self.pieces,
             settings_version: 0,
-            bounds: Bounds {
+            bounds: PlacementConstraints {
                 regions: self.regions.unwrap_or_default(),
                 max_latency_ms: self.max_latency_ms.map(saturated),
                 min_availability: self.min_availability.and_then(parts_per_million),
@@ -167,7 +169,7 @@ pub struct ClassUpdate {
     /// The required device class.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub device_class: Option<String>,
-    /// The highest vendor price, in millionths of the cluster's currency per GiB and month.
+    /// The maximum vendor price, in millionths of the cluster's currency per GiB-month.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_price: Option<u64>,
     /// The minimum number of pieces into which a vendor splits a chunk.
@@ -180,18 +182,18 @@ pub struct ClassUpdate {
     /// The allowed regions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub regions: Option<Vec<String>>,
-    /// The highest round-trip time from the writing gateway to a vendor, in milliseconds.
+    /// The maximum round-trip time from the writing gateway to a vendor, in milliseconds.
     #[serde(
         deserialize_with = "units::milliseconds",
         skip_serializing_if = "Option::is_none"
     )]
     #[cfg_attr(test, schemars(with = "Option<crate::contract_tests::Quantity>"))]
     pub max_latency_ms: Option<u64>,
-    /// The lowest recent availability of a vendor, from 0 to 1.
+    /// The minimum recent availability of a vendor, from 0 to 1.
     #[serde(deserialize_with = "share", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(with = "Option<crate::contract_tests::Share>"))]
     pub min_availability: Option<f64>,
-    /// The most copies of a chunk at vendors of one owner.
+    /// The maximum number of copies of a chunk on vendors with the same owner.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_copies_per_owner: Option<u32>,
     /// The names of fields to reset to their defaults.
@@ -201,12 +203,11 @@ pub struct ClassUpdate {
 impl ClassUpdate {
     /// Converts the request to the model's changes.
     ///
-    /// # Errors
-    /// If it changes nothing, or clears a field that it also sets or that has no default.
+    /// Fails if the request changes nothing, or clears a field that it also sets or that has no default.
     pub fn changes(self) -> Result<Vec<ClassChange>, InvalidRequest> {
         let latency = self.max_latency_ms.map(saturated);
         let availability = self.min_availability.and_then(parts_per_million);
-        let named = [
+        let specified = [
             self.copies.map(ClassChange::Copies),
             self.least.map(Some).map(ClassChange::Least),
             self.zones.map(ClassChange::Zones),
@@ -221,7 +222,7 @@ impl ClassUpdate {
                 .map(Some)
                 .map(ClassChange::MaxCopiesPerOwner),
         ];
-        let mut changes: Vec<ClassChange> = named.into_iter().flatten().collect();
+        let mut changes: Vec<ClassChange> = specified.into_iter().flatten().collect();
         for field in &self.clear {
             let change = match field.as_str() {
                 "least" => ClassChange::Least(None),
@@ -240,14 +241,14 @@ impl ClassUpdate {
             };
             if changes.iter().any(|it| discriminant(it) == discriminant(&change)) {
                 return Err(InvalidRequest(format!(
-                    "{field} is named twice: either set it or clear it"
+                    "{field} is specified twice: either set it or clear it"
                 )));
             }
             changes.push(change);
         }
         if changes.is_empty() {
             return Err(InvalidRequest(
-                "nothing to update: name at least one setting of the class".to_owned(),
+                "nothing to update: specify at least one setting of the class".to_owned(),
             ));
         }
         Ok(changes)
@@ -286,7 +287,7 @@ mod tests {
     use ullage_model::units::{PARTS, as_share};
 
     #[test]
-    fn documents_are_read_however_they_were_saved() {
+    fn parses_json_in_utf8_and_utf16_with_byte_order_mark() {
         let text = "\u{feff}{\"copies\": 2, \"zones\": 0, \"pieces\": 1, \"chunk_bytes\": \"4 MiB\"}\r\n";
         let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for saved in [
@@ -301,12 +302,12 @@ mod tests {
                 "{saved:02x?}"
             );
         }
-        let refused = json::<ClassRule>(b"{\"copies\": \"\xfc\"}").unwrap_err();
-        assert!(refused.0.contains("not UTF-8"), "{refused:?}");
+        let error = json::<ClassRule>(b"{\"copies\": \"\xfc\"}").unwrap_err();
+        assert!(error.0.contains("not UTF-8"), "{error:?}");
     }
 
     #[test]
-    fn an_availability_survives_conversion_to_a_float() {
+    fn availability_round_trips_through_float() {
         for parts in (0..PARTS).step_by(997).chain([1, PARTS - 1, PARTS]) {
             assert_eq!(parts_per_million(as_share(parts)), Some(parts));
         }

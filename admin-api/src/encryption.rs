@@ -41,7 +41,6 @@ pub struct KmsKey {
 }
 
 impl KmsKey {
-    /// Converts a stored key.
     #[must_use]
     pub fn new(key: &StoredKey, arn: String) -> Self {
         Self {

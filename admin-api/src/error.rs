@@ -12,9 +12,9 @@ pub struct InvalidRequest(pub String);
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct ErrorBody {
-    /// A stable identifier for programs, such as `NotFound`.
+    /// A stable, machine-readable identifier, such as `NotFound`.
     pub code: String,
-    /// An explanation for people. Its wording may change.
+    /// A human-readable explanation. Its wording may change.
     pub message: String,
     /// The cluster's state in one sentence. Present only if no metadata leader responds.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -50,7 +50,6 @@ impl ErrorBody {
         }
     }
 
-    /// Returns the body as JSON.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).unwrap_or_default()

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::fat::rows::{CopyState, LeaseRow, LeaseState, LeaseVendorRow};
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
-use ullage_model::namespace::lookup::{LocatedSpan, SpanPlace};
+use ullage_model::namespace::lookup::{LocatedSpan, SpanLocation};
 use ullage_model::namespace::objects::UnreadableObject;
 use ullage_model::namespace::rows::{BlobStorage, Content, VersionRow};
-use ullage_protocol::proof_document::{Object, Proved};
+use ullage_protocol::proof_document::{Object, ProvenPage};
 
 routes! {
     /// Returns the chunks of an object and the locations of their copies.
@@ -66,7 +66,7 @@ routes! {
         key: String = required,
         /// The version ID. The default is the current version.
         version: Option<String> = optional,
-        /// Includes the data keys, with which the holder of the proof can decrypt the object.
+        /// Includes the data keys, which allow the holder of the proof to decrypt the object.
         keys: bool = flag,
     ) -> ProofPage;
 }
@@ -89,7 +89,7 @@ pub struct FatObject {
     pub version: String,
     /// The object's size in bytes.
     pub length: u64,
-    /// Whether the object is so small that it is stored in the metadata.
+    /// Whether the object is small enough to be stored inline in the metadata.
     pub inline: bool,
     /// Its storage class.
     pub class: String,
@@ -134,12 +134,13 @@ pub struct FatCopy {
     pub pieces: u32,
     /// The vendor's score when it was selected.
     pub score: u16,
-    /// `good`, `bad` (damaged), `erasing` (being deleted), `leaving` (being moved) or `away` (its vendor is lost).
+    /// `good`, `bad` (damaged), `erasing` (being deleted), `leaving` (being moved) or `away` (its vendor was
+    /// declared lost).
     pub state: String,
 }
 
 impl FatObject {
-    /// Converts a version. The caller adds the chunks.
+    /// Leaves `chunks` empty for the caller to fill in.
     #[must_use]
     pub fn new(bucket: String, key: String, version: &VersionRow) -> Self {
         Self {
@@ -158,10 +159,10 @@ impl FatObject {
 }
 
 impl FatChunk {
-    /// The chunk of a span; `None` for bytes that lie in the FAT itself.
+    /// Returns the chunk of a span, or `None` if the span is stored inline in the FAT.
     #[must_use]
     pub fn of(span: LocatedSpan) -> Option<Self> {
-        let SpanPlace::Chunk { row, .. } = span.place else {
+        let SpanLocation::Chunk { row, .. } = span.place else {
             return None;
         };
         let copies = row.copies.into_iter().map(|copy| FatCopy {
@@ -215,7 +216,7 @@ pub struct ListedObject {
     pub length: u64,
     /// Its storage class.
     pub class: String,
-    /// How it is stored, in words, such as `inline` or `3 chunks`.
+    /// A description of how it is stored, such as `inline` or `3 chunks`.
     pub place: String,
     /// `lost` or `unreadable`. Present only in the listing of lost objects.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -321,7 +322,6 @@ pub struct LocalCopy {
 }
 
 impl LocalCopy {
-    /// Converts an entry of a vendor's index.
     #[must_use]
     pub fn new(copy: CopyId, plaintext_bytes: u64, devices: &[DeviceId], complete: bool) -> Self {
         Self {
@@ -350,7 +350,7 @@ pub struct Lease {
     pub state: String,
     /// Milliseconds until it expires.
     pub left_ms: u64,
-    /// Whether the leader has requested its return.
+    /// Whether the leader has recalled the lease.
     pub recalled: bool,
     /// Its space at each vendor.
     pub rows: Vec<LeaseVendor>,
@@ -374,7 +374,6 @@ pub struct LeaseVendor {
 }
 
 impl Lease {
-    /// Converts a lease's rows.
     #[must_use]
     pub fn new(row: LeaseRow, rows: Vec<(VendorId, LeaseVendorRow)>, now: ClusterTime) -> Self {
         let rows = rows.into_iter().map(|(vendor, row)| LeaseVendor {
@@ -409,7 +408,7 @@ pub struct ProofPage {
     pub object: Object,
     /// The page's chunks and the vendors' signed receipts, in the form that `ullage verify` reads.
     #[cfg_attr(test, schemars(with = "BTreeMap<String, serde_json::Value>"))]
-    pub proved: Proved,
+    pub proved: ProvenPage,
     /// The data keys in hexadecimal by blob ID, if they were requested.
     pub keys: BTreeMap<String, String>,
     /// The `offset` of the next page, or null on the last page.

@@ -1,4 +1,4 @@
-//! How responses write times, IDs and counts.
+//! Formatting of times, IDs and counts in responses.
 
 use chrono::{DateTime, SecondsFormat};
 use ullage_model::ids::ChunkId;

@@ -27,7 +27,7 @@ pub struct VendorPath {
     pub rtt_us: Option<f64>,
     /// The number of network hops, if the last probe reported it.
     pub hops: Option<u8>,
-    /// The recent share of lost probes, from 0 to 1.
+    /// The recent fraction of probes that were lost, from 0 to 1.
     pub loss: f64,
     /// The mean time from the first byte of a write to its receipt, in microseconds.
     pub latency_us: f64,
@@ -37,7 +37,7 @@ pub struct VendorPath {
     pub bytes_per_second: f64,
     /// The read throughput in bytes per second.
     pub read_bytes_per_second: f64,
-    /// The recent share of failed transfers, from 0 to 1.
+    /// The recent fraction of transfers that failed, from 0 to 1.
     pub failure_rate: f64,
     /// The number of transfers in progress.
     pub in_flight: u32,

@@ -1,4 +1,4 @@
-//! Health findings. The leader evaluates health; see `docs/health.md`.
+//! Health findings. The leader evaluates health; see `docs/operating/health.md`.
 
 use serde::{Deserialize, Serialize};
 use ullage_model::health::{Code, Finding as LeaderFinding, Subject};
@@ -8,7 +8,7 @@ use ullage_model::health::{Code, Finding as LeaderFinding, Subject};
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Finding {
-    /// The stable identifier of this kind of finding, as listed in docs/health.md.
+    /// The stable identifier of this kind of finding, as listed in docs/operating/health.md.
     pub code: String,
     /// `info`, `warning` or `critical`.
     pub severity: String,
@@ -45,7 +45,7 @@ impl Finding {
         Self::from(LeaderFinding::new(
             Code::MetadataNoQuorum,
             Subject::Cluster,
-            "no leader of the metadata service responds to this gateway",
+            "no leader of the metadata service is responding to this gateway",
             "Check that more than half of the metadata nodes are running, and that they can reach each other and be reached \
              from the gateway. If a majority is permanently lost, `ullage metad --recover-alone` continues with one \
              remaining node.",

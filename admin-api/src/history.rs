@@ -5,13 +5,13 @@ use crate::route::routes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use ullage_model::cluster_time::{ClusterTime, WallTime};
-use ullage_model::fat::past::PastPage;
-use ullage_model::fat::past::undo;
-use ullage_model::fat::rows::{Change, CopyRow, CopyState, EventRow, MoveNote};
+use ullage_model::fat::history::HistoryPage;
+use ullage_model::fat::history::undo;
+use ullage_model::fat::rows::{CopyRow, CopyState, EventRow, MoveRecord, PlacementChange};
 use ullage_model::ids::{ChunkId, LeaseId, VendorId};
 
 routes! {
-    /// Lists what happened to an object's copies since it was stored, the oldest event first.
+    /// Lists the events that affected an object's copies since it was stored, oldest first.
     GetHistory = GET "/v1/fat/history", Root, query(
         /// The object's bucket.
         bucket: String = required,
@@ -33,7 +33,7 @@ pub struct HistoryEntry {
     pub at: String,
     /// Seconds since it happened.
     pub ago_s: u64,
-    /// What happened, such as `copied`, `damaged` or `erased`. See docs/history.md.
+    /// The type of event, such as `copied`, `damaged` or `erased` (deleted). See docs/using-s3/history.md.
     pub event: String,
     /// The name of the vendor whose copy was affected or read, or empty.
     pub from: String,
@@ -48,7 +48,7 @@ pub struct HistoryEntry {
 pub struct HistoryBuilder {
     stored: WallTime,
     now: (ClusterTime, WallTime),
-    events: Vec<(ChunkId, Told)>,
+    events: Vec<(ChunkId, HistoryEvent)>,
 }
 
 impl HistoryBuilder {
@@ -62,18 +62,20 @@ impl HistoryBuilder {
         }
     }
 
-    /// Returns the vendors whose histories [`Self::add`] needs for chunks with these histories.
+    /// Returns the vendors whose histories must be passed to [`Self::add`] for these chunks.
     #[must_use]
-    pub fn vendors_of(&self, chunks: &[PastPage]) -> Vec<VendorId> {
-        let all = chunks.iter().flat_map(|past| stays(past, self.stored));
-        all.map(|stay| stay.vendor).collect()
+    pub fn vendors_of(&self, chunks: &[HistoryPage]) -> Vec<VendorId> {
+        let all = chunks
+            .iter()
+            .flat_map(|history| residencies(history, self.stored));
+        all.map(|residency| residency.vendor).collect()
     }
 
     /// Adds the events of one chunk, and those of its vendors while they stored a copy.
-    pub fn add(&mut self, chunk: ChunkId, past: &PastPage, vendors: &BTreeMap<VendorId, PastPage>) {
-        let mut events = of_copies(past, self.now);
-        events.extend(of_vendors(&stays(past, self.stored), vendors));
-        self.events.extend(events.into_iter().map(|told| (chunk, told)));
+    pub fn add(&mut self, chunk: ChunkId, history: &HistoryPage, vendors: &BTreeMap<VendorId, HistoryPage>) {
+        let mut events = copy_events(history, self.now);
+        events.extend(vendor_events(&residencies(history, self.stored), vendors));
+        self.events.extend(events.into_iter().map(|event| (chunk, event)));
     }
 
     /// Returns the number of events collected so far.
@@ -82,33 +84,33 @@ impl HistoryBuilder {
         self.events.len()
     }
 
-    /// Returns the events, the oldest first.
+    /// Returns the events, oldest first.
     #[must_use]
     pub fn finish(self, names: &BTreeMap<VendorId, String>) -> Vec<HistoryEntry> {
         let (mut events, now) = (self.events, self.now.0);
-        events.sort_by_key(|(_, told)| (told.at, told.time));
+        events.sort_by_key(|(_, event)| (event.at, event.time));
         let name = |vendor: VendorId| {
             names
                 .get(&vendor)
                 .cloned()
                 .unwrap_or_else(|| vendor.0.to_string())
         };
-        let entry = |(chunk, told): (ChunkId, Told)| HistoryEntry {
+        let entry = |(chunk, event): (ChunkId, HistoryEvent)| HistoryEntry {
             chunk: chunk_name(chunk),
-            at: timestamp(told.at.0),
-            ago_s: now.since(told.time) / 1000,
-            event: told.event.to_owned(),
-            from: told.from.map(name).unwrap_or_default(),
-            to: told.to.map(name).unwrap_or_default(),
-            reason: told.reason.to_owned(),
+            at: timestamp(event.at.0),
+            ago_s: now.since(event.time) / 1000,
+            event: event.event.to_owned(),
+            from: event.from.map(name).unwrap_or_default(),
+            to: event.to.map(name).unwrap_or_default(),
+            reason: event.reason.to_owned(),
         };
         events.into_iter().map(entry).collect()
     }
 }
 
-/// What an entry says, before vendors have names.
+/// A history entry whose vendor IDs have not been resolved to names yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Told {
+struct HistoryEvent {
     at: WallTime,
     time: ClusterTime,
     event: &'static str,
@@ -117,32 +119,42 @@ struct Told {
     reason: &'static str,
 }
 
-/// What happened to copies, and before that was remembered the moves that the chunk's row has kept.
-fn of_copies(past: &PastPage, now: (ClusterTime, WallTime)) -> Vec<Told> {
-    let is_known = |note: &MoveNote| {
-        let mut changes = past.events.iter().filter(|event| event.time == note.at);
+/// Returns the events of a chunk's copies. Moves that predate the recorded history are taken from the chunk's
+/// row.
+fn copy_events(history: &HistoryPage, now: (ClusterTime, WallTime)) -> Vec<HistoryEvent> {
+    let is_recorded = |note: &MoveRecord| {
+        let mut changes = history.events.iter().filter(|event| event.time == note.at);
         changes.any(|event| event.changes.iter().any(|change| is_move(change, note)))
     };
-    let kept = past.moves.iter().filter(|note| !is_known(note)).map(|note| Told {
-        at: WallTime(now.1.0.saturating_sub(now.0.since(note.at))),
-        time: note.at,
-        event: "copied",
-        from: Some(note.from),
-        to: Some(note.to),
-        reason: note.why.name(),
+    let earlier_moves = history
+        .moves
+        .iter()
+        .filter(|note| !is_recorded(note))
+        .map(|note| HistoryEvent {
+            at: WallTime(now.1.0.saturating_sub(now.0.since(note.at))),
+            time: note.at,
+            event: "copied",
+            from: Some(note.from),
+            to: Some(note.to),
+            reason: note.why.name(),
+        });
+    let events = history.events.iter().rev();
+    let events = events.flat_map(|event| {
+        event
+            .changes
+            .iter()
+            .filter_map(|change| describe_change(event, change))
     });
-    let events = past.events.iter().rev();
-    let events = events.flat_map(|event| event.changes.iter().filter_map(|change| tell(event, change)));
-    kept.chain(events).collect()
+    earlier_moves.chain(events).collect()
 }
 
-fn is_move(change: &Change, note: &MoveNote) -> bool {
-    matches!(change, Change::Came { vendor, moved, .. } if *vendor == note.to && *moved == Some((note.from, note.why)))
+fn is_move(change: &PlacementChange, note: &MoveRecord) -> bool {
+    matches!(change, PlacementChange::Came { vendor, moved, .. } if *vendor == note.to && *moved == Some((note.from, note.why)))
 }
 
-/// A change in a word; nothing where another says the same.
-fn tell(event: &EventRow, change: &Change) -> Option<Told> {
-    let of = |event_name, from, to, reason| Told {
+/// Converts a change to a history event. Returns `None` if another change already reports the same event.
+fn describe_change(event: &EventRow, change: &PlacementChange) -> Option<HistoryEvent> {
+    let new_event = |event_name, from, to, reason| HistoryEvent {
         at: event.at,
         time: event.time,
         event: event_name,
@@ -151,16 +163,16 @@ fn tell(event: &EventRow, change: &Change) -> Option<Told> {
         reason,
     };
     Some(match change {
-        Change::Came {
+        PlacementChange::Came {
             vendor,
-            moved: Some((from, why)),
+            moved: Some((from, move_reason)),
             ..
-        } => of("copied", Some(*from), Some(*vendor), why.name()),
-        Change::Came {
+        } => new_event("copied", Some(*from), Some(*vendor), move_reason.name()),
+        PlacementChange::Came {
             vendor, moved: None, ..
-        } => of("found", None, Some(*vendor), ""),
-        Change::Turned { vendor, is, lost, .. } => {
-            let word = match is {
+        } => new_event("found", None, Some(*vendor), ""),
+        PlacementChange::Turned { vendor, is, lost, .. } => {
+            let label = match is {
                 CopyState::Damaged if *lost => "lost",
                 CopyState::Damaged => "damaged",
                 CopyState::Erasing => "dropped",
@@ -168,104 +180,115 @@ fn tell(event: &EventRow, change: &Change) -> Option<Told> {
                 // The vendor was removed.
                 CopyState::Away => return None,
             };
-            of(word, Some(*vendor), None, "")
+            new_event(label, Some(*vendor), None, "")
         }
-        Change::Gone(copy) => {
-            let word = match copy.state {
+        PlacementChange::Gone(copy) => {
+            let label = match copy.state {
                 CopyState::Erasing => "erased",
-                // Its vendor is not asked any more.
+                // The copy was dropped without waiting for its vendor to confirm the deletion.
                 _ => "dropped",
             };
-            of(word, Some(copy.vendor), None, "")
+            new_event(label, Some(copy.vendor), None, "")
         }
-        Change::Counts { was, is } => {
-            let word = match (was, is) {
+        PlacementChange::Counts { was, is } => {
+            let label = match (was, is) {
                 (_, CopyState::Leaving) => "leaving",
                 (CopyState::Leaving, CopyState::Good) => "staying",
                 (_, CopyState::Good) => "back",
                 _ => "given up",
             };
-            of(word, None, None, "")
+            new_event(label, None, None, "")
         }
     })
 }
 
-/// While a vendor had a copy that counted: from behind `from` to `to`.
+/// The period during which a vendor stored a copy that was not being deleted. `from` is exclusive and `to` is
+/// inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Stay {
+struct Residency {
     vendor: VendorId,
     from: WallTime,
     to: WallTime,
 }
 
-/// Which vendors had copies of a chunk since the object was stored.
-fn stays(past: &PastPage, stored: WallTime) -> Vec<Stay> {
-    let mut first = past.copies.clone();
-    for event in &past.events {
-        undo(&mut first, event);
+/// Returns the periods during which vendors have held copies of a chunk since the object was stored.
+fn residencies(history: &HistoryPage, stored: WallTime) -> Vec<Residency> {
+    let mut initial_copies = history.copies.clone();
+    for event in &history.events {
+        undo(&mut initial_copies, event);
     }
-    let counted = first.iter().filter(|copy| copy.state != CopyState::Erasing);
-    // One copy may take the place of another at the same vendor.
-    let mut open: BTreeMap<(VendorId, LeaseId), WallTime> =
-        counted.map(|copy| ((copy.vendor, copy.lease), stored)).collect();
-    let mut stays = Vec::new();
-    for event in past.events.iter().rev() {
+    let live_copies = initial_copies
+        .iter()
+        .filter(|copy| copy.state != CopyState::Erasing);
+    // The key includes the lease, because one copy can replace another on the same vendor.
+    let mut open: BTreeMap<(VendorId, LeaseId), WallTime> = live_copies
+        .map(|copy| ((copy.vendor, copy.lease), stored))
+        .collect();
+    let mut residencies = Vec::new();
+    for event in history.events.iter().rev() {
         for change in &event.changes {
             match change {
-                Change::Came { vendor, lease, .. } => {
+                PlacementChange::Came { vendor, lease, .. } => {
                     open.insert((*vendor, *lease), event.at);
                 }
-                Change::Turned {
+                PlacementChange::Turned {
                     vendor,
                     lease,
                     is: CopyState::Erasing,
                     ..
                 }
-                | Change::Gone(CopyRow { vendor, lease, .. }) => {
-                    stays.extend(open.remove(&(*vendor, *lease)).map(|from| Stay {
+                | PlacementChange::Gone(CopyRow { vendor, lease, .. }) => {
+                    residencies.extend(open.remove(&(*vendor, *lease)).map(|from| Residency {
                         vendor: *vendor,
                         from,
                         to: event.at,
                     }))
                 }
-                Change::Turned { .. } | Change::Counts { .. } => {}
+                PlacementChange::Turned { .. } | PlacementChange::Counts { .. } => {}
             }
         }
     }
-    stays.extend(open.into_iter().map(|((vendor, _), from)| Stay {
+    residencies.extend(open.into_iter().map(|((vendor, _), from)| Residency {
         vendor,
         from,
         to: WallTime(u64::MAX),
     }));
-    stays
+    residencies
 }
 
-/// What became of the vendors while they had copies.
-fn of_vendors(stays: &[Stay], vendors: &BTreeMap<VendorId, PastPage>) -> Vec<Told> {
-    let mut told = Vec::new();
-    for stay in stays {
-        let events = vendors.get(&stay.vendor).map(|past| past.events.as_slice());
+/// Returns the events that affected each vendor while it stored a copy.
+fn vendor_events(residencies: &[Residency], vendors: &BTreeMap<VendorId, HistoryPage>) -> Vec<HistoryEvent> {
+    let mut entries = Vec::new();
+    for residency in residencies {
+        let events = vendors
+            .get(&residency.vendor)
+            .map(|history| history.events.as_slice());
         let during = events.unwrap_or_default().iter().rev();
-        let during = during.filter(|event| event.at > stay.from && event.at <= stay.to);
-        let of = during.flat_map(|event| event.changes.iter().filter_map(|change| tell(event, change)));
-        told.extend(of.map(|told| Told {
-            from: Some(stay.vendor),
-            ..told
+        let during = during.filter(|event| event.at > residency.from && event.at <= residency.to);
+        let described = during.flat_map(|event| {
+            event
+                .changes
+                .iter()
+                .filter_map(|change| describe_change(event, change))
+        });
+        entries.extend(described.map(|entries| HistoryEvent {
+            from: Some(residency.vendor),
+            ..entries
         }));
     }
-    told
+    entries
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Stay, stays};
+    use super::{Residency, residencies};
     use ullage_model::cluster_time::{ClusterTime, WallTime};
-    use ullage_model::fat::past::PastPage;
-    use ullage_model::fat::rows::{Change, CopyRow, CopyState, EventRow};
+    use ullage_model::fat::history::HistoryPage;
+    use ullage_model::fat::rows::{CopyRow, CopyState, EventRow, PlacementChange};
     use ullage_model::ids::{LeaseId, VendorId};
 
     #[test]
-    fn a_copy_that_takes_the_place_of_another_keeps_its_vendor_there() {
+    fn replacing_copy_on_same_vendor_starts_new_residency() {
         let vendor = VendorId(1);
         let copy = |lease, state| CopyRow {
             vendor,
@@ -275,16 +298,16 @@ mod tests {
             score: 0,
             state,
         };
-        // As they are noted: what came before what went.
+        // Additions are recorded before removals.
         let changes = vec![
-            Change::Came {
+            PlacementChange::Came {
                 vendor,
                 lease: LeaseId(2),
                 moved: None,
             },
-            Change::Gone(copy(1, CopyState::Damaged)),
+            PlacementChange::Gone(copy(1, CopyState::Damaged)),
         ];
-        let past = PastPage {
+        let history = HistoryPage {
             copies: vec![copy(2, CopyState::Good)],
             moves: Vec::new(),
             counts_as: CopyState::Good,
@@ -296,11 +319,14 @@ mod tests {
             }],
             next: None,
         };
-        let stay = |from, to| Stay {
+        let residency = |from, to| Residency {
             vendor,
             from: WallTime(from),
             to: WallTime(to),
         };
-        assert_eq!(stays(&past, WallTime(10)), [stay(10, 20), stay(20, u64::MAX)]);
+        assert_eq!(
+            residencies(&history, WallTime(10)),
+            [residency(10, 20), residency(20, u64::MAX)]
+        );
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Each route is declared once, with `routes!` in the module of its family. The declaration generates a struct that implements
 //! [`Request`]. Clients encode that struct, and the gateway routes, authorizes and decodes by it. `docs/openapi.json`, the route
-//! table in `docs/admin-api.md` and the console's TypeScript types are generated from the declarations by a test of this crate,
+//! table in `docs/reference/admin-api.md` and the console's TypeScript types are generated from the declarations by a test of this crate,
 //! so doc comments on routes and fields are user documentation.
 //!
 //! A client must work with older and newer gateways. Responses therefore have a default for every field, ignore unknown fields,
@@ -16,6 +16,7 @@ pub mod classes;
 mod contract_tests;
 pub mod encryption;
 mod error;
+pub mod explain;
 pub mod fat;
 mod format;
 pub mod gateway;
@@ -25,6 +26,7 @@ pub mod members;
 pub mod moves;
 mod parse;
 pub mod prices;
+pub mod repair;
 pub mod reservations;
 mod route;
 mod router;
@@ -35,16 +37,14 @@ mod summary;
 pub mod targets;
 pub mod trust;
 pub mod upgrade;
-pub mod upkeep;
 pub mod users;
 pub mod vendors;
 mod verdicts;
 pub mod what_if;
-pub mod why;
 
 pub use error::{ErrorBody, InvalidRequest};
 pub use parse::json as parse_json;
-pub use route::{Access, Encoded, JsonRequest, PagedRequest, Received, Request, Route};
+pub use route::{Access, EncodedRequest, JsonRequest, PagedRequest, ReceivedRequest, Request, Route};
 pub use router::{RouteError, find_route, routes};
 
 /// The service name in the Signature Version 4 signatures of the admin API.

@@ -26,15 +26,15 @@ routes! {
 pub struct NodeId(pub u64);
 
 impl NodeId {
-    /// Parses up to 16 hexadecimal digits.
-    ///
-    /// # Errors
-    /// For any other text.
+    /// Parses up to 16 hexadecimal digits, and rejects any other text.
     pub fn parse(text: &str) -> Result<Self, InvalidRequest> {
         let is_id = text.len() <= 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
         let node = u64::from_str_radix(text, 16).ok().filter(|_| is_id);
-        node.map(Self)
-            .ok_or_else(|| InvalidRequest(format!("{text:?} is not a metadata node's id")))
+        node.map(Self).ok_or_else(|| {
+            InvalidRequest(format!(
+                "{text:?} is not a valid metadata node ID: expected up to 16 hexadecimal digits"
+            ))
+        })
     }
 }
 
@@ -72,7 +72,7 @@ pub struct Member {
     pub voter: bool,
     /// Whether it is the leader.
     pub leads: bool,
-    /// The index of the last log entry that it is known to have.
+    /// The Raft match index: the last log entry that is known to be replicated to this node.
     pub matched_index: Option<u64>,
     /// Milliseconds since the leader last saw it, or null if that is unknown.
     pub silent_ms: Option<u64>,
@@ -123,7 +123,7 @@ mod tests {
     use super::{NewMember, NodeId};
 
     #[test]
-    fn a_nodes_address_may_have_the_https_scheme() {
+    fn node_address_accepts_https_scheme_but_not_http() {
         let address = |json| serde_json::from_str::<NewMember>(json).map(|new| new.address);
         assert_eq!(
             address(r#"{"address": "https://m:9310"}"#).ok().as_deref(),
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_of_nodes_are_hexadecimal() {
+    fn parses_node_ids_as_hexadecimal() {
         assert_eq!(NodeId::parse("00000000000000ff"), Ok(NodeId(255)));
         assert_eq!(NodeId::parse("FF"), Ok(NodeId(255)));
         for text in ["", "g", "+1", "00000000000000001", "é"] {

@@ -1,4 +1,4 @@
-//! The pause and the rate limit of repair and of rebalancing.
+//! Pausing and rate limiting of repair and rebalancing.
 
 use crate::error::InvalidRequest;
 use crate::route::routes;
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::num::NonZeroU64;
 use ullage_model::fat::move_controls::{ControlChange, MoveControl as StoredControl, MoveKind};
 use ullage_model::units::parse_bytes;
-use ullage_protocol::upkeep::MovesDone;
+use ullage_protocol::repair::MoveStatistics;
 
 routes! {
     /// Returns the state of repair.
@@ -47,7 +47,7 @@ impl From<StoredControl> for MoveControl {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct MoveState {
-    /// The pause and the rate limit.
+    /// The pause state and the rate limit.
     #[serde(flatten)]
     pub control: MoveControl,
     /// Moves in progress.
@@ -63,16 +63,16 @@ pub struct MoveState {
 impl MoveState {
     /// Sums the moves that `kind` covers.
     #[must_use]
-    pub fn new(kind: MoveKind, control: StoredControl, moves: &[MovesDone]) -> Self {
+    pub fn new(kind: MoveKind, control: StoredControl, moves: &[MoveStatistics]) -> Self {
         let mut state = Self {
             control: control.into(),
             ..Self::default()
         };
-        for done in moves.iter().filter(|done| kind.covers(done.why)) {
-            state.in_flight += done.in_flight;
-            state.moved_copies += done.copies;
-            state.moved_bytes += done.bytes;
-            state.failed += done.failed;
+        for totals in moves.iter().filter(|totals| kind.covers(totals.why)) {
+            state.in_flight += totals.in_flight;
+            state.moved_copies += totals.copies;
+            state.moved_bytes += totals.bytes;
+            state.failed += totals.failed;
         }
         state
     }
@@ -94,13 +94,14 @@ pub struct MoveChange {
 impl MoveChange {
     /// Converts the request to the model's change.
     ///
-    /// # Errors
-    /// Unless exactly one field is set, and for a malformed limit.
+    /// Fails unless exactly one field is set, or if the limit is malformed.
     pub fn to_change(&self) -> Result<ControlChange, InvalidRequest> {
         match (self.paused, &self.limit) {
             (Some(paused), None) => Ok(ControlChange::Paused(paused)),
             (None, Some(limit)) => parse_limit(limit).map(ControlChange::Limit),
-            _ => Err(InvalidRequest("give either `paused` or `limit`".to_owned())),
+            _ => Err(InvalidRequest(
+                "specify exactly one of `paused` and `limit`".to_owned(),
+            )),
         }
     }
 }

@@ -13,10 +13,9 @@ type Parsed<T> = Result<T, InvalidRequest>;
 
 /// Parses a JSON body in UTF-8 or UTF-16, with or without a byte order mark.
 ///
-/// # Errors
-/// If it is not a `T`. The message does not quote the body, which may contain a secret.
+/// The error does not quote the body, which may contain a secret.
 pub fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, InvalidRequest> {
-    let invalid = |error: &dyn Display| InvalidRequest(format!("the document cannot be read: {error}"));
+    let invalid = |error: &dyn Display| InvalidRequest(format!("cannot parse the request body: {error}"));
     let text = text::decode(body).map_err(|error| invalid(&error))?;
     serde_json::from_str(&text).map_err(|error| invalid(&parse_error::redact(&error.to_string())))
 }
@@ -60,24 +59,24 @@ pub(crate) fn opt_out(_name: &str, value: Option<&str>) -> Parsed<Option<bool>> 
 
 pub(crate) fn strict_flag(name: &str, value: Option<&str>) -> Parsed<bool> {
     let flag = value.map_or(Ok(false), str::parse);
-    flag.map_err(|_| InvalidRequest(format!("{name} is true or false")))
+    flag.map_err(|_| InvalidRequest(format!("{name} must be true or false")))
 }
 
 pub(crate) fn proof_offset(name: &str, value: Option<&str>) -> Parsed<Option<u64>> {
     let offset = value.map(str::parse).transpose();
-    offset.map_err(|_| InvalidRequest(format!("{name} is no number of bytes")))
+    offset.map_err(|_| InvalidRequest(format!("{name} must be a number of bytes")))
 }
 
 pub(crate) fn chunk_offset(name: &str, value: Option<&str>) -> Parsed<Option<u64>> {
     let offset = value.map(str::parse).transpose();
-    offset.map_err(|_| InvalidRequest(format!("{name} is not a number of bytes")))
+    offset.map_err(|_| InvalidRequest(format!("{name} must be a number of bytes")))
 }
 
 pub(crate) fn number<T: FromStr>(name: &str, value: Option<&str>) -> Parsed<Option<T>> {
     with(name, value, |text| {
         text.trim()
             .parse()
-            .map_err(|_| format!("{text:?} is no whole number"))
+            .map_err(|_| format!("{text:?} is not a whole number"))
     })
 }
 
@@ -85,7 +84,7 @@ pub(crate) fn milliseconds(name: &str, value: Option<&str>) -> Parsed<Option<u64
     with(name, value, units::parse_milliseconds)
 }
 
-/// Returns a number from 0 to 1, also for a percentage.
+/// Parses a fraction or a percentage, and returns a number from 0 to 1.
 pub(crate) fn share(name: &str, value: Option<&str>) -> Parsed<Option<f64>> {
     Ok(with(name, value, units::parse_share)?.map(units::as_share))
 }

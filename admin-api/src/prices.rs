@@ -21,7 +21,7 @@ routes! {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub struct Approval {
-    /// The price that the vendor requests. It is required if the vendor has raised its request.
+    /// The price that the vendor has requested. Required if the vendor has raised its requested price.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub price: Option<u64>,
 }
@@ -33,7 +33,7 @@ pub struct Approval {
 pub struct ApprovedPrice {
     /// The vendor's ID.
     pub vendor: u64,
-    /// The approved price in millionths of the cluster's currency per GiB and month.
+    /// The approved price, in millionths of the cluster's currency per GiB-month.
     pub price: u64,
 }
 

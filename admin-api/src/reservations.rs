@@ -23,7 +23,7 @@ routes! {
     /// Ends a reservation and frees its unused space.
     ReturnReservation = DELETE "/v1/reservations/{}", Root, path(reservation: String) -> Reservation;
 
-    /// Lists the reservation limits, the default first.
+    /// Lists the reservation limits, starting with the default.
     ListReservationLimits = GET "/v1/reservation-limits", Root -> Vec<ReservationLimit>;
 
     /// Sets or removes one reservation limit. It returns all limits.
@@ -46,7 +46,7 @@ pub struct NewReservation {
     /// The storage class. The default is `STANDARD`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub class: Option<String>,
-    /// The highest vendor price, in millionths of the cluster's currency per GiB and month.
+    /// The maximum vendor price, in millionths of the cluster's currency per GiB-month.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_price: Option<u64>,
     /// The name of the reservation's owner. The default is the caller.
@@ -86,9 +86,9 @@ pub struct Reservation {
     pub used: u64,
     /// The bytes that can still be stored.
     pub left: u64,
-    /// The bytes for which no vendor has space now.
+    /// The shortfall: bytes for which no vendor currently has space.
     pub short: u64,
-    /// The highest vendor price, in millionths of the cluster's currency per GiB and month.
+    /// The maximum vendor price, in millionths of the cluster's currency per GiB-month.
     pub max_price: Option<u64>,
     /// When it was created (RFC 3339).
     pub created: String,
@@ -139,16 +139,16 @@ pub struct ReservationLimit {
     pub scope: String,
     /// The name of the account or user.
     pub name: Option<String>,
-    /// The limit in words.
+    /// The limit in human-readable form.
     pub limit: String,
     /// The limit in bytes, if it is a size.
     pub bytes: Option<u64>,
-    /// The limit from 0 to 1, if it is a share of the free space.
+    /// The limit from 0 to 1, if it is a fraction of the free space.
     pub share: Option<f64>,
 }
 
 impl ReservationLimit {
-    /// Converts a stored limit. `name` is that of the scope's account or user.
+    /// `name` is the name of the account or user that `scope` refers to.
     #[must_use]
     pub fn new(scope: LimitScope, name: Option<String>, limit: StoredLimit) -> Self {
         let scope = match scope {

@@ -11,16 +11,11 @@ pub trait Request: Sized {
     const ROUTE: Route;
 
     /// Returns the parts of the HTTP request that a client sends.
-    ///
-    /// # Errors
-    /// If the body cannot be serialized.
-    fn encode(&self) -> serde_json::Result<Encoded>;
+    fn encode(&self) -> serde_json::Result<EncodedRequest>;
 
-    /// Parses the request that the gateway received.
-    ///
-    /// # Errors
-    /// If a parameter or the body is missing or malformed.
-    fn decode(received: &Received<'_>) -> Result<Self, InvalidRequest>;
+    /// Parses the request that the gateway received. Fails if a parameter or the body is missing or
+    /// malformed.
+    fn decode(received: &ReceivedRequest<'_>) -> Result<Self, InvalidRequest>;
 }
 
 /// A request whose response is a JSON document.
@@ -28,16 +23,9 @@ pub trait JsonRequest: Request {
     /// The body of a 200 response.
     type Response;
 
-    /// Serializes the response.
-    ///
-    /// # Errors
-    /// If it cannot be serialized.
     fn encode_response(response: &Self::Response) -> serde_json::Result<Vec<u8>>;
 
-    /// Parses the response of a gateway of any release.
-    ///
-    /// # Errors
-    /// If `body` is not such a response.
+    /// Parses a response from a gateway of any release.
     fn decode_response(body: &[u8]) -> serde_json::Result<Self::Response>;
 }
 
@@ -70,7 +58,6 @@ pub enum Access {
 pub struct Route {
     /// The name of its request type, which is also the OpenAPI operation ID.
     pub name: &'static str,
-    /// The HTTP method.
     pub method: &'static str,
     /// The path. `{}` stands for the path parameter, of which there is at most one.
     pub path: &'static str,
@@ -91,7 +78,7 @@ impl Route {
 
 /// A request as a client sends it. The path and the query are not percent-encoded yet.
 #[derive(Clone)]
-pub struct Encoded {
+pub struct EncodedRequest {
     /// The HTTP method.
     pub method: &'static str,
     /// The path, including the value of the path parameter.
@@ -102,7 +89,7 @@ pub struct Encoded {
     pub body: Vec<u8>,
 }
 
-impl Encoded {
+impl EncodedRequest {
     pub(crate) fn new(route: &Route) -> Self {
         Self {
             method: route.method,
@@ -123,19 +110,18 @@ impl Encoded {
 
 /// A request as the gateway received it, after percent-decoding.
 #[derive(Clone, Copy)]
-pub struct Received<'a> {
+pub struct ReceivedRequest<'a> {
     /// The path parameter, or empty if the route has none.
     pub parameter: &'a str,
     /// The names and values of the query parameters.
     pub query: &'a [(&'a str, &'a str)],
-    /// The body.
     pub body: &'a [u8],
 }
 
-impl Received<'_> {
+impl ReceivedRequest<'_> {
     /// Returns the first value of a query parameter.
     pub(crate) fn value(&self, name: &str) -> Option<&str> {
-        let found = self.query.iter().find(|(known, _)| *known == name);
+        let found = self.query.iter().find(|(key, _)| *key == name);
         found.map(|(_, value)| *value)
     }
 }
@@ -167,7 +153,7 @@ impl PathParameter for VendorId {
 
     fn from_text(text: &str) -> Result<Self, InvalidRequest> {
         let number = text.parse().map(Self);
-        number.map_err(|_| InvalidRequest(format!("{text:?} is not a vendor's number")))
+        number.map_err(|_| InvalidRequest(format!("{text:?} is not a valid vendor ID")))
     }
 
     fn to_text(&self) -> String {
@@ -264,16 +250,16 @@ macro_rules! routes {
                     },
                 };
 
-                fn encode(&self) -> serde_json::Result<$crate::route::Encoded> {
+                fn encode(&self) -> serde_json::Result<$crate::route::EncodedRequest> {
                     #[allow(unused_mut, reason = "some routes have no parameters and no body")]
-                    let mut encoded = $crate::route::Encoded::new(&Self::ROUTE);
+                    let mut encoded = $crate::route::EncodedRequest::new(&Self::ROUTE);
                     $(encoded.set_path_parameter(&self.$path_field);)?
                     $($(encoded.add_query_parameter(stringify!($field), &self.$field);)+)?
                     $(encoded.body = serde_json::to_vec::<$body>(&self.body)?;)?
                     Ok(encoded)
                 }
 
-                fn decode(_received: &$crate::route::Received<'_>) -> Result<Self, $crate::error::InvalidRequest> {
+                fn decode(_received: &$crate::route::ReceivedRequest<'_>) -> Result<Self, $crate::error::InvalidRequest> {
                     Ok(Self {
                         $($path_field: <$path_type as $crate::route::PathParameter>::from_text(_received.parameter)?,)?
                         $($($field: $crate::parse::$field_parser(stringify!($field), _received.value(stringify!($field)))?,)+)?

@@ -8,7 +8,7 @@ pub(crate) const FAMILIES: &[(&str, &[Route])] = &[
     ("status", crate::status::ROUTES),
     ("gateway", crate::gateway::ROUTES),
     ("vendors", crate::vendors::ROUTES),
-    ("upkeep", crate::upkeep::ROUTES),
+    ("repair", crate::repair::ROUTES),
     ("scrubs", crate::scrubs::ROUTES),
     ("trust", crate::trust::ROUTES),
     ("prices", crate::prices::ROUTES),
@@ -20,7 +20,7 @@ pub(crate) const FAMILIES: &[(&str, &[Route])] = &[
     ("encryption", crate::encryption::ROUTES),
     ("fat", crate::fat::ROUTES),
     ("fat", crate::history::ROUTES),
-    ("fat", crate::why::ROUTES),
+    ("fat", crate::explain::ROUTES),
     ("fat", crate::what_if::ROUTES),
     ("classes", crate::classes::ROUTES),
     ("reservations", crate::reservations::ROUTES),
@@ -47,9 +47,6 @@ pub fn routes() -> impl Iterator<Item = &'static Route> {
 }
 
 /// Returns the route for a method and a percent-decoded path, and the value of its path parameter.
-///
-/// # Errors
-/// See [`RouteError`].
 pub fn find_route<'a>(method: &str, path: &'a str) -> Result<(&'static Route, &'a str), RouteError> {
     // `/v1/buckets/` is the listing, not a bucket with an empty name.
     let collection = path
@@ -81,7 +78,7 @@ mod tests {
     use super::{RouteError, find_route, routes};
 
     #[test]
-    fn finds_the_route_and_its_parameter() {
+    fn finds_route_and_path_parameter() {
         for (method, path, name, parameter) in [
             ("GET", "/v1/status", "GetStatus", ""),
             ("GET", "/v1/vendors/12/copies", "ListLocalCopies", "12"),

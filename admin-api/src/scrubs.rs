@@ -7,7 +7,7 @@ use ullage_model::ids::VendorId;
 use ullage_protocol::scrub::{DeviceScrub, ScrubReport};
 
 routes! {
-    /// Returns the progress of the last scrub that an operator requested of a vendor.
+    /// Returns the progress of the last scrub that an operator requested on a vendor.
     GetScrub = GET "/v1/vendors/{}/scrub", Root, path(vendor: VendorId) -> Scrub;
 
     /// Starts a scrub of all devices of a vendor.
@@ -66,7 +66,6 @@ pub struct ScrubbedDevice {
 }
 
 impl Scrub {
-    /// Converts a vendor's last scrub report.
     #[must_use]
     pub fn new(row: VendorRow, report: &ScrubReport) -> Self {
         let running = report.running.iter().filter(|scrub| scrub.requested);

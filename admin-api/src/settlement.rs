@@ -3,11 +3,11 @@
 use crate::format::timestamp;
 use crate::route::{paged, routes};
 use serde::{Deserialize, Serialize};
-use ullage_model::fat::account::amount;
-use ullage_model::fat::rows::{Audits, Held, SettledRow, Tally};
+use ullage_model::fat::ledger::amount;
+use ullage_model::fat::rows::{Audits, ClosedPeriodRow, DeviceClassUsage, Tally};
 
 routes! {
-    /// Lists the daily accounts of vendors. Accounts that are still open follow the settled ones.
+    /// Lists the vendors' daily ledger entries. Entries that are still open follow the settled ones.
     ListSettlement = GET "/v1/settlement", Root, query(
         /// The first day or time, such as `2026-12-20` or `yesterday`.
         from: Option<String> = not_empty,
@@ -20,12 +20,12 @@ routes! {
 
 paged!(ListSettlement, accounts: SettlementLine);
 
-/// A page of vendors' accounts.
+/// A page of vendor ledger entries.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct SettlementPage {
-    /// The accounts on this page.
+    /// The ledger entries on this page.
     pub accounts: Vec<SettlementLine>,
     /// The cursor of the next page, or null on the last page.
     pub next: Option<String>,
@@ -52,7 +52,7 @@ pub struct SettlementLine {
     pub owner: String,
     /// The device class, or null if the vendor stored nothing.
     pub device_class: Option<String>,
-    /// The price in millionths of the cluster's currency per GiB and month.
+    /// The price, in millionths of the cluster's currency per GiB-month.
     pub price_micro: u64,
     /// Stored bytes multiplied by milliseconds. It is a string because floating point would round it.
     pub byte_ms: String,
@@ -76,7 +76,7 @@ pub struct SettlementLine {
     pub audits: AuditCounts,
 }
 
-/// The numbers of storage audits by result.
+/// Storage audit counts by result.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
@@ -94,9 +94,9 @@ pub struct AuditCounts {
 }
 
 impl SettlementLine {
-    /// The lines of an account: one for each device class.
+    /// Returns one line for each device class of a ledger entry.
     #[must_use]
-    pub fn lines(row: &SettledRow, settled: bool) -> Vec<Self> {
+    pub fn lines(row: &ClosedPeriodRow, settled: bool) -> Vec<Self> {
         let of_ms = row.of_ms;
         let (from, to) = (timestamp(row.from.0), timestamp(row.to.0));
         let line = |device_class: Option<String>, byte_ms: u128, tally: &Tally| Self {
@@ -123,8 +123,14 @@ impl SettlementLine {
         if row.held.is_empty() {
             return vec![line(None, 0, &Tally::default())];
         }
-        let of = |held: &Held| line(Some(held.tally.device_class.clone()), held.byte_ms, &held.tally);
-        row.held.iter().map(of).collect()
+        let line_for_class = |usage: &DeviceClassUsage| {
+            line(
+                Some(usage.tally.device_class.clone()),
+                usage.byte_ms,
+                &usage.tally,
+            )
+        };
+        row.held.iter().map(line_for_class).collect()
     }
 }
 

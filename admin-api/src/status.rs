@@ -2,10 +2,10 @@
 
 use crate::format::node_name;
 use crate::moves::MoveControl;
+use crate::repair::RepairOverview;
 use crate::route::routes;
 use crate::targets::OutboxStatus;
-use crate::upkeep::Upkeep;
-use crate::vendors::Room;
+use crate::vendors::SpaceByState;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use ullage_model::namespace::lifecycle;
@@ -25,7 +25,7 @@ routes! {
 pub struct Status {
     /// The health and repair fields. They are absent if the leader cannot report them.
     #[serde(flatten)]
-    pub upkeep: Option<Upkeep>,
+    pub upkeep: Option<RepairOverview>,
     /// The URL at which the caller can reach this gateway's S3 API. Absent if it is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub s3: Option<String>,
@@ -60,12 +60,12 @@ pub struct Status {
     /// The notification and replication queues. Absent if there are no targets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outbox: Option<OutboxStatus>,
-    /// The pause and rate limit of repair.
+    /// The pause state and rate limit of repair.
     pub repair: MoveControl,
-    /// The pause and rate limit of rebalancing.
+    /// The pause state and rate limit of rebalancing.
     pub rebalance: MoveControl,
     /// The space of all vendors that have not been removed.
-    pub room: Room,
+    pub room: SpaceByState,
 }
 
 impl From<StatusReply> for Status {
@@ -94,7 +94,7 @@ impl From<StatusReply> for Status {
 pub struct InventoryStatus {
     /// Reports that are being generated.
     pub running: u64,
-    /// Reports that are due and wait for a gateway.
+    /// Reports that are due and are waiting for a gateway.
     pub waiting: u64,
     /// Inventories whose last run failed.
     pub failing: u64,

@@ -1,22 +1,23 @@
-//! The leader's health report in one sentence, and substitute findings for a leader whose release reports none.
+//! Summarizes the leader's health report in one sentence, and provides fallback findings for leaders of older
+//! releases, which report none.
 
 use crate::format::count;
 use ullage_model::fat::rows::DeviceState;
 use ullage_model::fat::rows::{ChunkCounts, VendorRow, VendorState};
 use ullage_model::health::{Code, Finding, HealthReport, Severity, Subject};
-use ullage_model::units::in_words;
+use ullage_model::units::format_bytes;
 
 /// The sentence quotes at most this many findings.
 const CAUSES_MAX: usize = 3;
 
-/// What the sentence is made of.
+/// The inputs of the summary sentence.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Facts<'a> {
+pub(crate) struct SummaryInputs<'a> {
     /// Number of vendors that have not been removed.
     pub(crate) vendors: u64,
-    /// Bytes that copies take.
+    /// Bytes occupied by copies.
     pub(crate) used: u64,
-    /// Bytes offered in all.
+    /// Total capacity in bytes.
     pub(crate) capacity: u64,
     /// A placement scan is running, because a vendor, a class or the format level has changed.
     pub(crate) checking: bool,
@@ -25,19 +26,19 @@ pub(crate) struct Facts<'a> {
     pub(crate) chunks: Option<ChunkCounts>,
 }
 
-/// Whether somebody must look.
+/// Whether the cluster needs the operator's attention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Healthy,
-    /// Nothing is known to be wrong, but copies are being judged anew.
+    /// No problem is known, but the placement of copies is being re-evaluated.
     Checking,
     AtRisk,
 }
 
-/// The sentence, and whether the store is healthy.
-pub(crate) fn summary(facts: &Facts<'_>) -> (String, Verdict) {
-    let findings = &facts.report.findings;
-    if !facts.report.is_healthy() {
+/// Returns the summary sentence and the overall verdict.
+pub(crate) fn summary(inputs: &SummaryInputs<'_>) -> (String, Verdict) {
+    let findings = &inputs.report.findings;
+    if !inputs.report.is_healthy() {
         let affects_reads =
             |finding: &Finding| finding.is(Code::DataLost) || finding.is(Code::DataUnreadable);
         let state = match findings.iter().any(affects_reads) {
@@ -49,9 +50,9 @@ pub(crate) fn summary(facts: &Facts<'_>) -> (String, Verdict) {
     }
     let store = format!(
         "{}, {} of {} used",
-        count(facts.vendors, "vendor"),
-        in_words(facts.used),
-        in_words(facts.capacity)
+        count(inputs.vendors, "vendor"),
+        format_bytes(inputs.used),
+        format_bytes(inputs.capacity)
     );
     let warnings = match causes(
         findings
@@ -61,22 +62,22 @@ pub(crate) fn summary(facts: &Facts<'_>) -> (String, Verdict) {
         causes if causes.is_empty() => causes,
         causes => format!("; warning: {causes}"),
     };
-    let Some(chunks) = facts.chunks else {
+    let Some(chunks) = inputs.chunks else {
         return (format!("healthy: {store}{warnings}"), Verdict::Healthy);
     };
-    if facts.checking {
-        let line = format!("copies are being checked: {store}{warnings}");
+    if inputs.checking {
+        let line = format!("checking copy placement: {store}{warnings}");
         return (line, Verdict::Checking);
     }
     let moving = match chunks.misplaced {
         0 => String::new(),
         misplaced => format!("; {} to be moved to another vendor", count(misplaced, "chunk")),
     };
-    let line = format!("healthy: {store}, every chunk has its copies{moving}{warnings}");
+    let line = format!("healthy: {store}, all chunks fully replicated{moving}{warnings}");
     (line, Verdict::Healthy)
 }
 
-/// The causes of the first findings, and the number of the others.
+/// Joins the causes of the first `CAUSES_MAX` findings, and appends the number of remaining ones.
 fn causes<'a>(mut findings: impl Iterator<Item = &'a Finding>) -> String {
     let quoted = findings.by_ref().take(CAUSES_MAX);
     let quoted: Vec<&str> = quoted.map(|finding| finding.cause.as_str()).collect();
@@ -86,7 +87,7 @@ fn causes<'a>(mut findings: impl Iterator<Item = &'a Finding>) -> String {
     }
 }
 
-/// How long `bytes` take at `rate` bytes per second, in words; nothing if nobody can say.
+/// Formats the time needed to transfer `bytes` at `rate` bytes per second. Returns `None` if the rate is 0.
 pub(crate) fn time_left(bytes: u64, rate: u64) -> Option<String> {
     let seconds = bytes.checked_div(rate)?;
     Some(match seconds {
@@ -96,7 +97,7 @@ pub(crate) fn time_left(bytes: u64, rate: u64) -> Option<String> {
     })
 }
 
-/// Findings about chunks, for a leader that reports none.
+/// Returns findings about chunks, for use when the leader reports none.
 pub(crate) fn fallback_for_chunks(chunks: ChunkCounts) -> Vec<Finding> {
     let kinds = [
         (Code::DataLost, chunks.lost, "no readable copy"),
@@ -107,17 +108,17 @@ pub(crate) fn fallback_for_chunks(chunks: ChunkCounts) -> Vec<Finding> {
     kinds
         .into_iter()
         .filter(|(_, number, _)| *number > 0)
-        .map(|(code, number, what)| {
-            let cause = format!("{} with {what}", count(number, "chunk"));
+        .map(|(code, number, condition)| {
+            let cause = format!("{} with {condition}", count(number, "chunk"));
             Finding::new(code, Subject::Cluster, cause, next_step)
         })
         .collect()
 }
 
-/// The finding about a vendor that has not been removed, for a leader that reports none.
+/// Returns the finding for a vendor that has not been removed, for use when the leader reports none.
 pub(crate) fn fallback_for_vendor(row: &VendorRow, has_copies: bool, is_distrusted: bool) -> Option<Finding> {
     let has_failed_device = row.devices.iter().any(|device| device.state == DeviceState::Gone);
-    let (code, what) = if row.state != VendorState::Healthy {
+    let (code, condition) = if row.state != VendorState::Healthy {
         (Code::VendorOffline, "is offline")
     } else if has_copies && has_failed_device {
         (Code::DeviceFailed, "has a failed device")
@@ -129,25 +130,25 @@ pub(crate) fn fallback_for_vendor(row: &VendorRow, has_copies: bool, is_distrust
     Some(Finding::new(
         code,
         Subject::Vendor(row.vendor, row.name.clone()),
-        format!("vendor {} {what}", row.name),
+        format!("vendor {} {condition}", row.name),
         "Check the vendor's machine, its disks and its log.",
     ))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Facts, Verdict, in_words, summary, time_left};
+    use super::{SummaryInputs, Verdict, format_bytes, summary, time_left};
     use ullage_model::fat::rows::ChunkCounts;
     use ullage_model::health::{Code, Finding, HealthReport, Subject};
 
-    /// The summary of findings whose causes are their codes.
+    /// Returns the summary of findings that use their codes as their causes.
     fn summary_of(codes: &[Code], checking: bool) -> (String, Verdict) {
         let finding = |code: &Code| Finding::new(*code, Subject::Cluster, code.name(), "");
         let report = HealthReport {
             findings: codes.iter().map(finding).collect(),
             ..HealthReport::default()
         };
-        summary(&Facts {
+        summary(&SummaryInputs {
             vendors: 4,
             used: 12_300 << 30,
             capacity: 40 << 40,
@@ -159,7 +160,7 @@ mod tests {
 
     #[test]
     fn healthy_summary_quotes_warnings_but_not_advice() {
-        let healthy = "healthy: 4 vendors, 12 TiB of 40 TiB used, every chunk has its copies";
+        let healthy = "healthy: 4 vendors, 12 TiB of 40 TiB used, all chunks fully replicated";
         assert_eq!(
             summary_of(&[Code::BackupMissing], false),
             (healthy.to_owned(), Verdict::Healthy)
@@ -185,11 +186,11 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_read_at_a_glance() {
-        assert_eq!(in_words(17), "17 B");
-        assert_eq!(in_words(1 << 20), "1.0 MiB");
-        assert_eq!(in_words(1023 << 30), "1.0 TiB");
-        assert_eq!(in_words(u64::MAX), "16 EiB");
+    fn formats_sizes_and_remaining_time() {
+        assert_eq!(format_bytes(17), "17 B");
+        assert_eq!(format_bytes(1 << 20), "1.0 MiB");
+        assert_eq!(format_bytes(1023 << 30), "1.0 TiB");
+        assert_eq!(format_bytes(u64::MAX), "16 EiB");
         assert_eq!(time_left(100, 0), None);
         assert_eq!(time_left(100, 10).as_deref(), Some("less than a minute"));
         assert_eq!(time_left(600, 10).as_deref(), Some("about 1 minute"));

@@ -50,7 +50,7 @@ pub struct NewTarget {
     /// The CA certificates to trust instead of the system's, in PEM.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
-    /// The most entries that may be queued. The default is 1,000,000.
+    /// The maximum number of queued entries. The default is 1,000,000.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queue_limit: Option<u64>,
     /// Replaces the target with this name and keeps its queue.
@@ -93,43 +93,44 @@ pub enum TargetKind {
 impl NewTarget {
     /// Returns the protocol-specific part of the target.
     ///
-    /// # Errors
-    /// If a field is missing, malformed, or belongs to another kind of target.
+    /// Fails if a field is missing, malformed, or belongs to another kind of target.
     pub fn endpoint(&self) -> Result<Endpoint, InvalidRequest> {
         let invalid = |message: &str| InvalidRequest(message.to_owned());
-        let of_nats = self.subject.is_some() || self.jetstream || self.user.is_some();
-        let of_s3 = self.bucket.is_some() || self.region.is_some() || self.access_key.is_some();
-        if (of_nats && self.kind != TargetKind::Nats) || (of_s3 && self.kind != TargetKind::S3) {
+        let has_nats_fields = self.subject.is_some() || self.jetstream || self.user.is_some();
+        let has_s3_fields = self.bucket.is_some() || self.region.is_some() || self.access_key.is_some();
+        if (has_nats_fields && self.kind != TargetKind::Nats)
+            || (has_s3_fields && self.kind != TargetKind::S3)
+        {
             return Err(invalid(
-                "subject, jetstream and user are for nats; bucket, region and access_key for s3",
+                "subject, jetstream and user apply only to nats targets; bucket, region and access_key apply only to s3 targets",
             ));
         }
         Ok(match self.kind {
             TargetKind::Webhook => Endpoint::Webhook,
             TargetKind::Nats if self.ca.is_some() => {
                 return Err(invalid(
-                    "nats takes no ca: it trusts the gateways' system, or their SSL_CERT_FILE",
+                    "ca is not supported for nats targets: gateways use their system CA certificates or SSL_CERT_FILE",
                 ));
             }
             TargetKind::Nats => Endpoint::Nats {
-                subject: word("subject", self.subject.as_deref())?,
+                subject: protocol_token("subject", self.subject.as_deref())?,
                 jetstream: self.jetstream,
                 user: self.user.clone(),
             },
             TargetKind::S3 if self.secret.is_none() => {
-                return Err(invalid("the secret key is missing"));
+                return Err(invalid("the secret key is missing: s3 targets require one"));
             }
             TargetKind::S3 => Endpoint::S3 {
-                bucket: word("bucket", self.bucket.as_deref())?,
-                region: word("region", self.region.as_deref().or(Some(REGION_DEFAULT)))?,
-                access_key: word("access_key", self.access_key.as_deref())?,
+                bucket: protocol_token("bucket", self.bucket.as_deref())?,
+                region: protocol_token("region", self.region.as_deref().or(Some(REGION_DEFAULT)))?,
+                access_key: protocol_token("access_key", self.access_key.as_deref())?,
             },
         })
     }
 }
 
-/// A field that goes into URLs, headers or lines of a protocol as it is.
-fn word(field: &str, text: Option<&str>) -> Result<String, InvalidRequest> {
+/// Validates a field that is inserted without escaping into URLs, headers or protocol lines.
+fn protocol_token(field: &str, text: Option<&str>) -> Result<String, InvalidRequest> {
     let is_plain = |part: &str| {
         !part.is_empty()
             && part
@@ -139,7 +140,7 @@ fn word(field: &str, text: Option<&str>) -> Result<String, InvalidRequest> {
     let text = text.filter(|text| text.split('.').all(is_plain));
     text.map(str::to_owned).ok_or_else(|| {
         InvalidRequest(format!(
-            "{field} must be given, in letters, digits and -_:@+=$ with single dots between"
+            "{field} is required, and may contain only letters, digits and -_:@+=$, separated by single dots"
         ))
     })
 }
@@ -165,7 +166,7 @@ pub struct Target {
     pub state: String,
     /// The number of queued entries.
     pub waiting: u64,
-    /// The most entries that may be queued.
+    /// The maximum number of queued entries.
     pub queue_limit: u64,
     /// The number of entries that were delivered.
     pub delivered: u64,
@@ -180,7 +181,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// Converts a stored target. `region` is the gateway's.
+    /// `region` is the gateway's region, which is part of the ARN.
     #[must_use]
     pub fn new(target: &StoredTarget, region: &str) -> Self {
         let StoredTarget { row, queue, .. } = target;
@@ -234,7 +235,7 @@ pub struct TestedTarget {
     pub test: String,
 }
 
-/// The queues of all targets together.
+/// Totals for the queues of all targets.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
@@ -258,8 +259,8 @@ impl OutboxStatus {
     #[must_use]
     pub fn new(overview: &Overview) -> Option<Self> {
         let targets = &overview.targets;
-        let names = |wanted: &str| {
-            let matching = targets.iter().filter(|it| state(it) == wanted);
+        let names = |expected_state: &str| {
+            let matching = targets.iter().filter(|it| state(it) == expected_state);
             matching.map(|it| it.row.name.clone()).collect()
         };
         (!targets.is_empty()).then(|| Self {

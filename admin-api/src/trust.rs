@@ -1,4 +1,4 @@
-//! How far vendors are trusted: storage audits, assigned owners and probation.
+//! Vendor trust: storage audits, assigned owners and probation.
 
 use crate::route::routes;
 use serde::{Deserialize, Serialize};
@@ -49,10 +49,10 @@ pub struct VendorAudits {
 }
 
 impl VendorAudits {
-    /// Converts a vendor's audit results, which are `None` if it was never audited.
+    /// `standing_row` is `None` if the vendor was never audited.
     #[must_use]
-    pub fn new(row: VendorRow, known: Option<&StandingRow>, now: ClusterTime) -> Self {
-        let standing = known.copied().unwrap_or_default();
+    pub fn new(row: VendorRow, standing_row: Option<&StandingRow>, now: ClusterTime) -> Self {
+        let standing = standing_row.copied().unwrap_or_default();
         let ago = |time| now.since(time) / 1000;
         Self {
             vendor: row.vendor.0,
@@ -62,7 +62,7 @@ impl VendorAudits {
             slow: standing.audits.slow,
             offline: standing.audits.offline,
             cannot_tell: standing.audits.cannot_tell,
-            last_ago_s: known.map(|known| ago(known.last)),
+            last_ago_s: standing_row.map(|standing_row| ago(standing_row.last)),
             last_wrong_ago_s: standing.last_wrong.map(ago),
             distrusted: standing.distrusted.is_some(),
             takes_part: standing.no_part.is_none(),
@@ -110,7 +110,6 @@ pub struct VendorTrust {
 }
 
 impl VendorTrust {
-    /// Converts a vendor's rows.
     #[must_use]
     pub fn new(row: &VendorRow, trust: &TrustRow) -> Self {
         Self {
@@ -128,7 +127,7 @@ impl VendorTrust {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Probation {
-    /// Audits passed since the probation began or a response was last wrong.
+    /// Audits passed since the probation began or since the last wrong response.
     pub passed: u32,
     /// The number of passed audits that ends the probation.
     pub required: u32,

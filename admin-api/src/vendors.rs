@@ -1,20 +1,20 @@
 //! Vendors with their devices and space, and how they join and leave the cluster.
 
+use crate::repair::{describe_shutdown, find_by_vendor, plan_label};
 use crate::route::routes;
 use crate::trust::Probation;
-use crate::upkeep::{leaving_in_words, of_vendor, plan_in_a_word};
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::fat::prices::{IncreaseState, PriceIncreaseRow};
 use ullage_model::fat::rows::DeviceState;
 use ullage_model::fat::rows::TrustRow;
-use ullage_model::fat::rows::{RoomRow, VendorRow, VendorState};
+use ullage_model::fat::rows::{SpaceRow, VendorRow, VendorState};
 use ullage_model::health::Code;
 use ullage_model::ids::{DeviceId, VendorId};
 use ullage_model::traffic::TrafficReport;
 use ullage_model::units;
 use ullage_protocol::disks::DeviceSpace;
-use ullage_protocol::upkeep::UpkeepReply;
+use ullage_protocol::repair::RepairStatusReply;
 
 routes! {
     /// Lists all vendors with their devices.
@@ -63,14 +63,14 @@ pub struct Vendor {
     pub zone: String,
     /// Its rack.
     pub rack: String,
-    /// Its price in millionths of the cluster's currency per GiB and month.
+    /// Its price, in millionths of the cluster's currency per GiB-month.
     pub price: u64,
-    /// A higher price that waits for the operator's approval.
+    /// A higher price that is awaiting the operator's approval.
     pub requested_price: Option<u64>,
     /// The price before a recent increase that was accepted automatically.
     pub previous_price: Option<u64>,
     /// Its space on all devices.
-    pub room: Room,
+    pub room: SpaceByState,
     /// Copies from earlier epochs that it stores and that are not in the metadata.
     pub quarantined_copies: u64,
     /// The bytes that those copies occupy.
@@ -80,11 +80,11 @@ pub struct Vendor {
     /// Its own timeout before it is declared lost, in milliseconds. Absent if it uses the cluster's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost_after_ms: Option<u64>,
-    /// The rest of that timeout in milliseconds. Present only while the vendor is dead.
+    /// The remainder of that timeout in milliseconds. Present only while the vendor is dead.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost_in_ms: Option<u64>,
     /// Its space by device class.
-    pub rooms: Vec<DeviceClassRoom>,
+    pub rooms: Vec<DeviceClassSpace>,
     /// Its devices.
     pub devices: Vec<Device>,
 }
@@ -93,7 +93,7 @@ pub struct Vendor {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
-pub struct Room {
+pub struct SpaceByState {
     /// Bytes that are available.
     pub free: u64,
     /// Bytes that users have reserved and not leased yet.
@@ -102,7 +102,7 @@ pub struct Room {
     pub leased: u64,
     /// Bytes that copies occupy.
     pub used: u64,
-    /// Bytes of copies that wait for deletion.
+    /// Bytes of copies that are awaiting deletion.
     pub erasing: u64,
     /// The total in bytes.
     pub capacity: u64,
@@ -112,12 +112,12 @@ pub struct Room {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
-pub struct DeviceClassRoom {
+pub struct DeviceClassSpace {
     /// The device class, such as `hdd`.
     pub device_class: String,
     /// The space by state.
     #[serde(flatten)]
-    pub room: Room,
+    pub room: SpaceByState,
 }
 
 /// A storage device of a vendor.
@@ -150,11 +150,11 @@ pub struct Device {
 pub struct Traffic {
     /// `normal`, `near_limit`, `at_limit` or `exhausted`.
     pub state: String,
-    /// The most bytes per second that the vendor sends, or null for no limit.
+    /// The upload limit in bytes per second, or null for no limit.
     pub upload_rate: Option<u64>,
-    /// The most bytes per second that the vendor receives, or null for no limit.
+    /// The download limit in bytes per second, or null for no limit.
     pub download_rate: Option<u64>,
-    /// The most bytes that it sends and receives per calendar month, or null for no limit.
+    /// The limit on bytes sent and received per calendar month, or null for no limit.
     pub monthly_limit: Option<u64>,
     /// Bytes sent in this calendar month.
     pub sent_bytes: u64,
@@ -176,7 +176,7 @@ pub struct RevokedVendor {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewInvitation {
-    /// How long the token is valid, in milliseconds.
+    /// The token's TTL in milliseconds.
     #[serde(
         default,
         deserialize_with = "units::milliseconds",
@@ -199,7 +199,7 @@ pub struct NewInvitation {
 pub struct Invitation {
     /// The secret join token. It cannot be retrieved again.
     pub token: String,
-    /// How long the token is valid, in milliseconds.
+    /// The token's TTL in milliseconds.
     pub life_ms: u64,
     /// The owner that is assigned to the vendor.
     pub owner: Option<String>,
@@ -207,12 +207,11 @@ pub struct Invitation {
     pub probation_audits: Option<u32>,
 }
 
-/// What the metadata service reports about all vendors, in addition to their rows.
+/// Data about all vendors that the metadata service reports in addition to their rows.
 #[derive(Debug)]
 pub struct VendorReports {
     /// `None` if the leader did not respond to this query.
-    pub upkeep: Option<UpkeepReply>,
-    /// The current cluster time.
+    pub repair: Option<RepairStatusReply>,
     pub now: ClusterTime,
     /// Pending and recently accepted price increases.
     pub increases: Vec<PriceIncreaseRow>,
@@ -225,24 +224,24 @@ impl Vendor {
     #[must_use]
     pub fn new(
         row: VendorRow,
-        rooms: Vec<(String, RoomRow)>,
+        spaces: Vec<(String, SpaceRow)>,
         paths: &[(DeviceId, String)],
         reports: &VendorReports,
     ) -> Self {
-        let (id, upkeep) = (row.vendor, reports.upkeep.as_ref());
-        let known = upkeep.and_then(|it| it.vendors.iter().find(|it| it.vendor == id));
-        let plan = known.map(|it| it.plan).unwrap_or_default();
-        let quarantined = known.map(|it| it.quarantined).unwrap_or_default();
-        let lost_after = upkeep.and_then(|it| of_vendor(&it.lost_after, id));
+        let (id, repair) = (row.vendor, reports.repair.as_ref());
+        let report = repair.and_then(|it| it.vendors.iter().find(|it| it.vendor == id));
+        let plan = report.map(|it| it.plan).unwrap_or_default();
+        let quarantined = report.map(|it| it.quarantined).unwrap_or_default();
+        let lost_after = repair.and_then(|it| find_by_vendor(&it.lost_after, id));
         let lost_in_ms = lost_after.and_then(|it| it.remaining_ms);
-        let health = upkeep.and_then(|it| it.health.as_ref());
+        let health = repair.and_then(|it| it.health.as_ref());
         let mut findings = health.into_iter().flat_map(|it| &it.findings);
-        let trust = of_vendor(&reports.trust, id).copied().unwrap_or_default();
+        let trust = find_by_vendor(&reports.trust, id).copied().unwrap_or_default();
         let (requested_price, previous_price) = match reports.increases.iter().find(|it| it.vendor == id) {
             Some(it) if it.state == IncreaseState::Pending => (Some(it.requested), None),
             accepted => (None, accepted.map(|it| it.previous)),
         };
-        let space = upkeep
+        let space = repair
             .filter(|_| row.state == VendorState::Healthy)
             .map(|it| it.space.of(id));
         let devices = devices(&row, paths, space.unwrap_or_default());
@@ -257,9 +256,9 @@ impl Vendor {
             name: row.name,
             state: state.to_owned(),
             unreachable: findings.any(|it| it.subject.vendor() == Some(id) && it.is(Code::VendorUnreachable)),
-            plan: plan_in_a_word(&plan, row.state, lost_in_ms, reports.now).to_owned(),
-            version: known.map_or_else(String::new, |it| it.release.clone()),
-            leaving: leaving_in_words(known.and_then(|it| it.leaving.as_ref())),
+            plan: plan_label(&plan, row.state, lost_in_ms, reports.now).to_owned(),
+            version: report.map_or_else(String::new, |it| it.release.clone()),
+            leaving: describe_shutdown(report.and_then(|it| it.leaving.as_ref())),
             address: row.characteristics.address,
             owner: row.characteristics.owner,
             owner_assigned: trust.owner_assigned,
@@ -270,17 +269,21 @@ impl Vendor {
             price: row.characteristics.price,
             requested_price,
             previous_price,
-            room: rooms.iter().fold(Room::default(), |sum, (_, row)| sum.plus(row)),
+            room: spaces
+                .iter()
+                .fold(SpaceByState::default(), |sum, (_, row)| sum.plus(row)),
             quarantined_copies: quarantined.copies,
             quarantined_bytes: quarantined.bytes,
-            traffic: upkeep.and_then(|it| of_vendor(&it.traffic, id)).map(Traffic::new),
+            traffic: repair
+                .and_then(|it| find_by_vendor(&it.traffic, id))
+                .map(Traffic::new),
             lost_after_ms: lost_after.map(|it| it.offline_ms),
             lost_in_ms,
-            rooms: rooms
+            rooms: spaces
                 .into_iter()
-                .map(|(device_class, row)| DeviceClassRoom {
+                .map(|(device_class, row)| DeviceClassSpace {
                     device_class,
-                    room: Room::default().plus(&row),
+                    room: SpaceByState::default().plus(&row),
                 })
                 .collect(),
             devices,
@@ -312,18 +315,18 @@ fn devices(row: &VendorRow, paths: &[(DeviceId, String)], reported: &[DeviceSpac
     devices.collect()
 }
 
-impl Room {
+impl SpaceByState {
     /// Returns the total space of the vendors that have not been removed.
     #[must_use]
-    pub fn total(vendors: &[(VendorRow, Vec<(String, RoomRow)>)]) -> Self {
+    pub fn total(vendors: &[(VendorRow, Vec<(String, SpaceRow)>)]) -> Self {
         let admitted = vendors
             .iter()
             .filter(|(row, _)| row.state != VendorState::Revoked);
-        let rooms = admitted.flat_map(|(_, rooms)| rooms);
-        rooms.fold(Self::default(), |sum, (_, row)| sum.plus(row))
+        let spaces = admitted.flat_map(|(_, spaces)| spaces);
+        spaces.fold(Self::default(), |sum, (_, row)| sum.plus(row))
     }
 
-    fn plus(self, row: &RoomRow) -> Self {
+    fn plus(self, row: &SpaceRow) -> Self {
         Self {
             free: self.free + row.free(),
             reserved: self.reserved + row.reserved,
@@ -353,7 +356,7 @@ mod tests {
     use super::NewInvitation;
 
     #[test]
-    fn an_invitations_ttl_is_a_number_a_text_or_absent() {
+    fn invitation_ttl_accepts_number_string_or_null() {
         for (json, life_ms) in [
             (r#"{"life_ms": 5000}"#, Some(5000)),
             (r#"{"life_ms": "1h30m"}"#, Some(5_400_000)),

@@ -1,60 +1,68 @@
-//! Sentences that explain placement: why a vendor was or was not selected, and the rule of a class.
+//! Text that explains placement decisions: why a vendor was or was not selected, and what a class requires.
 
 use ullage_model::fat::rows::{ClassRow, Verdict};
-use ullage_model::units::{in_words, percent};
+use ullage_model::units::{format_bytes, percent};
 
-/// What was found of a vendor, for one chunk or on average of several.
+/// The evaluation of a vendor for one chunk, or averaged over several chunks.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Finding {
+pub(crate) struct VendorEvaluation {
     pub(crate) verdict: Verdict,
-    /// A move brought the copy, or would have.
+    /// Whether the selection was for a move rather than a write.
     pub(crate) moved: bool,
-    /// See `Weighed::score`.
+    /// See `EvaluatedVendor::score`.
     pub(crate) score: u64,
-    /// See `Weighed::figure`.
+    /// See `EvaluatedVendor::figure`.
     pub(crate) figure: u64,
-    /// ms that the fastest vendor weighed took for a chunk; 0 if nobody was measured.
+    /// The time per chunk of the fastest candidate, in milliseconds, or 0 if none was measured.
     pub(crate) fastest: u64,
 }
 
-/// Why a vendor got a copy, or none. `class` is the class as it is now, if there still is one.
-pub(crate) fn finding(it: Finding, class: Option<&ClassRow>) -> String {
-    let Finding { score, figure, .. } = it;
-    let bound = |bound: Option<u64>, unit: &str, beyond: &dyn Fn(u64) -> bool| match bound {
-        Some(bound) if beyond(bound) => format!("the {bound}{unit} of the class"),
-        _ => "what the class took then".to_owned(),
+/// Explains why a vendor did or did not receive a copy. `class` is the current class, or `None` if it has
+/// been deleted.
+pub(crate) fn describe_evaluation(evaluation: VendorEvaluation, class: Option<&ClassRow>) -> String {
+    let VendorEvaluation { score, figure, .. } = evaluation;
+    let limit = |limit: Option<u64>, unit: &str, is_exceeded: &dyn Fn(u64) -> bool| match limit {
+        Some(limit) if is_exceeded(limit) => format!("the class limit of {limit}{unit}"),
+        _ => "the class limit at the time".to_owned(),
     };
-    match it.verdict {
-        Verdict::Selected if it.moved => format!("a move brought it: most room, {} free", in_words(figure)),
-        Verdict::Selected => format!("selected: score {score}{}", pace(&it)),
-        Verdict::Spare if it.moved => format!("would have done, with less room: {} free", in_words(figure)),
-        Verdict::Spare => format!("would have done, others were drawn: score {score}{}", pace(&it)),
-        Verdict::Failed => "was to have a copy, and did not sign for it".to_owned(),
-        Verdict::Away => "was away, or had failed a moment ago".to_owned(),
+    match evaluation.verdict {
+        Verdict::Selected if evaluation.moved => {
+            format!("selected for a move: most free space ({})", format_bytes(figure))
+        }
+        Verdict::Selected => format!("selected: score {score}{}", describe_speed(&evaluation)),
+        Verdict::Spare if evaluation.moved => {
+            format!("eligible, but had less free space ({})", format_bytes(figure))
+        }
+        Verdict::Spare => format!(
+            "eligible, but not chosen: score {score}{}",
+            describe_speed(&evaluation)
+        ),
+        Verdict::Failed => "selected, but did not return a signed receipt".to_owned(),
+        Verdict::Away => "was offline or had recently failed".to_owned(),
         Verdict::Busy => "too busy".to_owned(),
-        Verdict::Slow => format!("too slow: score {score}{}", pace(&it)),
+        Verdict::Slow => format!("too slow: score {score}{}", describe_speed(&evaluation)),
         Verdict::Far => {
-            let most = class.and_then(|class| class.bounds.max_latency_ms);
-            let most = bound(most.map(u64::from), " ms", &|most| figure > most);
-            format!("too far: {figure} ms there and back, more than {most}")
+            let max = class.and_then(|class| class.bounds.max_latency_ms);
+            let max = limit(max.map(u64::from), " ms", &|max| figure > max);
+            format!("too far: {figure} ms round trip, above {max}")
         }
-        Verdict::Zone => "another copy lies in its zone".to_owned(),
-        Verdict::NoRoom => "no room was locked there".to_owned(),
+        Verdict::Zone => "another copy is in the same zone".to_owned(),
+        Verdict::NoRoom => "not enough leased space on this vendor".to_owned(),
         Verdict::Dear => {
-            let most = bound(class.and_then(|class| class.max_price), "", &|most| figure > most);
-            format!("price {figure}, above {most}")
+            let max = limit(class.and_then(|class| class.max_price), "", &|max| figure > max);
+            format!("price {figure}, above {max}")
         }
-        Verdict::Region => "in no region of the class".to_owned(),
+        Verdict::Region => "not in a region that the class allows".to_owned(),
         Verdict::DeviceClass => match class.and_then(|class| class.device_class.as_deref()) {
             Some(wanted) => format!("has no {wanted} devices"),
-            None => "has no devices as the class wanted them".to_owned(),
+            None => "has no devices of the required device class".to_owned(),
         },
-        Verdict::Devices => format!("only {figure} devices worked, too few for the pieces of a chunk"),
+        Verdict::Devices => format!("only {figure} working devices, too few for the pieces of a chunk"),
         Verdict::Unreliable => {
             let parts = u32::try_from(figure).unwrap_or(u32::MAX);
-            format!("there for only {} of the last days", percent(parts))
+            format!("recent availability of only {}", percent(parts))
         }
-        Verdict::Leaving => "being emptied, or in maintenance".to_owned(),
+        Verdict::Leaving => "draining or in maintenance".to_owned(),
         Verdict::Owner => "its owner already has as many copies as the class allows".to_owned(),
         Verdict::Probation => {
             "on probation: such vendors hold at most one copy, and never the only one".to_owned()
@@ -62,132 +70,128 @@ pub(crate) fn finding(it: Finding, class: Option<&ClassRow>) -> String {
     }
 }
 
-/// How long it takes for a chunk, and how that compares.
-fn pace(it: &Finding) -> String {
-    match (it.figure, it.fastest) {
+/// Describes the vendor's time per chunk, and how it compares with the fastest candidate.
+fn describe_speed(evaluation: &VendorEvaluation) -> String {
+    match (evaluation.figure, evaluation.fastest) {
         (0, _) => String::new(),
         (ms, fastest) if fastest > 0 && ms >= 2 * fastest => {
-            format!(", {ms} ms a chunk, {} x the fastest", ms / fastest)
+            format!(", {ms} ms per chunk, {}x as long as the fastest", ms / fastest)
         }
-        (ms, _) => format!(", {ms} ms a chunk"),
+        (ms, _) => format!(", {ms} ms per chunk"),
     }
 }
 
-/// Why a class would give a vendor no copies.
-pub(crate) fn finding_by_rule(verdict: Verdict, figure: u64, class: &ClassRow) -> String {
-    let it = Finding {
+/// Explains why the rule of a class excludes a vendor.
+pub(crate) fn describe_exclusion(verdict: Verdict, figure: u64, class: &ClassRow) -> String {
+    let evaluation = VendorEvaluation {
         verdict,
         moved: false,
         score: 0,
         figure,
         fastest: 0,
     };
-    finding(it, Some(class))
+    describe_evaluation(evaluation, Some(class))
 }
 
-/// Vendors that are only counted.
-pub(crate) fn others(verdict: Verdict, vendors: u32, class: Option<&ClassRow>) -> String {
-    let it = Finding {
+/// Describes vendors that a selection recorded only as a count per verdict.
+pub(crate) fn describe_others(verdict: Verdict, vendors: u32, class: Option<&ClassRow>) -> String {
+    let evaluation = VendorEvaluation {
         verdict,
         moved: false,
         score: 0,
         figure: 0,
         fastest: 0,
     };
-    let why = match verdict {
-        Verdict::Dear => "too dear".to_owned(),
+    let reason = match verdict {
+        Verdict::Dear => "too expensive".to_owned(),
         Verdict::Far => "too far".to_owned(),
         Verdict::Slow => "too slow".to_owned(),
-        Verdict::Selected | Verdict::Spare => "would have done".to_owned(),
-        Verdict::Devices => "with too few working devices".to_owned(),
-        Verdict::Unreliable => "there for too little of the last days".to_owned(),
-        _ => finding(it, class),
+        Verdict::Selected | Verdict::Spare => "eligible, but not chosen".to_owned(),
+        Verdict::Devices => "too few working devices".to_owned(),
+        Verdict::Unreliable => "recent availability too low".to_owned(),
+        _ => describe_evaluation(evaluation, class),
     };
-    format!("{vendors} more: {why}")
+    format!("{vendors} more: {reason}")
 }
 
-/// The rule of a class, in words.
-pub(crate) fn rule(class: &ClassRow) -> String {
-    let mut words = vec![match class.copies {
+/// Describes the placement rule of a class.
+pub(crate) fn describe_rule(class: &ClassRow) -> String {
+    let mut parts = vec![match class.copies {
         1 => "1 copy".to_owned(),
         copies => format!("{copies} copies"),
     }];
     if class.zones > 1 {
-        words.push(format!("in {} zones", class.zones));
+        parts.push(format!("in {} zones", class.zones));
     }
-    words.extend(class.device_class.as_ref().map(|it| format!("on {it}")));
-    words.extend(
-        class
-            .max_price
-            .map(|most| format!("at a price of at most {most}")),
-    );
+    parts.extend(class.device_class.as_ref().map(|it| format!("on {it}")));
+    parts.extend(class.max_price.map(|max| format!("at a price of at most {max}")));
     let bounds = &class.bounds;
     if !bounds.regions.is_empty() {
-        words.push(format!("in {}", bounds.regions.join(", ")));
+        parts.push(format!("in {}", bounds.regions.join(", ")));
     }
-    words.extend(bounds.max_latency_ms.map(|most| format!("within {most} ms")));
-    words.extend(
+    parts.extend(bounds.max_latency_ms.map(|max| format!("within {max} ms")));
+    parts.extend(
         bounds
             .min_availability
-            .map(|least| format!("there for {} of the time", percent(least))),
+            .map(|min| format!("availability of at least {}", percent(min))),
     );
-    words.extend(
+    parts.extend(
         bounds
             .max_copies_per_owner
-            .map(|most| format!("at most {most} per owner")),
+            .map(|max| format!("at most {max} per owner")),
     );
-    words.join(", ")
+    parts.join(", ")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Finding, finding, others};
+    use super::{VendorEvaluation, describe_evaluation, describe_others};
     use ullage_model::fat::rows::Verdict;
 
     fn check(verdict: Verdict, moved: bool, (score, figure, fastest): (u64, u64, u64), expected: &str) {
-        let it = Finding {
+        let evaluation = VendorEvaluation {
             verdict,
             moved,
             score,
             figure,
             fastest,
         };
-        assert_eq!(finding(it, None), expected);
+        assert_eq!(describe_evaluation(evaluation, None), expected);
     }
 
     #[test]
-    fn findings_say_what_was_measured_and_how_it_compares() {
+    fn describes_verdicts_with_their_measurements() {
         check(
             Verdict::Selected,
             false,
             (912, 18, 18),
-            "selected: score 912, 18 ms a chunk",
+            "selected: score 912, 18 ms per chunk",
         );
         check(Verdict::Selected, false, (912, 0, 0), "selected: score 912");
         check(
             Verdict::Slow,
             false,
             (120, 80, 20),
-            "too slow: score 120, 80 ms a chunk, 4 x the fastest",
+            "too slow: score 120, 80 ms per chunk, 4x as long as the fastest",
         );
         check(
             Verdict::Selected,
             true,
             (0, 3 << 30, 0),
-            "a move brought it: most room, 3.0 GiB free",
+            "selected for a move: most free space (3.0 GiB)",
         );
         check(
             Verdict::Dear,
             false,
             (0, 14, 0),
-            "price 14, above what the class took then",
+            "price 14, above the class limit at the time",
         );
         check(
             Verdict::Unreliable,
             false,
             (0, 982_000, 0),
-            "there for only 98.2 % of the last days",
+            "recent availability of only 98.2 %",
         );
-        assert_eq!(others(Verdict::Dear, 12, None), "12 more: too dear");
+        assert_eq!(describe_others(Verdict::Dear, 12, None), "12 more: too expensive");
     }
 }

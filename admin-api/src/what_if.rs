@@ -4,15 +4,15 @@ use crate::classes::{parts_per_million, saturated};
 use crate::error::InvalidRequest;
 use crate::parse;
 use crate::route::routes;
-use crate::verdicts::{finding_by_rule, rule};
+use crate::verdicts::{describe_exclusion, describe_rule};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use ullage_model::fat::rows::{Bounds, ClassRow, VendorRow, majority};
-use ullage_model::fat::what_if::{WhatIf, WouldBe, WouldMove};
+use ullage_model::fat::rows::{ClassRow, PlacementConstraints, VendorRow, majority};
+use ullage_model::fat::what_if::{PredictedMoves, WhatIf, WhatIfResult};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
-use ullage_model::units::{in_words, money, parse_bytes};
+use ullage_model::units::{format_bytes, money, parse_bytes};
 
 routes! {
     /// Estimates the placement, cost and moves that a change would cause. Nothing is changed.
@@ -45,17 +45,14 @@ routes! {
 }
 
 impl GetWhatIf {
-    /// Returns `bytes` and `rate` as numbers.
-    ///
-    /// # Errors
-    /// If one of them is not a size.
+    /// Returns `bytes` and `rate` as numbers. Fails if either is not a valid size.
     pub fn sizes(&self) -> Result<(u64, Option<u64>), InvalidRequest> {
         let bytes = parse::with("bytes", self.bytes.as_deref(), parse_bytes)?;
         let rate = parse::with("rate", self.rate.as_deref(), parse_bytes)?;
         Ok((bytes.unwrap_or(0), rate))
     }
 
-    /// Returns the class to assume if none has this name, or `None` if the request does not give its copies.
+    /// Returns the class to assume if none has this name, or `None` if the request does not specify `copies`.
     #[must_use]
     pub fn new_class(&self, name: &str) -> Option<ClassRow> {
         self.copies.map(|copies| ClassRow {
@@ -68,7 +65,7 @@ impl GetWhatIf {
             chunk_bytes: CHUNK_BYTES_DEFAULT,
             pieces: 1,
             settings_version: 0,
-            bounds: Bounds::default(),
+            bounds: PlacementConstraints::default(),
         })
     }
 
@@ -104,7 +101,7 @@ impl GetWhatIf {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Estimate {
-    /// The estimate in sentences.
+    /// The estimate as human-readable sentences.
     pub summary: Vec<String>,
     /// The storage class.
     pub class: String,
@@ -112,7 +109,7 @@ pub struct Estimate {
     pub bytes: u64,
     /// The part of `bytes` for which there is no space.
     pub short_bytes: u64,
-    /// The bytes that all copies would occupy.
+    /// The disk space that all copies would occupy, in bytes.
     pub room: u64,
     /// Their cost for 30 days, in millionths of the cluster's currency.
     pub month_micro: u64,
@@ -135,13 +132,13 @@ pub struct EstimatedVendor {
     pub region: String,
     /// Its zone.
     pub zone: String,
-    /// Its price in millionths of the cluster's currency per GiB and month.
+    /// Its price, in millionths of the cluster's currency per GiB-month.
     pub price: u64,
-    /// The bytes that copies of the new data would occupy there.
+    /// The disk space that copies of the new data would occupy on this vendor, in bytes.
     pub room: u64,
     /// Their cost for 30 days, in millionths of the cluster's currency.
     pub month_micro: u64,
-    /// The bytes of existing copies that would move there.
+    /// The bytes of existing copies that would move to this vendor.
     pub moved: u64,
     /// Why the vendor is not eligible, or null if it is.
     pub refused: Option<String>,
@@ -160,7 +157,7 @@ pub struct EstimatedMoves {
     pub seconds: Option<u64>,
     /// The rate that `seconds` assumes.
     pub bytes_per_second: Option<u64>,
-    /// The numbers of chunks that could not get a required copy, by reason.
+    /// The number of chunks for which a required copy could not be placed, by reason.
     pub short: BTreeMap<String, u64>,
     /// Chunks that would be lost if the vendors disappeared without a drain.
     pub sole: u64,
@@ -173,73 +170,81 @@ pub struct EstimatedMoves {
 impl Estimate {
     /// Converts the leader's response to `query`. `rate` is in bytes per second, and must not be 0.
     #[must_use]
-    pub fn new(query: &WhatIf, would_be: WouldBe, rows: &[VendorRow], rate: Option<u64>) -> Self {
+    pub fn new(query: &WhatIf, simulation: WhatIfResult, rows: &[VendorRow], rate: Option<u64>) -> Self {
         let (class, bytes, without) = (&query.class, query.bytes, &query.without);
-        let small = |number: u128| u64::try_from(number).unwrap_or(u64::MAX);
-        let vendor = |(vendor, why): &(VendorId, Option<_>)| {
+        let saturate = |number: u128| u64::try_from(number).unwrap_or(u64::MAX);
+        let vendor = |(vendor, exclusion): &(VendorId, Option<_>)| {
             let row = rows.iter().find(|row| row.vendor == *vendor)?;
-            let held = || would_be.places.iter().filter(|place| place.vendor == *vendor);
-            let moved = would_be.moves.to.iter().find(|(to, _)| to == vendor);
-            let refused = match why {
-                _ if without.contains(vendor) => Some("it leaves".to_owned()),
-                Some((verdict, figure)) => Some(finding_by_rule(*verdict, *figure, class)),
+            let placements = || {
+                simulation
+                    .places
+                    .iter()
+                    .filter(|placement| placement.vendor == *vendor)
+            };
+            let moved = simulation.moves.to.iter().find(|(to, _)| to == vendor);
+            let refused = match exclusion {
+                _ if without.contains(vendor) => Some("assumed to be removed".to_owned()),
+                Some((verdict, figure)) => Some(describe_exclusion(*verdict, *figure, class)),
                 None => None,
             };
-            let place = &row.characteristics;
+            let placement = &row.characteristics;
             Some(EstimatedVendor {
                 vendor: vendor.0,
                 name: row.name.clone(),
-                region: place.region.clone(),
-                zone: place.zone.clone(),
-                price: place.price,
-                room: held().map(|place| place.room).sum(),
-                month_micro: small(held().map(|place| place.month_micro).sum()),
+                region: placement.region.clone(),
+                zone: placement.zone.clone(),
+                price: placement.price,
+                room: placements().map(|placement| placement.room).sum(),
+                month_micro: saturate(placements().map(|placement| placement.month_micro).sum()),
                 moved: moved.map_or(0, |(_, bytes)| *bytes),
                 refused,
             })
         };
-        let vendors: Vec<EstimatedVendor> = would_be.vendors.iter().filter_map(vendor).collect();
-        let (room, month) = vendors.iter().fold((0u64, 0u64), |(room, month), it| {
-            (room.saturating_add(it.room), month.saturating_add(it.month_micro))
+        let vendors: Vec<EstimatedVendor> = simulation.vendors.iter().filter_map(vendor).collect();
+        let (space, month) = vendors.iter().fold((0u64, 0u64), |(space, month), it| {
+            (
+                space.saturating_add(it.room),
+                month.saturating_add(it.month_micro),
+            )
         });
-        let seconds = rate.map(|rate| would_be.moves.bytes / rate);
+        let seconds = rate.map(|rate| simulation.moves.bytes / rate);
         let mut summary = Vec::new();
-        let words = rule(class);
+        let rule_text = describe_rule(class);
         if bytes > 0 {
-            let what = format!("{} in class {} ({words})", in_words(bytes), class.name);
-            let holders = vendors.iter().filter(|it| it.room > 0).count();
-            let taken = format!(
-                "would take {} at {holders} vendors, and cost {} a month",
-                in_words(room),
-                cost(month)
+            let subject = format!("{} in class {} ({rule_text})", format_bytes(bytes), class.name);
+            let vendor_count = vendors.iter().filter(|it| it.room > 0).count();
+            let usage = format!(
+                "would use {} on {vendor_count} vendors and cost {} per month",
+                format_bytes(space),
+                format_cost(month)
             );
-            match bytes.saturating_sub(would_be.short_bytes) {
-                fit if fit == bytes => summary.push(format!("{what} {taken}.")),
-                0 => summary.push(format!("{what} have no room at all.")),
+            match bytes.saturating_sub(simulation.short_bytes) {
+                fit if fit == bytes => summary.push(format!("{subject} {usage}.")),
+                0 => summary.push(format!("{subject} would not fit: no space is available.")),
                 fit => {
                     let all = u128::from(month) * u128::from(bytes) / u128::from(fit);
                     summary.push(format!(
-                    "{what}: there is room for {} of them, which {taken}. At these prices, all would cost {} a month.",
-                    in_words(fit),
-                    cost(small(all))
+                    "{subject}: there is space for only {}, which {usage}. At these prices, the full amount would cost {} per month.",
+                    format_bytes(fit),
+                    format_cost(saturate(all))
                 ));
                 }
             }
         } else {
-            summary.push(format!("Class {}: {words}.", class.name));
+            summary.push(format!("Class {}: {rule_text}.", class.name));
         }
-        summary.extend(moves_in_words(
-            &would_be.moves,
+        summary.extend(describe_moves(
+            &simulation.moves,
             !without.is_empty(),
             rate.zip(seconds),
         ));
-        let moves = would_be.moves;
+        let moves = simulation.moves;
         Self {
             summary,
             class: class.name.clone(),
             bytes,
-            short_bytes: would_be.short_bytes,
-            room,
+            short_bytes: simulation.short_bytes,
+            room: space,
             month_micro: month,
             vendors,
             moves: EstimatedMoves {
@@ -256,53 +261,57 @@ impl Estimate {
     }
 }
 
-/// What would be moved, how long that takes, and what could not be.
-fn moves_in_words(moves: &WouldMove, leaves: bool, speed: Option<(u64, u64)>) -> Vec<String> {
+/// Describes the copies that would be moved, how long that would take, and the copies that could not be
+/// placed.
+fn describe_moves(moves: &PredictedMoves, removes_vendors: bool, speed: Option<(u64, u64)>) -> Vec<String> {
     let about = if moves.all { "" } else { "about " };
-    let mut words = Vec::new();
+    let mut sentences = Vec::new();
     if moves.copies > 0 {
         let time = speed.map_or_else(String::new, |(rate, seconds)| {
-            let time = humantime(Duration::from_secs(seconds));
-            format!(", which takes {time} at {} a second", in_words(rate))
+            let time = format_duration(Duration::from_secs(seconds));
+            format!(", taking {time} at {}/s", format_bytes(rate))
         });
-        words.push(format!(
-            "{about}{} ({}) would be made at {}{time}.",
+        sentences.push(format!(
+            "{about}{} ({}) would be created on {}{time}.",
             count(moves.copies, "copy", "copies"),
-            in_words(moves.bytes),
+            format_bytes(moves.bytes),
             count(moves.to.len() as u64, "other vendor", "other vendors")
         ));
     } else if moves.looked_at > 0 && moves.short.is_empty() {
-        words.push("No copy would have to be moved.".to_owned());
+        sentences.push("No copy would have to be moved.".to_owned());
     }
-    for (why, chunks) in &moves.short {
-        words.push(format!(
-            "{about}{} could not have a copy: {why}.",
+    for (reason, chunks) in &moves.short {
+        sentences.push(format!(
+            "{about}{} could not get a required copy: {reason}.",
             count(*chunks, "chunk", "chunks")
         ));
     }
-    if leaves && moves.sole > 0 {
-        words.push(format!(
-            "{about}{} without another copy that can be read now: drain first, nothing is lost then.",
-            count(moves.sole, "chunk is", "chunks are")
+    if removes_vendors && moves.sole > 0 {
+        sentences.push(format!(
+            "{about}{} no other readable copy: drain first to avoid data loss.",
+            count(moves.sole, "chunk has", "chunks have")
         ));
     }
     if !moves.all {
-        words.push(format!("These are estimates, from {} copies.", moves.looked_at));
+        sentences.push(format!(
+            "These figures are extrapolated from {} copies.",
+            moves.looked_at
+        ));
     }
-    for words in &mut words {
-        if let Some(first) = words.get(..1).map(str::to_ascii_uppercase) {
-            words.replace_range(..1, &first);
+    for sentences in &mut sentences {
+        if let Some(first) = sentences.get(..1).map(str::to_ascii_uppercase) {
+            sentences.replace_range(..1, &first);
         }
     }
-    words
+    sentences
 }
 
-fn count(number: u64, one: &str, more: &str) -> String {
-    format!("{number} {}", if number == 1 { one } else { more })
+fn count(number: u64, singular: &str, plural: &str) -> String {
+    format!("{number} {}", if number == 1 { singular } else { plural })
 }
 
-/// A time as people read it, in its two greatest units.
-fn humantime(time: Duration) -> String {
+/// Formats a duration in at most two units.
+fn format_duration(time: Duration) -> String {
     let seconds = time.as_secs();
     match seconds {
         0..60 => format!("{} s", seconds.max(1)),
@@ -312,8 +321,8 @@ fn humantime(time: Duration) -> String {
     }
 }
 
-/// What something costs, in words.
-fn cost(micro: u64) -> String {
+/// Formats a cost that is given in millionths of the cluster's currency.
+fn format_cost(micro: u64) -> String {
     match micro {
         0 => "nothing".to_owned(),
         _ => money(micro),
@@ -322,39 +331,39 @@ fn cost(micro: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{cost, humantime, moves_in_words};
+    use super::{describe_moves, format_cost, format_duration};
     use std::time::Duration;
-    use ullage_model::fat::what_if::WouldMove;
+    use ullage_model::fat::what_if::PredictedMoves;
     use ullage_model::ids::VendorId;
 
     #[test]
-    fn moves_are_told_in_sentences() {
-        let moves = WouldMove {
+    fn describes_moves_in_sentences() {
+        let moves = PredictedMoves {
             looked_at: 4096,
             all: false,
             copies: 9000,
             bytes: 36 << 30,
             to: vec![(VendorId(1), 36 << 30)],
-            short: vec![("no other vendor has room".to_owned(), 12)],
+            short: vec![("no other vendor has space".to_owned(), 12)],
             sole: 3,
         };
-        let words = moves_in_words(&moves, true, Some((10 << 20, 3686)));
+        let sentences = describe_moves(&moves, true, Some((10 << 20, 3686)));
         assert_eq!(
-            words,
+            sentences,
             [
-                "About 9000 copies (36 GiB) would be made at 1 other vendor, which takes 1 h 1 min at 10 MiB a second.",
-                "About 12 chunks could not have a copy: no other vendor has room.",
-                "About 3 chunks are without another copy that can be read now: drain first, nothing is lost then.",
-                "These are estimates, from 4096 copies.",
+                "About 9000 copies (36 GiB) would be created on 1 other vendor, taking 1 h 1 min at 10 MiB/s.",
+                "About 12 chunks could not get a required copy: no other vendor has space.",
+                "About 3 chunks have no other readable copy: drain first to avoid data loss.",
+                "These figures are extrapolated from 4096 copies.",
             ]
         );
     }
 
     #[test]
-    fn times_and_money_are_read_by_people() {
-        assert_eq!(humantime(Duration::from_secs(90)), "2 min");
-        assert_eq!(humantime(Duration::from_secs(200_000)), "2 days 7 h");
-        assert_eq!(cost(12_345_678), "12.34");
-        assert_eq!(cost(42), "0.000042");
+    fn formats_durations_and_costs() {
+        assert_eq!(format_duration(Duration::from_secs(90)), "2 min");
+        assert_eq!(format_duration(Duration::from_secs(200_000)), "2 days 7 h");
+        assert_eq!(format_cost(12_345_678), "12.34");
+        assert_eq!(format_cost(42), "0.000042");
     }
 }

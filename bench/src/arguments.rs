@@ -1,4 +1,4 @@
-//! The command line.
+//! Command-line arguments of the benchmark.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -9,12 +9,12 @@ use clap::{Args, Parser, Subcommand};
 use ullage_model::units::parse_bytes;
 
 use crate::target::Target;
-use crate::workload::{Spec, Workload, show_size};
+use crate::workload::{Spec, Workload, format_size};
 
-/// Load on S3 endpoints, measured and compared.
+/// Generate load on S3 endpoints, and measure and compare their performance.
 ///
-/// An endpoint is URL[,label=L][,credentials=FILE][,region=R][,bucket=B][,pid=N]...[,data=DIR]; without a
-/// credentials file, keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+/// An endpoint is URL[,label=L][,credentials=FILE][,region=R][,bucket=B][,pid=N]...[,data=DIR]. Without a
+/// credentials file, the keys are read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
 #[derive(Parser)]
 #[command(name = "bench")]
 pub struct Cli {
@@ -24,9 +24,9 @@ pub struct Cli {
 
 #[derive(Subcommand)]
 pub enum Commands {
-    /// One workload on one endpoint.
+    /// Run one workload against one endpoint.
     Run {
-        /// The endpoint.
+        /// The endpoint to measure.
         #[arg(long = "target", value_parser = Target::parse)]
         target: Target,
         #[command(flatten)]
@@ -34,7 +34,7 @@ pub enum Commands {
         #[command(flatten)]
         output: Output,
     },
-    /// One workload on two endpoints in interleaved rounds, with ratios.
+    /// Run one workload against two endpoints in interleaved rounds, and print the ratios.
     Compare {
         #[command(flatten)]
         endpoints: Endpoints,
@@ -43,170 +43,174 @@ pub enum Commands {
         #[command(flatten)]
         output: Output,
     },
-    /// The rows of the published table.
+    /// Run the workloads of the published results table.
     Table {
         #[command(flatten)]
         endpoints: Endpoints,
-        /// Only these rows, by name.
+        /// Run only the rows with these names.
         #[arg(long, value_delimiter = ',')]
         rows: Vec<String>,
-        /// Seconds of each run.
+        /// Duration of each run, in seconds.
         #[arg(long, default_value_t = 5)]
         seconds: u64,
-        /// Client threads.
+        /// Number of client threads.
         #[arg(long, default_value_t = 2)]
         threads: usize,
-        /// Check every byte, length and ETag.
+        /// Verify every byte, length and ETag.
         #[arg(long)]
         verify: bool,
         #[command(flatten)]
         output: Output,
     },
-    /// Rows of the table on a cluster of processes, three metadata nodes, three vendors of one device each, one
-    /// gateway and three copies, beside a Garage of three nodes with replication 3.
+    /// Run rows of the table against a multi-process cluster (three metadata nodes, three vendors with one
+    /// device each, one gateway, three copies), and compare with a three-node Garage cluster with replication
+    /// factor 3.
     Cluster {
-        /// Where both keep their data.
+        /// Data directory for both clusters.
         #[arg(long)]
         directory: PathBuf,
-        /// The Garage binary; without it Ullage is measured alone.
+        /// Path of the Garage binary. If omitted, only Ullage is measured.
         #[arg(long)]
         garage: Option<PathBuf>,
-        /// Garage syncs as Ullage always does.
+        /// Enable fsync in Garage. Ullage always uses fsync.
         #[arg(long)]
         garage_fsync: bool,
-        /// These rows, by name.
+        /// Names of the rows to run.
         #[arg(
             long,
             value_delimiter = ',',
             default_value = "put-4k,get-4k,put-1m,get-1m,put-16m,get-16m"
         )]
         rows: Vec<String>,
-        /// Rounds.
+        /// Number of rounds.
         #[arg(long, default_value_t = 3)]
         rounds: u32,
-        /// Seconds of each run.
+        /// Duration of each run, in seconds.
         #[arg(long, default_value_t = 5)]
         seconds: u64,
-        /// Client threads.
+        /// Number of client threads.
         #[arg(long, default_value_t = 2)]
         threads: usize,
         #[command(flatten)]
         output: Output,
     },
-    /// Commits and linearizable reads of three metadata nodes, beside three of etcd.
+    /// Measure commits and linearizable reads on three metadata nodes, and compare with three etcd nodes.
     Commits {
-        /// Where both keep their data.
+        /// Data directory for both clusters.
         #[arg(long)]
         directory: PathBuf,
-        /// The etcd binary.
+        /// Path of the etcd binary.
         #[arg(long, default_value = "/usr/bin/etcd")]
         etcd: PathBuf,
-        /// Only one of the two.
+        /// Measure only one of the two services.
         #[arg(long, value_enum)]
         only: Option<Only>,
-        /// Seconds of each run.
+        /// Duration of each run, in seconds.
         #[arg(long, default_value_t = 5)]
         seconds: u64,
-        /// Rounds of each row.
+        /// Number of rounds per row.
         #[arg(long, default_value_t = 3)]
         rounds: u32,
-        /// Client threads.
+        /// Number of client threads.
         #[arg(long, default_value_t = 2)]
         threads: usize,
-        /// Only rows with these numbers of clients.
+        /// Run only the rows with these client counts.
         #[arg(long, value_delimiter = ',')]
         clients: Vec<usize>,
-        /// Milliseconds that strace makes each sync of every node take longer; then there is one row, of 64 clients.
+        /// Use strace to delay every fsync on every node by this many milliseconds. Runs a single row, with
+        /// 64 clients.
         #[arg(long)]
         slow_sync: Option<u64>,
-        /// JSON for programs instead of a table.
+        /// Print JSON instead of a table.
         #[arg(long)]
         json: bool,
     },
-    /// What a snapshot of three metadata nodes costs, and giving it to a fourth that has nothing.
+    /// Measure the cost of building a snapshot on three metadata nodes and transferring it to a fourth, empty
+    /// node.
     Snapshot {
-        /// Where they keep their data.
+        /// Data directory for the nodes.
         #[arg(long)]
         directory: PathBuf,
-        /// Objects of 300 bytes, kept in the FAT itself.
+        /// Number of 300-byte objects to store inline in the FAT.
         #[arg(long, default_value_t = 2_000_000)]
         keys: u64,
-        /// Client threads.
+        /// Number of client threads.
         #[arg(long, default_value_t = 2)]
         threads: usize,
-        /// JSON for programs instead of text.
+        /// Print JSON instead of text.
         #[arg(long)]
         json: bool,
     },
-    /// What clients notice while a lost vendor's copies are made again, and how fast that goes without clients: on a
-    /// cluster of five vendors, of which two die.
+    /// Measure client latency while a lost vendor's chunks are re-replicated, and the repair rate without
+    /// client load. Uses a cluster of five vendors and kills two of them.
     Upkeep {
-        /// Where the cluster keeps its data.
+        /// Data directory for the cluster.
         #[arg(long)]
         directory: PathBuf,
-        /// Bytes stored before, in objects of 16 MiB, two copies each.
+        /// Amount of data to store first, as 16 MiB objects with two copies each.
         #[arg(long, default_value = "4GiB", value_parser = parse_bytes)]
         size: u64,
-        /// Seconds for which clients are measured while nothing else goes on.
+        /// Duration of the baseline measurement, with no repair running, in seconds.
         #[arg(long, default_value_t = 15)]
         seconds: u64,
-        /// JSON for programs instead of text.
+        /// Print JSON instead of text.
         #[arg(long)]
         json: bool,
     },
-    /// Writes and reads through vendors on emulated Internet lines; fails if a goal is missed. Needs root. Measures the
-    /// binary that ULLAGE_BIN names, or the one beside this program.
+    /// Measure writes and reads with vendors on emulated Internet links, and fail if a goal is missed.
+    /// Requires root. Measures the binary at ULLAGE_BIN, or the one in this program's directory.
     Lines(Lines),
-    /// What the disk can do: append and fdatasync at the table's sizes.
+    /// Measure raw disk performance: append and fdatasync at the table's object sizes.
     Disk {
-        /// A directory on that disk.
+        /// A directory on the disk to measure.
         #[arg(long)]
         directory: PathBuf,
         #[command(flatten)]
         output: Output,
     },
-    /// A plain HTTP server from memory, as an upper bound; runs until it is stopped.
+    /// Run a plain in-memory HTTP server until interrupted, as an upper bound for comparison.
     Bound {
-        /// Where to listen.
+        /// Address to listen on.
         #[arg(long, default_value = "127.0.0.1:9999")]
         listen: SocketAddr,
-        /// Seed of the bodies, as in `run --seed`.
+        /// Seed for the object contents, as in `run --seed`.
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
-    /// Time from starting a server to its first answer; the server is stopped each time.
+    /// Measure the time from starting a server to its first response. The server is stopped after each round.
     Start {
-        /// Address that answers once the server is up.
+        /// Address on which the server listens.
         #[arg(long)]
         address: SocketAddr,
-        /// How often.
+        /// Number of rounds.
         #[arg(long, default_value_t = 5)]
         rounds: u32,
-        /// The command that starts it, after `--`.
+        /// The command that starts the server, after `--`.
         #[arg(last = true, required = true)]
         command: Vec<String>,
     },
-    /// Bytes on disk per user byte after putting many objects; they are left there.
+    /// Upload many objects and measure disk usage per byte of user data. The objects are not deleted
+    /// afterwards.
     DiskRatio {
-        /// The endpoint, with data=.
+        /// The endpoint to measure. Must include data=DIR.
         #[arg(long = "target", value_parser = Target::parse)]
         target: Target,
-        /// Objects.
+        /// Number of objects.
         #[arg(long, default_value_t = 1_000_000)]
         objects: u64,
-        /// Size of each.
+        /// Size of each object.
         #[arg(long, default_value = "4KiB", value_parser = parse_bytes)]
         size: u64,
-        /// Connections.
+        /// Number of connections.
         #[arg(long, default_value_t = 64)]
         connections: usize,
     },
 }
 
-/// A metadata service.
+/// The metadata service to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Only {
-    /// Ullage's.
+    /// Ullage's metadata service.
     Ullage,
     /// etcd.
     Etcd,
@@ -220,79 +224,81 @@ pub struct Endpoints {
     /// The second endpoint.
     #[arg(long, value_parser = Target::parse)]
     pub b: Option<Target>,
-    /// Rounds.
+    /// Number of rounds.
     #[arg(long, default_value_t = 3)]
     pub rounds: u32,
-    /// Leave the objects.
+    /// Do not delete the objects afterwards.
     #[arg(long)]
     pub keep: bool,
 }
 
 #[derive(Args)]
 pub struct Lines {
-    /// Run only these: 100-20, 100-10, 50-5, 20-2, 10-1 (Mbit/s to and from each vendor), unequal, nat, gigabit.
+    /// Run only these scenarios: 100-20, 100-10, 50-5, 20-2, 10-1 (Mbit/s to and from each vendor), unequal,
+    /// nat, gigabit.
     #[arg(long, value_delimiter = ',')]
     pub scenarios: Vec<String>,
-    /// Rounds of each scenario, each on a new cluster.
+    /// Number of rounds per scenario. Each round starts a new cluster.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub rounds: u32,
     /// The size of each object [default: 8MiB; 1GiB for gigabit].
     #[arg(long, value_parser = parse_bytes)]
     pub size: Option<u64>,
-    /// Measure the scenarios' lines with plain TCP instead of Ullage.
+    /// Measure the scenarios' network links with plain TCP instead of Ullage.
     #[arg(long)]
     pub plain_tcp: bool,
 }
 
 #[derive(Args)]
 pub struct Output {
-    /// JSON for programs instead of a table.
+    /// Print JSON instead of a table.
     #[arg(long)]
     pub json: bool,
-    /// Directory on whose disk the bounds are measured; the first endpoint's data directory by default.
+    /// A directory on the disk whose raw performance is measured. Defaults to the first endpoint's data
+    /// directory.
     #[arg(long)]
     pub disk_directory: Option<PathBuf>,
 }
 
 #[derive(Args)]
 pub struct Load {
-    /// The operation.
+    /// The type of operation to run.
     #[arg(long, value_enum)]
     workload: Workload,
     /// Object size.
     #[arg(long, default_value = "4KiB", value_parser = parse_bytes)]
     size: u64,
-    /// Connections, each with one request in flight.
+    /// Number of connections, each with one request in flight.
     #[arg(long, default_value_t = 64)]
     connections: usize,
-    /// Client threads.
+    /// Number of client threads.
     #[arg(long, default_value_t = 2)]
     threads: usize,
-    /// Seconds at most.
+    /// Maximum duration, in seconds.
     #[arg(long, default_value_t = 5)]
     seconds: u64,
-    /// Operations at most.
+    /// Maximum number of operations.
     #[arg(long)]
     count: Option<u64>,
-    /// Objects prepared for get, head, mixed, range, list and delete.
+    /// Number of objects to upload beforehand for get, head, mixed, range, list and delete.
     #[arg(long, default_value_t = 1_000)]
     keys: u64,
-    /// Length of a range.
+    /// Size of each range read.
     #[arg(long, default_value = "64KiB", value_parser = parse_bytes)]
     range: u64,
-    /// Length of a part.
+    /// Size of each part of a multipart upload.
     #[arg(long, default_value = "16MiB", value_parser = parse_bytes)]
     part: u64,
-    /// Parts of one upload in flight.
+    /// Number of parts in flight per upload.
     #[arg(long, default_value_t = 4)]
     parts_in_flight: usize,
-    /// Keys per listed page.
+    /// Number of keys per listing page.
     #[arg(long, default_value_t = 1_000)]
     page: u32,
-    /// Check every byte, length and ETag.
+    /// Verify every byte, length and ETag.
     #[arg(long)]
     verify: bool,
-    /// Start of all randomness and contents.
+    /// Seed for all random choices and object contents.
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
@@ -301,7 +307,7 @@ impl Load {
     pub fn spec(&self) -> anyhow::Result<Spec> {
         ensure!(
             self.connections > 0 && self.parts_in_flight > 0 && self.part > 0,
-            "nothing to do with 0 connections or parts"
+            "--connections, --parts-in-flight and --part must be greater than 0"
         );
         let mut spec = Spec::new(self.workload, self.size, self.connections);
         spec.threads = self.threads;
@@ -321,7 +327,7 @@ impl Load {
         format!(
             "{}-{}",
             self.workload.name(),
-            show_size(self.size).replace(' ', "")
+            format_size(self.size).replace(' ', "")
         )
     }
 }

@@ -1,35 +1,31 @@
-//! Two endpoints in interleaved rounds: the machine drifts, so only figures of the same minute compare.
+//! Compares two endpoints in interleaved rounds. The machine's performance drifts, so only results from the
+//! same minute are comparable.
 
 use serde::Serialize;
 
-use crate::run::Prepared;
+use crate::run::PreparedWorkload;
 use crate::stats::{Summary, median};
 use crate::target::Target;
 use crate::workload::{Spec, Workload};
 
-/// The rounds of one workload.
+/// The results of all rounds of one workload.
 #[derive(Clone, Debug, Serialize)]
 pub struct Comparison {
-    /// The row's name.
     pub name: String,
-    /// The run.
     pub spec: Spec,
-    /// The goal in words, where the row has one.
+    /// A description of the goal, if the row has one.
     pub goal: Option<String>,
-    /// Rounds of the first endpoint.
+    /// The results of the first endpoint, by round.
     pub a: Vec<Summary>,
-    /// Rounds of the second, if there is one.
+    /// The results of the second endpoint. Empty if there is none.
     pub b: Vec<Summary>,
-    /// Rate of the first by that of the second, round by round.
+    /// The first endpoint's rate divided by the second's, for each round.
     pub ratios: Vec<f64>,
 }
 
 impl Comparison {
-    /// Measures both endpoints in turn; who begins alternates. Objects are removed at the end unless
-    /// `keep` is set.
-    ///
-    /// # Errors
-    /// If a run cannot be made.
+    /// Measures both endpoints in each round, alternating which goes first. Deletes the objects at the end
+    /// unless `keep` is set.
     pub fn measure(
         name: &str,
         a: &Target,
@@ -38,8 +34,10 @@ impl Comparison {
         rounds: u32,
         keep: bool,
     ) -> anyhow::Result<Self> {
-        let mut first = Prepared::new(a, spec, name)?;
-        let mut second = b.map(|target| Prepared::new(target, spec, name)).transpose()?;
+        let mut first = PreparedWorkload::new(a, spec, name)?;
+        let mut second = b
+            .map(|target| PreparedWorkload::new(target, spec, name))
+            .transpose()?;
         let mut result = Self {
             name: name.to_owned(),
             spec: spec.clone(),
@@ -79,13 +77,13 @@ impl Comparison {
         Ok(result)
     }
 
-    /// The median ratio, if two endpoints were compared.
+    /// Returns the median ratio, if two endpoints were compared.
     #[must_use]
     pub fn ratio(&self) -> Option<f64> {
         (!self.ratios.is_empty()).then(|| median(&self.ratios))
     }
 
-    /// Whether the rate is told in bytes: for large bodies.
+    /// Returns whether the rate is reported in bytes per second, as it is for large objects.
     #[must_use]
     pub fn in_bytes(&self) -> bool {
         let moves_bodies = matches!(

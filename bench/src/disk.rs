@@ -1,4 +1,5 @@
-//! The bounds of the machine's disk, printed beside every result: they move from host to host.
+//! Measures the raw performance of the machine's disk. It varies between hosts, so it is printed with every
+//! result.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -10,48 +11,42 @@ use serde::Serialize;
 use ullage_integration::content::Content;
 use ullage_integration::latencies::Latencies;
 
-/// The most bytes written for one measurement.
-const BYTES: u64 = 512 << 20;
+/// The maximum number of bytes written for one measurement.
+const MAX_BYTES: u64 = 512 << 20;
 
-/// Appending and syncing one size, one thread.
+/// Single-threaded append and fdatasync performance at one write size.
 #[derive(Clone, Debug, Serialize)]
-pub struct DiskBound {
-    /// Bytes of each write.
+pub struct DiskBaseline {
     pub write_bytes: u64,
-    /// Median of write and fdatasync together, in seconds.
+    /// The median duration of a write and its fdatasync.
     pub p50_seconds: f64,
-    /// Writes per second.
     pub writes_per_second: f64,
-    /// Bytes per second.
     pub bytes_per_second: f64,
 }
 
-/// Measures appends of each size to a fresh file, each followed by fdatasync.
-///
-/// # Errors
-/// If the directory cannot be written to.
-pub fn measure(directory: &Path, sizes: &[u64], time: Duration) -> anyhow::Result<Vec<DiskBound>> {
+/// Measures appends of each size to a new file, with an fdatasync after each.
+pub fn measure(directory: &Path, sizes: &[u64], time: Duration) -> anyhow::Result<Vec<DiskBaseline>> {
     sizes
         .iter()
         .map(|size| measure_one(directory, *size, time))
         .collect()
 }
 
-fn measure_one(directory: &Path, size: u64, time: Duration) -> anyhow::Result<DiskBound> {
+fn measure_one(directory: &Path, size: u64, time: Duration) -> anyhow::Result<DiskBaseline> {
     let mut file = tempfile_in(directory)?;
     let bytes = Content::new(3, "disk", size).to_vec();
     let mut latencies = Latencies::default();
     let mut writes = 0_u64;
-    let begun = Instant::now();
-    while begun.elapsed() < time && writes * size < BYTES {
+    let started = Instant::now();
+    while started.elapsed() < time && writes * size < MAX_BYTES {
         let start = Instant::now();
         file.write_all(&bytes).context("write")?;
         file.sync_data().context("fdatasync")?;
         latencies.record(start.elapsed());
         writes += 1;
     }
-    let seconds = begun.elapsed().as_secs_f64();
-    Ok(DiskBound {
+    let seconds = started.elapsed().as_secs_f64();
+    Ok(DiskBaseline {
         write_bytes: size,
         p50_seconds: latencies.quantile(0.5).as_secs_f64(),
         writes_per_second: writes as f64 / seconds,
@@ -60,5 +55,6 @@ fn measure_one(directory: &Path, size: u64, time: Duration) -> anyhow::Result<Di
 }
 
 fn tempfile_in(directory: &Path) -> anyhow::Result<File> {
-    tempfile::tempfile_in(directory).with_context(|| format!("make a file in {}", directory.display()))
+    tempfile::tempfile_in(directory)
+        .with_context(|| format!("cannot create a file in {}", directory.display()))
 }

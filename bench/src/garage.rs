@@ -1,5 +1,5 @@
-//! A Garage of three nodes with replication 3 on loopback, from a binary given by its path: what Ullage's
-//! cluster of three vendors and three copies is compared with.
+//! Runs a three-node Garage cluster with replication factor 3 on loopback, from a given binary. It is the
+//! comparison for an Ullage cluster with three vendors and three copies.
 
 use std::fs::File;
 use std::net::SocketAddr;
@@ -14,14 +14,13 @@ use ullage_integration::credentials::Credentials;
 use crate::commits::etcd::free_ports;
 use crate::target::Target;
 
-/// Nodes, and copies of everything.
+/// The number of nodes, which is also the replication factor.
 const NODES: usize = 3;
-/// How long the nodes may take to answer.
-const START: Duration = Duration::from_secs(60);
-/// The bucket that is measured.
+/// How long to wait for a node to respond after it starts.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 const BUCKET: &str = "bench";
 
-/// A running cluster. Its processes end, and its files go, when it is dropped.
+/// A running cluster. Dropping it kills the processes and deletes their files.
 pub struct Garage {
     program: PathBuf,
     nodes: Vec<Child>,
@@ -31,17 +30,14 @@ pub struct Garage {
 }
 
 impl Garage {
-    /// Starts three nodes with data below `directory`; `fsync`: they sync metadata and data as Ullage always
-    /// does.
-    ///
-    /// # Errors
-    /// If a node or one of the commands that set the cluster up fails; what it printed is part of the error.
+    /// Starts three nodes with their data under `directory`. With `fsync`, they sync metadata and data, as
+    /// Ullage always does. If a setup command fails, the error includes its output.
     pub fn start(program: &Path, directory: &Path, fsync: bool) -> anyhow::Result<Self> {
-        std::fs::create_dir_all(directory).context("make the directory")?;
+        std::fs::create_dir_all(directory).context("cannot create the data directory")?;
         let directory = tempfile::Builder::new()
             .prefix("garage-")
             .tempdir_in(directory)
-            .context("make a directory")?;
+            .context("cannot create a temporary directory")?;
         let ports = free_ports(2 * NODES)?;
         let hexadecimal = |bytes: usize| hex::encode((0..bytes).map(|_| rand::random()).collect::<Vec<u8>>());
         let mut garage = Self {
@@ -62,24 +58,24 @@ impl Garage {
                 &secret,
                 fsync,
             );
-            std::fs::write(garage.settings(at), settings).context("write settings")?;
-            let log =
-                File::create(garage.directory.path().join(format!("{at}.log"))).context("make a log")?;
+            std::fs::write(garage.settings(at), settings).context("cannot write Garage's configuration")?;
+            let log = File::create(garage.directory.path().join(format!("{at}.log")))
+                .context("cannot create Garage's log file")?;
             let node = garage
                 .command(at)
                 .arg("server")
                 .stdin(Stdio::null())
-                .stdout(log.try_clone().context("share the log")?)
+                .stdout(log.try_clone().context("cannot duplicate the log file handle")?)
                 .stderr(log)
                 .spawn()
-                .with_context(|| format!("start {}", program.display()))?;
+                .with_context(|| format!("cannot start {}", program.display()))?;
             garage.nodes.push(node);
         }
         garage.set_up()?;
         Ok(garage)
     }
 
-    /// The endpoint to be measured: the first node.
+    /// Returns the endpoint to measure, which is the first node.
     #[must_use]
     pub fn target(&self) -> Target {
         Target {
@@ -94,7 +90,7 @@ impl Garage {
         }
     }
 
-    /// Connects the nodes, gives each a zone of its own, and makes key and bucket.
+    /// Connects the nodes, assigns each its own zone, and creates the access key and the bucket.
     fn set_up(&mut self) -> anyhow::Result<()> {
         let mut names = Vec::new();
         for at in 0..NODES {
@@ -104,7 +100,9 @@ impl Garage {
             self.run(&["node", "connect", name])?;
         }
         for (at, name) in names.iter().enumerate() {
-            let id = name.get(..16).with_context(|| format!("{name:?} is no node"))?;
+            let id = name
+                .get(..16)
+                .with_context(|| format!("invalid Garage node name {name:?}"))?;
             self.run(&["layout", "assign", "-z", &format!("zone-{at}"), "-c", "50G", id])?;
         }
         self.run(&["layout", "apply", "--version", "1"])?;
@@ -121,20 +119,23 @@ impl Garage {
         Ok(())
     }
 
-    /// The node's own name, `ID@ADDRESS`, once it answers.
+    /// Waits until the node responds, and returns its name as `ID@ADDRESS`.
     fn wait_for_node(&mut self, at: usize) -> anyhow::Result<String> {
-        let until = Instant::now() + START;
+        let deadline = Instant::now() + START_TIMEOUT;
         loop {
-            let asked = self
+            let result = self
                 .run_at(at, &["status"])
                 .and_then(|_| self.run_at(at, &["node", "id", "-q"]));
-            match asked {
+            match result {
                 Ok(name) => return Ok(name.trim().to_owned()),
-                Err(error) if Instant::now() >= until => return Err(error),
+                Err(error) if Instant::now() >= deadline => return Err(error),
                 Err(_) => {}
             }
-            if let Some(status) = self.nodes[at].try_wait().context("look at garage")? {
-                bail!("garage ended: {status}");
+            if let Some(status) = self.nodes[at]
+                .try_wait()
+                .context("cannot check whether garage is running")?
+            {
+                bail!("garage exited: {status}");
             }
             std::thread::sleep(Duration::from_millis(100));
         }
@@ -155,7 +156,11 @@ impl Garage {
     }
 
     fn run_at(&self, at: usize, arguments: &[&str]) -> anyhow::Result<String> {
-        let output = self.command(at).args(arguments).output().context("run garage")?;
+        let output = self
+            .command(at)
+            .args(arguments)
+            .output()
+            .context("cannot run garage")?;
         ensure!(
             output.status.success(),
             "garage {}: {}",
@@ -169,7 +174,7 @@ impl Garage {
 impl Drop for Garage {
     fn drop(&mut self) {
         for node in &mut self.nodes {
-            // It may have ended already; either way it is gone after the wait.
+            // The process may have exited already. Either way, it is gone after the wait.
             let _ = node.kill();
             let _ = node.wait();
         }

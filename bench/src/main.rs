@@ -1,24 +1,25 @@
-//! The benchmark: a load generator for S3 that is cheap on the client side, rounds that compare two
-//! endpoints, the rows of the published table, and the bounds of the machine printed beside them.
+//! The benchmark: an S3 load generator with low client overhead. It compares two endpoints in interleaved
+//! rounds, runs the workloads of the published table, and prints the machine's own limits alongside the
+//! results.
 //!
-//! Requests are signed with `UNSIGNED-PAYLOAD` over plain HTTP; sockets have `TCP_NODELAY`, and
-//! `TCP_QUICKACK` is set again before each response, since some servers otherwise wait 40 ms for a
-//! delayed acknowledgement and a comparison would flatter the others.
+//! Requests are signed with `UNSIGNED-PAYLOAD` and sent over plain HTTP. Sockets use `TCP_NODELAY`, and
+//! `TCP_QUICKACK` is set again before each response. Otherwise some servers wait 40 ms for a delayed ACK,
+//! which would skew a comparison against them.
 
 mod arguments;
-mod bound;
+mod baseline_server;
+mod client;
 mod commits;
 mod compare;
 mod disk;
 mod garage;
-mod lane;
-mod lines;
+mod links;
+mod repair;
 mod report;
 mod run;
 mod stats;
 mod table;
 mod target;
-mod upkeep;
 mod workload;
 
 use std::net::SocketAddr;
@@ -33,17 +34,17 @@ use ullage_integration::daemon::showing_logs_of_failures;
 use ullage_integration::process::disk_bytes;
 
 use arguments::{Cli, Commands, Endpoints, Lines, Only, Output};
-use bound::Bound;
+use baseline_server::BaselineServer;
 use compare::Comparison;
 use garage::Garage;
-use lines::plain_tcp;
-use lines::report::Outcome;
-use lines::scenario::Scenario;
-use report::{Report, show_time};
-use run::Prepared;
+use links::plain_tcp;
+use links::report::Outcome;
+use links::scenario::Scenario;
+use report::{Report, format_time};
+use run::PreparedWorkload;
 use stats::median;
 use target::Target;
-use workload::{Spec, Workload, show_size};
+use workload::{Spec, Workload, format_size};
 
 fn main() -> anyhow::Result<()> {
     let command = Cli::parse().command;
@@ -87,16 +88,17 @@ fn run(command: Commands) -> anyhow::Result<()> {
             threads,
             output,
         } => {
-            std::fs::create_dir_all(&directory).context("make the directory")?;
-            // What is compared must lie on one disk. An error means that the directory was set before.
+            std::fs::create_dir_all(&directory).context("cannot create the data directory")?;
+            // Both systems must store their data on the same disk. An error only means that the directory was
+            // already set.
             let _ = tempfile::env::override_temp_dir(&directory);
-            let runtime = tokio::runtime::Runtime::new().context("start a runtime")?;
+            let runtime = tokio::runtime::Runtime::new().context("cannot start the Tokio runtime")?;
             let mut cluster = runtime.block_on(Cluster::start(three_vendors()))?;
             let garage = garage
                 .map(|program| Garage::start(&program, &directory, garage_fsync))
                 .transpose()?;
             let endpoints = Endpoints {
-                a: Target::of_cluster(&mut cluster)?,
+                a: Target::from_cluster(&mut cluster)?,
                 b: garage.as_ref().map(Garage::target),
                 rounds,
                 keep: false,
@@ -113,12 +115,12 @@ fn run(command: Commands) -> anyhow::Result<()> {
             seconds,
             json,
         } => {
-            std::fs::create_dir_all(&directory).context("make the directory")?;
-            // An error means that the directory was set before.
+            std::fs::create_dir_all(&directory).context("cannot create the data directory")?;
+            // An error only means that the directory was already set.
             let _ = tempfile::env::override_temp_dir(&directory);
-            let runtime = tokio::runtime::Runtime::new().context("start a runtime")?;
+            let runtime = tokio::runtime::Runtime::new().context("cannot start the Tokio runtime")?;
             let measured =
-                runtime.block_on(upkeep::measure(&directory, size, Duration::from_secs(seconds)))?;
+                runtime.block_on(repair::measure(&directory, size, Duration::from_secs(seconds)))?;
             match json {
                 true => println!("{}", serde_json::to_string_pretty(&measured)?),
                 false => print!("{}", measured.text()),
@@ -156,7 +158,10 @@ fn run(command: Commands) -> anyhow::Result<()> {
         } => {
             let report = runtime(threads)?.block_on(commits::snapshot::measure(&directory, keys))?;
             match json {
-                true => println!("{}", serde_json::to_string_pretty(&report).context("write JSON")?),
+                true => println!(
+                    "{}",
+                    serde_json::to_string_pretty(&report).context("cannot serialize the report as JSON")?
+                ),
                 false => println!("{}", report.text()),
             }
             Ok(())
@@ -170,11 +175,12 @@ fn run(command: Commands) -> anyhow::Result<()> {
             finish(&output, None, Vec::new())
         }
         Commands::Bound { listen, seed } => {
-            let runtime = tokio::runtime::Runtime::new().context("start a runtime")?;
+            let runtime = tokio::runtime::Runtime::new().context("cannot start the Tokio runtime")?;
             runtime.block_on(async {
-                let bound = Bound::start(listen, bound::Options { seed, etags: false }).await?;
-                println!("listening on http://{}", bound.address);
-                tokio::signal::ctrl_c().await.context("wait for the end")
+                let server =
+                    BaselineServer::start(listen, baseline_server::Options { seed, etags: false }).await?;
+                println!("listening on http://{}", server.address);
+                tokio::signal::ctrl_c().await.context("cannot wait for Ctrl-C")
             })
         }
         Commands::Start {
@@ -191,7 +197,7 @@ fn run(command: Commands) -> anyhow::Result<()> {
     }
 }
 
-/// Three vendors of one device each, and three copies.
+/// Three vendors with one device each, and three copies of each chunk.
 fn three_vendors() -> Plan {
     let agent = AgentPlan {
         devices: 1,
@@ -219,7 +225,7 @@ fn measure_table(
         let known: Vec<&str> = rows.iter().map(|row| row.name).collect();
         ensure!(
             known.contains(&name.as_str()),
-            "no row {name}; there are {}",
+            "unknown row {name}; choose from {}",
             known.join(", ")
         );
     }
@@ -251,7 +257,10 @@ fn finish(output: &Output, data: Option<&Path>, rows: Vec<Comparison>) -> anyhow
         rows,
     };
     if output.json {
-        println!("{}", serde_json::to_string_pretty(&report).context("write JSON")?);
+        println!(
+            "{}",
+            serde_json::to_string_pretty(&report).context("cannot serialize the report as JSON")?
+        );
     } else {
         println!("{}", report.table());
     }
@@ -270,13 +279,16 @@ fn runtime(threads: usize) -> anyhow::Result<tokio::runtime::Runtime> {
         .worker_threads(threads.max(1))
         .enable_all()
         .build()
-        .context("start a runtime")
+        .context("cannot start the Tokio runtime")
 }
 
 fn measure_commits(options: &commits::Options, threads: usize, json: bool) -> anyhow::Result<()> {
     let report = runtime(threads)?.block_on(commits::measure(options))?;
     match json {
-        true => println!("{}", serde_json::to_string_pretty(&report).context("write JSON")?),
+        true => println!(
+            "{}",
+            serde_json::to_string_pretty(&report).context("cannot serialize the report as JSON")?
+        ),
         false => println!("{}", report.table()),
     }
     Ok(())
@@ -285,12 +297,12 @@ fn measure_commits(options: &commits::Options, threads: usize, json: bool) -> an
 async fn measure_lines(options: &Lines) -> anyhow::Result<()> {
     let scenarios = Scenario::select(&options.scenarios)?;
     if let Some(reason) = Placement::Namespaces.unavailable() {
-        bail!("cannot emulate lines: {reason}");
+        bail!("cannot emulate network links: {reason}");
     }
     if options.plain_tcp {
         println!("{}", plain_tcp::TABLE_HEADING);
         let mut measured = Vec::new();
-        for line in scenarios.iter().flat_map(Scenario::distinct_lines) {
+        for line in scenarios.iter().flat_map(Scenario::distinct_links) {
             if !measured.contains(&line) {
                 println!("{}", plain_tcp::table_row(line).await?);
                 measured.push(line);
@@ -298,13 +310,13 @@ async fn measure_lines(options: &Lines) -> anyhow::Result<()> {
         }
         return Ok(());
     }
-    println!("{}", lines::report::TABLE_HEADING);
+    println!("{}", links::report::TABLE_HEADING);
     let (mut missed, mut requests_failed) = (Vec::new(), false);
     for mut scenario in scenarios {
         scenario.object_bytes = options.size.unwrap_or(scenario.object_bytes);
         let mut rounds = Vec::new();
         for _ in 0..options.rounds {
-            rounds.push(lines::measure(&scenario).await.context(scenario.name)?);
+            rounds.push(links::measure(&scenario).await.context(scenario.name)?);
         }
         let outcome = Outcome { scenario, rounds };
         println!("{}", outcome.table_row());
@@ -313,11 +325,11 @@ async fn measure_lines(options: &Lines) -> anyhow::Result<()> {
             missed.push(outcome.scenario.name);
         }
     }
-    let complaint = format!("goals were missed in {}", missed.join(", "));
-    // An error also prints the services' logs, which help only if a request failed.
-    ensure!(!requests_failed, complaint);
+    let message = format!("these scenarios missed their goals: {}", missed.join(", "));
+    // Returning an error also prints the services' logs, which are only useful if a request failed.
+    ensure!(!requests_failed, message);
     if !missed.is_empty() {
-        eprintln!("{complaint}");
+        eprintln!("{message}");
         std::process::exit(1);
     }
     Ok(())
@@ -325,32 +337,32 @@ async fn measure_lines(options: &Lines) -> anyhow::Result<()> {
 
 fn measure_start(address: SocketAddr, rounds: u32, command: &[String]) -> anyhow::Result<()> {
     let Some((program, arguments)) = command.split_first() else {
-        bail!("no command")
+        bail!("no server command was given")
     };
     let mut times = Vec::new();
     for round in 0..rounds {
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut child = Command::new(program)
             .args(arguments)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
-            .with_context(|| format!("start {program}"))?;
-        let answered = wait_answer(address, begun + Duration::from_secs(60), &mut child);
-        let time = begun.elapsed();
-        child.kill().context("stop the server")?;
-        child.wait().context("wait for the server")?;
-        answered?;
-        println!("round {}: {}", round + 1, show_time(time.as_secs_f64()));
+            .with_context(|| format!("cannot start {program}"))?;
+        let responded = wait_for_response(address, started + Duration::from_secs(60), &mut child);
+        let time = started.elapsed();
+        child.kill().context("cannot stop the server")?;
+        child.wait().context("cannot wait for the server to exit")?;
+        responded?;
+        println!("round {}: {}", round + 1, format_time(time.as_secs_f64()));
         times.push(time.as_secs_f64());
     }
-    println!("median: {}", show_time(median(&times)));
+    println!("median: {}", format_time(median(&times)));
     Ok(())
 }
 
-/// Waits for any HTTP answer: a refusal for lack of a signature is one too.
-fn wait_answer(
+/// Waits for any HTTP response other than 503. A rejection of the unsigned request counts as a response.
+fn wait_for_response(
     address: SocketAddr,
     deadline: Instant,
     child: &mut std::process::Child,
@@ -358,37 +370,43 @@ fn wait_answer(
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .context("start a runtime")?;
+        .context("cannot start the Tokio runtime")?;
     loop {
         let status = runtime.block_on(ullage_integration::http1::http_status(address, "/"));
         if status.is_ok_and(|status| status != 503) {
             return Ok(());
         }
         ensure!(
-            child.try_wait().context("look at the server")?.is_none(),
-            "the server ended before it answered"
+            child
+                .try_wait()
+                .context("cannot check whether the server is running")?
+                .is_none(),
+            "the server exited before it responded"
         );
-        ensure!(Instant::now() < deadline, "the server did not answer");
+        ensure!(
+            Instant::now() < deadline,
+            "timed out waiting for the server to respond"
+        );
         std::thread::sleep(Duration::from_millis(1));
     }
 }
 
 fn disk_ratio(target: &Target, objects: u64, size: u64, connections: usize) -> anyhow::Result<()> {
-    let data = target.data.clone().context("the target needs data=DIR")?;
+    let data = target.data.clone().context("the target must include data=DIR")?;
     let mut spec = Spec::new(Workload::Put, size, connections);
     spec.limit.operations = objects;
     spec.limit.time = Duration::from_secs(24 * 3600);
     let before = disk_bytes(&data);
-    let summary = Prepared::new(target, &spec, "disk-ratio")?.run()?;
+    let summary = PreparedWorkload::new(target, &spec, "disk-ratio")?.run()?;
     let after = disk_bytes(&data);
-    let user = (summary.operations * size) as f64;
+    let user_bytes = (summary.operations * size) as f64;
     println!(
-        "{} objects of {}: {} bytes on disk before, {} after, {:.2} per user byte ({} errors)",
+        "{} objects of {}: {} bytes on disk before, {} after, {:.2} per byte of user data ({} errors)",
         summary.operations,
-        show_size(size),
+        format_size(size),
         before,
         after,
-        after.saturating_sub(before) as f64 / user.max(1.0),
+        after.saturating_sub(before) as f64 / user_bytes.max(1.0),
         summary.errors
     );
     Ok(())

@@ -1,24 +1,21 @@
-//! Tables for people and JSON for programs.
+//! Formats results as Markdown tables or JSON.
 
 use serde::Serialize;
 
 use crate::compare::Comparison;
-use crate::disk::DiskBound;
+use crate::disk::DiskBaseline;
 use crate::stats::{Summary, median};
-use crate::workload::show_size;
+use crate::workload::format_size;
 
-/// Everything that one invocation measured.
+/// All results of one invocation.
 #[derive(Debug, Default, Serialize)]
 pub struct Report {
-    /// The machine's disk.
-    pub disk: Vec<DiskBound>,
-    /// The workloads.
+    pub disk: Vec<DiskBaseline>,
     pub rows: Vec<Comparison>,
 }
 
-/// A rate for people.
 #[must_use]
-pub fn show_rate(value: f64, in_bytes: bool) -> String {
+pub fn format_rate(value: f64, in_bytes: bool) -> String {
     let (value, unit) = match (value, in_bytes) {
         (v, true) if v >= 1024.0 * 1024.0 * 1024.0 => (v / (1024.0 * 1024.0 * 1024.0), " GiB/s"),
         (v, true) => (v / (1024.0 * 1024.0), " MiB/s"),
@@ -35,9 +32,8 @@ pub fn show_rate(value: f64, in_bytes: bool) -> String {
     format!("{value:.digits$}{unit}")
 }
 
-/// A time for people.
 #[must_use]
-pub fn show_time(seconds: f64) -> String {
+pub fn format_time(seconds: f64) -> String {
     match seconds {
         s if s < 1e-3 => format!("{:.0} µs", s * 1e6),
         s if s < 1.0 => format!("{:.2} ms", s * 1e3),
@@ -45,7 +41,7 @@ pub fn show_time(seconds: f64) -> String {
     }
 }
 
-fn middle(summaries: &[Summary], of: impl Fn(&Summary) -> f64) -> f64 {
+fn median_of(summaries: &[Summary], of: impl Fn(&Summary) -> f64) -> f64 {
     median(&summaries.iter().map(of).collect::<Vec<_>>())
 }
 
@@ -54,34 +50,34 @@ fn cells(row: &Comparison, summaries: &[Summary]) -> String {
         return String::new();
     }
     let rate = if row.in_bytes() {
-        show_rate(middle(summaries, |s| s.bytes_per_second), true)
+        format_rate(median_of(summaries, |s| s.bytes_per_second), true)
     } else {
-        show_rate(middle(summaries, |s| s.operations_per_second), false)
+        format_rate(median_of(summaries, |s| s.operations_per_second), false)
     };
-    let processor: Vec<f64> = summaries
+    let cpu_time: Vec<f64> = summaries
         .iter()
         .filter_map(|s| s.server_seconds_per_operation)
         .collect();
-    let processor = if processor.is_empty() {
+    let cpu_time = if cpu_time.is_empty() {
         "–".to_owned()
     } else {
-        show_time(median(&processor))
+        format_time(median(&cpu_time))
     };
     let failures: u64 = summaries.iter().map(|s| s.errors).sum();
-    let refusals: u64 = summaries.iter().map(|s| s.refused).sum();
+    let throttled: u64 = summaries.iter().map(|s| s.refused).sum();
     let mut cells = format!(
-        " {rate} | {} | {} | {processor} |",
-        show_time(middle(summaries, |s| s.p50_seconds)),
-        show_time(middle(summaries, |s| s.p99_seconds)),
+        " {rate} | {} | {} | {cpu_time} |",
+        format_time(median_of(summaries, |s| s.p50_seconds)),
+        format_time(median_of(summaries, |s| s.p99_seconds)),
     );
-    if failures + refusals > 0 {
-        cells.push_str(&format!(" ({failures} errors, {refusals} × 503) |"));
+    if failures + throttled > 0 {
+        cells.push_str(&format!(" ({failures} errors, {throttled} × 503) |"));
     }
     cells
 }
 
 impl Report {
-    /// As a Markdown table: medians over the rounds.
+    /// Formats the medians over all rounds as a Markdown table.
     #[must_use]
     pub fn table(&self) -> String {
         let mut text = String::new();
@@ -89,13 +85,13 @@ impl Report {
             text.push_str(
                 "Disk, one thread, append and fdatasync:\n\n| write | p50 | rate | |\n|---|---|---|---|\n",
             );
-            for bound in &self.disk {
+            for baseline in &self.disk {
                 text.push_str(&format!(
                     "| {} | {} | {} | {} |\n",
-                    show_size(bound.write_bytes),
-                    show_time(bound.p50_seconds),
-                    show_rate(bound.writes_per_second, false),
-                    show_rate(bound.bytes_per_second, true)
+                    format_size(baseline.write_bytes),
+                    format_time(baseline.p50_seconds),
+                    format_rate(baseline.writes_per_second, false),
+                    format_rate(baseline.bytes_per_second, true)
                 ));
             }
             text.push('\n');
@@ -136,7 +132,7 @@ impl Report {
             summary
                 .first_error
                 .as_ref()
-                .map(|words| format!("  first error at {}: {words}\n", summary.target))
+                .map(|message| format!("  first error on {}: {message}\n", summary.target))
         });
         text + &first_error.unwrap_or_default()
     }
@@ -147,13 +143,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_and_times_are_readable() {
-        assert_eq!(show_rate(2_800.0, false), "2.80 k/s");
-        assert_eq!(show_rate(550.0, false), "550 /s");
-        assert_eq!(show_rate(466.0 * 1024.0 * 1024.0, true), "466 MiB/s");
-        assert_eq!(show_rate(1.85 * 1024.0 * 1024.0 * 1024.0, true), "1.85 GiB/s");
+    fn formats_rates_and_times() {
+        assert_eq!(format_rate(2_800.0, false), "2.80 k/s");
+        assert_eq!(format_rate(550.0, false), "550 /s");
+        assert_eq!(format_rate(466.0 * 1024.0 * 1024.0, true), "466 MiB/s");
+        assert_eq!(format_rate(1.85 * 1024.0 * 1024.0 * 1024.0, true), "1.85 GiB/s");
         assert_eq!(
-            (show_time(0.00022), show_time(0.0123), show_time(2.0)),
+            (format_time(0.00022), format_time(0.0123), format_time(2.0)),
             ("220 µs".into(), "12.30 ms".into(), "2.00 s".into())
         );
     }

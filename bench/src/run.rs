@@ -1,4 +1,5 @@
-//! A run: prepare objects, start the workers on all threads at one moment, count, clean up.
+//! Runs a workload: uploads the objects that it needs, starts the workers on all threads at once, collects
+//! their counts, and cleans up.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Barrier};
@@ -10,20 +11,20 @@ use rand::rngs::StdRng;
 use ullage_integration::process::{processor_time, processor_times};
 use ullage_integration::seed::generator;
 
-use crate::lane::{Context, Failure, Lane, after, insist, upload};
+use crate::client::{BenchClient, Context, Failure, back_off, retry_while_throttled, upload};
 use crate::stats::{Counts, Summary};
 use crate::target::Target;
 use crate::workload::{Spec, Workload};
 
-/// Connections that prepare and remove objects.
+/// The number of connections used to upload and delete objects outside the measurement.
 const SETUP_CONNECTIONS: usize = 64;
-/// Of ten operations of a mixed run, those that are GETs.
+/// The number of GETs per ten operations in a mixed workload.
 const MIXED_GETS: u32 = 7;
-/// Failures after which a worker gives up: a server that is gone would otherwise be asked without end.
-const FAILURES: u64 = 1_000;
+/// A worker stops after this many failures, so that it does not keep sending requests to a dead server.
+const MAX_FAILURES: u64 = 1_000;
 
-/// Objects of one workload at one endpoint, ready to be measured.
-pub struct Prepared {
+/// A workload whose objects have been uploaded to an endpoint, ready to be measured.
+pub struct PreparedWorkload {
     target: Target,
     spec: Spec,
     prefix: String,
@@ -32,11 +33,9 @@ pub struct Prepared {
     rounds: u64,
 }
 
-impl Prepared {
-    /// Makes the bucket and what the workload needs. `name` sets the keys of different workloads apart.
-    ///
-    /// # Errors
-    /// If an object cannot be put.
+impl PreparedWorkload {
+    /// Creates the bucket and the objects that the workload needs. `name` keeps the keys of different
+    /// workloads separate.
     pub fn new(target: &Target, spec: &Spec, name: &str) -> anyhow::Result<Self> {
         let prefix = format!("bench-{:016x}/{name}", rand::random::<u64>());
         let mut prepared = Self {
@@ -48,7 +47,7 @@ impl Prepared {
             rounds: 0,
         };
         let context = prepared.context();
-        on_one_thread(async move { Lane::new(&context).ensure_bucket().await })?;
+        on_one_thread(async move { BenchClient::new(&context).ensure_bucket().await })?;
         prepared.prepare()?;
         Ok(prepared)
     }
@@ -57,26 +56,21 @@ impl Prepared {
         Context::new(&self.target, &self.spec, &self.prefix)
     }
 
-    /// Puts the prepared objects that are not there (yet, or any more).
-    ///
-    /// # Errors
-    /// If an object cannot be put.
+    /// Uploads the workload's objects, unless they already exist.
     pub fn prepare(&mut self) -> anyhow::Result<()> {
         if self.spec.workload.needs_objects() && self.prepared == 0 {
             let context = self.context();
-            for_each(&context, self.spec.keys, async |lane, index| {
-                let key = lane.context.prepared_key(index);
-                insist(async || lane.put(&key).await).await
+            for_each(&context, self.spec.keys, async |client, index| {
+                let key = client.context.prepared_key(index);
+                retry_while_throttled(async || client.put(&key).await).await
             })?;
             self.prepared = self.spec.keys;
         }
         Ok(())
     }
 
-    /// One measured run.
-    ///
-    /// # Errors
-    /// If no connection can be opened, or a worker fails beyond its operations.
+    /// Performs one measured run. Failed operations are only counted; a failure to connect or a worker
+    /// failure is an error.
     pub fn run(&mut self) -> anyhow::Result<Summary> {
         self.prepare()?;
         self.rounds += 1;
@@ -87,7 +81,7 @@ impl Prepared {
         for thread in 0..threads {
             let connections =
                 self.spec.connections / threads + usize::from(thread < self.spec.connections % threads);
-            let share = Share {
+            let share = ThreadWork {
                 context: self.context(),
                 next: Arc::clone(&next),
                 connections,
@@ -101,9 +95,9 @@ impl Prepared {
         let server_before = processor_times(pids)?;
         let client_before = processor_time(std::process::id())?;
         barrier.wait();
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut counts = Counts::default();
-        let mut last = begun;
+        let mut last = started;
         let mut failed = None;
         for worker in workers {
             match worker.join().map_err(|_| anyhow!("a client thread panicked"))? {
@@ -127,32 +121,29 @@ impl Prepared {
         Ok(Summary::new(
             &self.target.label,
             &counts,
-            last - begun,
+            last - started,
             server,
             client,
         ))
     }
 
-    /// Removes every object that this one made.
-    ///
-    /// # Errors
-    /// If one cannot be deleted.
+    /// Deletes every object that this workload created.
     pub fn clean_up(&mut self) -> anyhow::Result<()> {
         self.remove_prepared()?;
         let context = self.context();
         let written = std::mem::take(&mut self.written);
-        for_each(&context, written, async |lane, index| {
-            let key = lane.context.new_key(index);
-            insist(async || lane.delete(&key).await).await
+        for_each(&context, written, async |client, index| {
+            let key = client.context.new_key(index);
+            retry_while_throttled(async || client.delete(&key).await).await
         })
     }
 
     fn remove_prepared(&mut self) -> anyhow::Result<()> {
         let context = self.context();
         let prepared = std::mem::take(&mut self.prepared);
-        for_each(&context, prepared, async |lane, index| {
-            let key = lane.context.prepared_key(index);
-            insist(async || lane.delete(&key).await).await
+        for_each(&context, prepared, async |client, index| {
+            let key = client.context.prepared_key(index);
+            retry_while_throttled(async || client.delete(&key).await).await
         })
     }
 }
@@ -161,14 +152,14 @@ fn on_one_thread<T>(future: impl Future<Output = anyhow::Result<T>>) -> anyhow::
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .context("start a runtime")?;
+        .context("cannot start the Tokio runtime")?;
     runtime.block_on(future)
 }
 
-/// Does something for each index below `count`, over many connections; not measured.
+/// Runs `operation` for each index below `count` over many connections, outside the measurement.
 fn for_each<F>(context: &Arc<Context>, count: u64, operation: F) -> anyhow::Result<()>
 where
-    F: AsyncFn(&mut Lane, u64) -> anyhow::Result<u64>,
+    F: AsyncFn(&mut BenchClient, u64) -> anyhow::Result<u64>,
 {
     if count == 0 {
         return Ok(());
@@ -176,23 +167,25 @@ where
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .context("start a runtime")?;
+        .context("cannot start the Tokio runtime")?;
     let next = AtomicU64::new(0);
-    let lanes = (0..SETUP_CONNECTIONS.min(usize::try_from(count).unwrap_or(usize::MAX))).map(|_| async {
-        let mut lane = Lane::new(context);
+    let clients = (0..SETUP_CONNECTIONS.min(usize::try_from(count).unwrap_or(usize::MAX))).map(|_| async {
+        let mut client = BenchClient::new(context);
         loop {
             let index = next.fetch_add(1, Ordering::Relaxed);
             if index >= count {
                 return anyhow::Ok(());
             }
-            operation(&mut lane, index).await?;
+            operation(&mut client, index).await?;
         }
     });
-    runtime.block_on(futures::future::try_join_all(lanes)).map(|_| ())
+    runtime
+        .block_on(futures::future::try_join_all(clients))
+        .map(|_| ())
 }
 
 /// One client thread's share of a run.
-struct Share {
+struct ThreadWork {
     context: Arc<Context>,
     next: Arc<AtomicU64>,
     connections: usize,
@@ -200,25 +193,27 @@ struct Share {
     seed: u64,
 }
 
-impl Share {
+impl ThreadWork {
     async fn work(self, barrier: &Barrier) -> anyhow::Result<(Counts, Instant)> {
         let multipart = self.context.spec.workload == Workload::Multipart;
-        let lanes_each = if multipart {
+        let clients_per_worker = if multipart {
             self.context.spec.parts_in_flight
         } else {
             1
         };
         let mut workers = Vec::new();
-        let mut refused = None;
+        let mut connect_error = None;
         for index in 0..self.connections {
-            let mut lanes: Vec<Lane> = (0..lanes_each).map(|_| Lane::new(&self.context)).collect();
-            for lane in &mut lanes {
-                if let Err(error) = lane.connect().await {
-                    refused = Some(error);
+            let mut clients: Vec<BenchClient> = (0..clients_per_worker)
+                .map(|_| BenchClient::new(&self.context))
+                .collect();
+            for client in &mut clients {
+                if let Err(error) = client.connect().await {
+                    connect_error = Some(error);
                 }
             }
             workers.push(Worker {
-                lanes,
+                clients,
                 next: Arc::clone(&self.next),
                 base: self.base,
                 random: generator(self.seed, index as u64),
@@ -226,9 +221,10 @@ impl Share {
                 token: None,
             });
         }
-        // Every thread meets at the barrier, also one that cannot go on: the others wait for it there.
+        // Every thread must reach the barrier, even if it failed to connect, because the others wait for it
+        // there.
         barrier.wait();
-        if let Some(error) = refused {
+        if let Some(error) = connect_error {
             return Err(error);
         }
         let deadline = Instant::now() + self.context.spec.limit.time;
@@ -241,14 +237,14 @@ impl Share {
         }
         let mut counts = Counts::default();
         for task in tasks {
-            counts.merge(task.await.context("join a worker")?);
+            counts.merge(task.await.context("a worker task failed")?);
         }
         Ok((counts, Instant::now()))
     }
 }
 
 struct Worker {
-    lanes: Vec<Lane>,
+    clients: Vec<BenchClient>,
     next: Arc<AtomicU64>,
     base: u64,
     random: StdRng,
@@ -258,32 +254,32 @@ struct Worker {
 
 impl Worker {
     async fn work(&mut self, deadline: Instant) {
-        let Some(spec) = self.lanes.first().map(|lane| lane.context.spec.clone()) else {
+        let Some(spec) = self.clients.first().map(|client| client.context.spec.clone()) else {
             return;
         };
-        let bound = match spec.workload {
+        let max_operations = match spec.workload {
             Workload::Delete => spec.limit.operations.min(spec.keys),
             _ => spec.limit.operations,
         };
         let mut failures = 0;
-        while failures < FAILURES && Instant::now() < deadline {
+        while failures < MAX_FAILURES && Instant::now() < deadline {
             let index = self.next.fetch_add(1, Ordering::Relaxed);
-            if index >= bound {
+            if index >= max_operations {
                 break;
             }
-            let begun = Instant::now();
+            let started = Instant::now();
             match self.operation(&spec, index).await {
                 Ok(bytes) => {
-                    self.counts.latencies.record(begun.elapsed());
+                    self.counts.latencies.record(started.elapsed());
                     self.counts.operations += 1;
                     self.counts.bytes += bytes;
                 }
-                Err(failure) => match after(failure).await {
+                Err(failure) => match back_off(failure).await {
                     None => self.counts.refused += 1,
-                    Some(words) => {
+                    Some(message) => {
                         self.counts.errors += 1;
                         failures += 1;
-                        self.counts.first_error.get_or_insert(words);
+                        self.counts.first_error.get_or_insert(message);
                     }
                 },
             }
@@ -292,38 +288,39 @@ impl Worker {
 
     async fn operation(&mut self, spec: &Spec, index: u64) -> Result<u64, Failure> {
         if spec.workload == Workload::Multipart {
-            let Some(lane) = self.lanes.first() else {
+            let Some(client) = self.clients.first() else {
                 return Ok(0);
             };
-            let key = lane.context.new_key(self.base + index);
-            return upload(&mut self.lanes, &key).await;
+            let key = client.context.new_key(self.base + index);
+            return upload(&mut self.clients, &key).await;
         }
-        let Some(lane) = self.lanes.first_mut() else {
+        let Some(client) = self.clients.first_mut() else {
             return Ok(0);
         };
-        let context = Arc::clone(&lane.context);
+        let context = Arc::clone(&client.context);
         let random = self.random.random_range(0..spec.keys.max(1));
         match spec.workload {
-            Workload::Put | Workload::Multipart => lane.put(&context.new_key(self.base + index)).await,
-            Workload::Get => lane.get(&context.prepared_key(random), None).await,
-            Workload::Head => lane.head(&context.prepared_key(random)).await,
+            Workload::Put | Workload::Multipart => client.put(&context.new_key(self.base + index)).await,
+            Workload::Get => client.get(&context.prepared_key(random), None).await,
+            Workload::Head => client.head(&context.prepared_key(random)).await,
             Workload::Mixed if self.random.random_range(0..10) < MIXED_GETS => {
-                lane.get(&context.prepared_key(random), None).await
+                client.get(&context.prepared_key(random), None).await
             }
-            Workload::Mixed => lane.put(&context.new_key(self.base + index)).await,
+            Workload::Mixed => client.put(&context.new_key(self.base + index)).await,
             Workload::Range => {
                 let offset = self
                     .random
                     .random_range(0..=spec.size.saturating_sub(spec.range_bytes));
-                lane.get(&context.prepared_key(random), Some((offset, spec.range_bytes)))
+                client
+                    .get(&context.prepared_key(random), Some((offset, spec.range_bytes)))
                     .await
             }
             Workload::List => {
-                let (bytes, token) = lane.list(self.token.as_deref()).await?;
+                let (bytes, token) = client.list(self.token.as_deref()).await?;
                 self.token = token;
                 Ok(bytes)
             }
-            Workload::Delete => lane.delete(&context.prepared_key(index)).await,
+            Workload::Delete => client.delete(&context.prepared_key(index)).await,
         }
     }
 }

@@ -1,29 +1,28 @@
-//! Counts and latencies of a run.
+//! Operation counts and latencies of a run.
 
 use std::time::Duration;
 
 use serde::Serialize;
 use ullage_integration::latencies::Latencies;
 
-/// What one worker counted.
+/// The counters of one worker.
 #[derive(Clone, Debug, Default)]
 pub struct Counts {
     /// Operations that succeeded.
     pub operations: u64,
-    /// Body bytes of those operations.
+    /// Body bytes of the successful operations.
     pub bytes: u64,
-    /// Answers 503.
+    /// The number of 503 responses.
     pub refused: u64,
-    /// Every other failure.
+    /// All other failures.
     pub errors: u64,
-    /// The first failure in words.
     pub first_error: Option<String>,
-    /// Latencies of the operations that succeeded.
+    /// Latencies of the successful operations.
     pub latencies: Latencies,
 }
 
 impl Counts {
-    /// Takes over those of another worker.
+    /// Adds another worker's counts to these.
     pub fn merge(&mut self, other: Self) {
         self.operations += other.operations;
         self.bytes += other.bytes;
@@ -34,37 +33,30 @@ impl Counts {
     }
 }
 
-/// The result of a run.
 #[derive(Clone, Debug, Serialize)]
 pub struct Summary {
     /// The endpoint's label.
     pub target: String,
     /// Operations that succeeded.
     pub operations: u64,
-    /// Answers 503.
+    /// The number of 503 responses.
     pub refused: u64,
-    /// Every other failure.
+    /// All other failures.
     pub errors: u64,
-    /// The first failure in words.
     pub first_error: Option<String>,
-    /// From the first request to the last answer.
+    /// The time from the first request to the last response.
     pub seconds: f64,
-    /// Operations per second.
     pub operations_per_second: f64,
-    /// Body bytes per second.
     pub bytes_per_second: f64,
-    /// Median latency in seconds.
     pub p50_seconds: f64,
-    /// 99th percentile of the latency in seconds.
     pub p99_seconds: f64,
-    /// Processor time of the server per operation in seconds, if its process is known.
+    /// The server's CPU time per operation, if its process IDs are known.
     pub server_seconds_per_operation: Option<f64>,
-    /// Processor time of the client per operation in seconds.
+    /// The client's CPU time per operation.
     pub client_seconds_per_operation: f64,
 }
 
 impl Summary {
-    /// Sums up a run.
     #[must_use]
     pub fn new(
         target: &str,
@@ -92,7 +84,7 @@ impl Summary {
     }
 }
 
-/// The middle value; the mean of the middle two of an even number; zero of none.
+/// Returns the median: the mean of the middle two values for an even count, and zero for an empty slice.
 #[must_use]
 pub fn median(values: &[f64]) -> f64 {
     let mut sorted = values.to_vec();
@@ -109,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_of_even_and_odd_numbers() {
+    fn median_handles_odd_even_and_empty_input() {
         assert!((median(&[3.0, 1.0, 2.0]) - 2.0).abs() < 1e-9);
         assert!((median(&[4.0, 1.0]) - 2.5).abs() < 1e-9);
         assert!(median(&[]).abs() < 1e-9);

@@ -1,4 +1,5 @@
-//! The rows of the published table: what is compared with other servers, and the goals.
+//! The rows of the published table: the workloads on which Ullage is compared with other servers, and their
+//! goals.
 
 use std::time::Duration;
 
@@ -7,31 +8,37 @@ use crate::workload::{Spec, Workload};
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
 
-/// One row: its name, its run and its goal against the other server.
+/// A named workload and its goal relative to the other server.
 #[derive(Clone, Debug)]
 pub struct Row {
-    /// The name, also what selects the row on the command line.
+    /// Also selects the row on the command line.
     pub name: &'static str,
-    /// The run.
     pub spec: Spec,
-    /// First and later goal as ratios.
+    /// The initial and the long-term goal, as ratios.
     pub goal: &'static str,
 }
 
-/// All rows. `seconds` is the length of a timed run; deletes and uploads end by count as well.
+/// Returns all rows. `seconds` is the duration of a timed run; deletes and uploads also stop at an operation
+/// count.
 #[must_use]
 pub fn rows(seconds: u64) -> Vec<Row> {
     let timed = |name, workload, size, connections, goal| {
         let mut spec = Spec::new(workload, size, connections);
         spec.limit.time = Duration::from_secs(seconds);
-        // Enough objects that no row is one hot object, few enough to stay within a gigabyte.
+        // Use enough objects to avoid a single hot object, but stay within a gigabyte.
         spec.keys = (MIB * 1024 / size.max(1)).clamp(16, 10_000);
         Row { name, spec, goal }
     };
     let mut rows = vec![
         timed("put-4k", Workload::Put, 4 * KIB, 64, "3 ×, then 8 ×"),
         timed("get-4k", Workload::Get, 4 * KIB, 64, "2 ×, then 5 ×"),
-        timed("put-4k-256", Workload::Put, 4 * KIB, 256, "base of the next two"),
+        timed(
+            "put-4k-256",
+            Workload::Put,
+            4 * KIB,
+            256,
+            "baseline for the next two rows",
+        ),
         timed(
             "put-8k-256",
             Workload::Put,
@@ -75,7 +82,7 @@ pub fn rows(seconds: u64) -> Vec<Row> {
     rows
 }
 
-/// The goal of a cluster in the row of this name, as a ratio to three Garage nodes; most rows have none.
+/// Returns a cluster's goal for the named row, as a ratio to three Garage nodes. Most rows have none.
 #[must_use]
 pub fn cluster_goal(name: &str) -> Option<&'static str> {
     match name {
@@ -92,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_have_names_of_their_own_and_finite_bounds() {
+    fn rows_have_unique_names_and_finite_limits() {
         let rows = rows(5);
         let names: std::collections::BTreeSet<_> = rows.iter().map(|row| row.name).collect();
         assert_eq!(names.len(), rows.len());

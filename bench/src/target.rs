@@ -1,4 +1,4 @@
-//! An endpoint under load: where it is, as whom to sign, and what may be looked at from outside.
+//! An endpoint under test: its address, its credentials, and the processes and data directory to monitor.
 
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
@@ -8,48 +8,42 @@ use ullage_integration::cluster::Cluster;
 use ullage_integration::credentials::Credentials;
 use ullage_integration::standalone::read_credentials;
 
-/// One endpoint.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// Its name in tables.
+    /// The endpoint's name in result tables.
     pub label: String,
-    /// Its address.
     pub address: SocketAddr,
     /// The `Host` header.
     pub host: String,
-    /// As whom requests are signed.
     pub credentials: Credentials,
-    /// The region of the signature.
+    /// The region used for signing.
     pub region: String,
-    /// The bucket, made if absent.
+    /// Created if it does not exist.
     pub bucket: String,
-    /// The server's processes, for their processor time.
+    /// The server's processes, for measuring CPU time.
     pub pids: Vec<u32>,
-    /// The server's data directory, for bytes on disk.
+    /// The server's data directory, for measuring disk usage.
     pub data: Option<PathBuf>,
 }
 
 impl Target {
-    /// Reads `URL[,label=L][,credentials=FILE][,region=R][,bucket=B][,pid=N]...[,data=DIR]`. Keys come
-    /// from the credentials file (AWS's format, profile `default`), else from `AWS_ACCESS_KEY_ID` and
-    /// `AWS_SECRET_ACCESS_KEY`.
-    ///
-    /// # Errors
-    /// If a part is unknown or unusable.
+    /// Parses `URL[,label=L][,credentials=FILE][,region=R][,bucket=B][,pid=N]...[,data=DIR]`. The keys are
+    /// read from the credentials file (AWS format, profile `default`) if given, and otherwise from
+    /// `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`.
     pub fn parse(text: &str) -> anyhow::Result<Self> {
         let mut parts = text.split(',');
         let url = parts.next().unwrap_or_default();
         let host = url
             .strip_prefix("http://")
-            .with_context(|| format!("{url:?} does not begin with http://"))?;
+            .with_context(|| format!("{url:?} does not start with http://"))?;
         let host = host.trim_end_matches('/');
         let address = host
             .to_socket_addrs()
-            .with_context(|| format!("resolve {host}"))?
+            .with_context(|| format!("cannot resolve {host}"))?
             .next();
         let mut target = Self {
             label: host.to_owned(),
-            address: address.with_context(|| format!("{host} has no address"))?,
+            address: address.with_context(|| format!("{host} does not resolve to any address"))?,
             host: host.to_owned(),
             credentials: Credentials {
                 access_key: std::env::var("AWS_ACCESS_KEY_ID").unwrap_or_else(|_| "none".to_owned()),
@@ -67,21 +61,21 @@ impl Target {
                 Some(("region", value)) => target.region = value.to_owned(),
                 Some(("bucket", value)) => target.bucket = value.to_owned(),
                 Some(("pid", value)) => {
-                    let pid = value.parse().with_context(|| format!("pid {value:?}"))?;
+                    let pid = value.parse().with_context(|| format!("invalid pid {value:?}"))?;
                     target.pids.push(pid);
                 }
                 Some(("data", value)) => target.data = Some(value.into()),
-                _ => bail!("{part:?} is none of label=, credentials=, region=, bucket=, pid=, data="),
+                _ => bail!(
+                    "unknown option {part:?}; expected label=, credentials=, region=, bucket=, pid= or data="
+                ),
             }
         }
         Ok(target)
     }
 
-    /// A cluster of processes, by its first gateway.
-    ///
-    /// # Errors
-    /// If one of its processes does not run.
-    pub fn of_cluster(cluster: &mut Cluster) -> anyhow::Result<Self> {
+    /// Returns the first gateway of a multi-process cluster as a target. Fails if any of the cluster's
+    /// processes is not running.
+    pub fn from_cluster(cluster: &mut Cluster) -> anyhow::Result<Self> {
         let pids: anyhow::Result<Vec<u32>> = cluster.nodes_mut().map(|node| node.daemon.pid()).collect();
         let address = cluster.gateways[0].address;
         Ok(Self {
@@ -102,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_target_is_read_and_an_unknown_part_refused() {
+    fn parses_target_and_rejects_unknown_option() {
         let target =
             Target::parse("http://127.0.0.1:9000,label=a,bucket=b,pid=7,pid=8,data=/x").expect("target");
         assert_eq!((target.label.as_str(), target.bucket.as_str()), ("a", "b"));

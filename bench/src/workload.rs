@@ -1,33 +1,32 @@
-//! What a run does: the operation, sizes, connections and its bound.
+//! The parameters of a run: operation, sizes, connections and limits.
 
 use std::time::Duration;
 
 use serde::Serialize;
 
-/// The kinds of load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Workload {
-    /// PUT of new keys.
+    /// PUT new keys.
     Put,
-    /// GET of random prepared keys.
+    /// GET random pre-loaded keys.
     Get,
-    /// HEAD of random prepared keys.
+    /// HEAD random pre-loaded keys.
     Head,
-    /// Seven GETs of prepared keys to three PUTs of new ones, drawn at random.
+    /// A random mix of 70% GETs of pre-loaded keys and 30% PUTs of new keys.
     Mixed,
-    /// GET of a random range of random prepared keys.
+    /// GET random ranges of random pre-loaded keys.
     Range,
-    /// ListObjectsV2 through all prepared keys, page by page; an operation is a page.
+    /// Page through all pre-loaded keys with ListObjectsV2. Each page counts as one operation.
     List,
-    /// DELETE of prepared keys.
+    /// DELETE pre-loaded keys.
     Delete,
-    /// Multipart uploads; an operation is a whole upload.
+    /// Multipart uploads. Each whole upload counts as one operation.
     Multipart,
 }
 
 impl Workload {
-    /// Its name on the command line.
+    /// Returns the workload's name on the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -42,26 +41,22 @@ impl Workload {
         }
     }
 
-    /// Whether objects must be there before.
+    /// Returns whether objects must be uploaded before the run.
     #[must_use]
     pub fn needs_objects(self) -> bool {
         !matches!(self, Self::Put | Self::Multipart)
     }
 }
 
-/// When a run ends: whichever bound is reached first. Both are always finite.
+/// A run ends when it reaches either limit. Both are always finite.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Limit {
-    /// Operations at most.
     pub operations: u64,
-    /// Time at most.
     pub time: Duration,
 }
 
-/// A run in all its parameters.
 #[derive(Clone, Debug, Serialize)]
 pub struct Spec {
-    /// The operation.
     pub workload: Workload,
     /// Object size in bytes.
     pub size: u64,
@@ -69,26 +64,22 @@ pub struct Spec {
     pub connections: usize,
     /// Client threads that share the connections.
     pub threads: usize,
-    /// When it ends.
     pub limit: Limit,
-    /// Objects prepared before, where the workload needs them.
+    /// The number of objects uploaded before the run, if the workload needs them.
     pub keys: u64,
-    /// Length of a range in bytes.
     pub range_bytes: u64,
-    /// Length of a part in bytes.
     pub part_bytes: u64,
-    /// Parts of one upload in flight at once.
     pub parts_in_flight: usize,
     /// Keys per page of a listing.
     pub page_keys: u32,
-    /// Whether every byte, length and ETag is checked.
+    /// Whether to verify every byte, length and ETag.
     pub verify: bool,
-    /// Start of all randomness and contents.
+    /// Seeds all random choices and object contents.
     pub seed: u64,
 }
 
 impl Spec {
-    /// A run with the usual values for the rest.
+    /// Uses default values for the remaining parameters.
     #[must_use]
     pub fn new(workload: Workload, size: u64, connections: usize) -> Self {
         Self {
@@ -111,9 +102,9 @@ impl Spec {
     }
 }
 
-/// A size for people: in the largest unit that divides it.
+/// Formats a size in the largest unit that divides it exactly.
 #[must_use]
-pub fn show_size(bytes: u64) -> String {
+pub fn format_size(bytes: u64) -> String {
     match bytes {
         0 => "0 B".to_owned(),
         _ if bytes.is_multiple_of(1 << 30) => format!("{} GiB", bytes >> 30),
@@ -128,14 +119,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_shown_in_the_largest_unit() {
+    fn formats_sizes_in_largest_exact_unit() {
         for (bytes, shown) in [
             (4096, "4 KiB"),
             (131_072, "128 KiB"),
             (1 << 20, "1 MiB"),
             (100, "100 B"),
         ] {
-            assert_eq!(show_size(bytes), shown);
+            assert_eq!(format_size(bytes), shown);
         }
     }
 }

@@ -1,22 +1,23 @@
-//! `ullage completion`: the script with which a shell completes commands and flags.
+//! `ullage completion`: prints a shell completion script.
 
 use clap::{Args, CommandFactory as _};
 use clap_complete::Shell;
 
 /// Options of `ullage completion`.
 #[derive(Debug, Args)]
-#[command(after_help = "To use it, add a line to the shell's start file:\n  \
-    bash  source <(ullage completion bash)\n  \
-    zsh   source <(ullage completion zsh)    # after compinit\n  \
-    fish  ullage completion fish | source")]
+#[command(
+    after_help = "To enable completion, add a line to the shell's startup file:\n  bash  source <(ullage completion \
+ bash)\n  zsh   source <(ullage completion zsh)    # after compinit\n  fish  ullage completion fish | \
+ source"
+)]
 pub struct Options {
-    /// The shell.
+    /// The shell to generate the script for.
     shell: Shell,
 }
 
 /// Runs `ullage completion`.
 pub fn run(options: &Options) -> anyhow::Result<()> {
-    // Into memory first: the generator panics when its reader has gone.
+    // Generate into a buffer, because the generator panics on a closed pipe.
     let mut script = Vec::new();
     clap_complete::generate(
         options.shell,

@@ -1,22 +1,23 @@
-//! Keeps what others wrote from steering the terminal. Letters, marks and joiners of every script pass.
+//! Escapes untrusted text so that it cannot control the terminal. Letters, combining marks and joiners of all
+//! scripts are left unchanged.
 //!
-//! Escapes are those of JSON, so a JSON document means the same after [`lines`].
+//! The escape sequences are those of JSON, so a JSON document has the same meaning after [`lines`].
 
-/// `text` on one line, with control characters written out.
+/// Escapes all control characters, so that `text` fits on one line.
 pub fn line(text: &str) -> String {
     escaped(text, &[])
 }
 
-/// `text` with its line ends and tabs, and other control characters written out.
+/// Escapes all control characters except newlines and tabs.
 pub fn lines(text: &str) -> String {
     escaped(text, &['\n', '\t'])
 }
 
-fn escaped(text: &str, kept: &[char]) -> String {
+fn escaped(text: &str, allowed: &[char]) -> String {
     let mut safe = String::with_capacity(text.len());
     for character in text.chars() {
         match character {
-            _ if kept.contains(&character) || !is_control(character) => safe.push(character),
+            _ if allowed.contains(&character) || !is_control(character) => safe.push(character),
             '\n' | '\r' | '\t' => safe.extend(character.escape_default()),
             _ => safe.push_str(&format!("\\u{:04x}", u32::from(character))),
         }
@@ -24,7 +25,8 @@ fn escaped(text: &str, kept: &[char]) -> String {
     safe
 }
 
-/// C0, DEL and C1, and what turns the direction of writing, ends a line or cannot be seen. All have four hexadecimal digits.
+/// Matches C0, DEL, C1, bidirectional controls, line separators and invisible characters. Each fits in a
+/// four-digit `\u` escape.
 fn is_control(character: char) -> bool {
     character.is_control()
         || matches!(
@@ -34,7 +36,7 @@ fn is_control(character: char) -> bool {
         || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}')
 }
 
-/// `word` as a shell must be given it, for commands that are printed to be pasted.
+/// Quotes `word` for a shell, for printed commands that are meant to be pasted.
 pub fn for_shell(word: &str) -> String {
     let is_plain = |character: char| character.is_alphanumeric() || "/._-:".contains(character);
     match !word.is_empty() && word.chars().all(is_plain) {

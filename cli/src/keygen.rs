@@ -1,5 +1,5 @@
-//! `ullage keygen`: 32 random bytes as 64 hexadecimal digits, in a new file that only its owner can read or in a Secret of
-//! Kubernetes.
+//! `ullage keygen`: generates 32 random bytes as 64 hexadecimal digits, and stores them in a Kubernetes
+//! Secret or in a new file that only its owner can read.
 
 mod api_server;
 mod kubernetes;
@@ -17,7 +17,7 @@ use ullage_transport::fsync;
 /// Options of `ullage keygen`.
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// The file to make. An existing one is never overwritten.
+    /// The file to create. An existing file is never overwritten.
     file: Option<PathBuf>,
     #[command(flatten)]
     kubernetes: kubernetes::Options,
@@ -30,22 +30,19 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     };
     write_secret(file)?;
     println!(
-        "wrote a fresh secret to {}; keep a copy in a safe place",
+        "wrote a new secret to {}; keep a copy in a safe place",
         file.display()
     );
     Ok(())
 }
 
-/// Writes a fresh secret to a new file, durably.
-///
-/// # Errors
-/// When the file exists or cannot be written.
+/// Generates a secret and writes it durably to a new file. Fails if the file already exists.
 pub fn write_secret(path: &Path) -> anyhow::Result<()> {
-    write_private(path, format!("{}\n", fresh_secret()?).as_bytes())
+    write_private(path, format!("{}\n", generate_secret()?).as_bytes())
 }
 
-/// 32 random bytes in hexadecimal digits.
-fn fresh_secret() -> anyhow::Result<String> {
+/// Returns 32 random bytes, hex-encoded.
+fn generate_secret() -> anyhow::Result<String> {
     let mut secret = [0; 32];
     OsRng
         .try_fill_bytes(&mut secret)
@@ -53,10 +50,7 @@ fn fresh_secret() -> anyhow::Result<String> {
     Ok(hex::encode(secret))
 }
 
-/// Writes a new file that only its owner can read, durably.
-///
-/// # Errors
-/// When the file exists or cannot be written.
+/// Durably writes a new file that only its owner can read. Fails if the file already exists.
 pub fn write_private(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     let file = OpenOptions::new()
         .write(true)
@@ -65,10 +59,10 @@ pub fn write_private(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
         .open(path);
     let mut file = match file {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-            let text = format!("{} exists already; it was not changed", path.display());
+            let text = format!("{} already exists; it was not changed", path.display());
             return Err(BadConfiguration(text).into());
         }
-        other => other.with_context(|| format!("cannot make {}", path.display()))?,
+        other => other.with_context(|| format!("cannot create {}", path.display()))?,
     };
     file.write_all(bytes)
         .and_then(|()| file.sync_all())
@@ -82,15 +76,15 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn a_secret_is_private_hexadecimal_and_never_overwritten() -> anyhow::Result<()> {
+    fn secret_file_is_private_hex_encoded_and_never_overwritten() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let path = directory.path().join("kek");
         write_secret(&path)?;
         let text = std::fs::read_to_string(&path)?;
         assert_eq!(hex::decode(text.trim())?.len(), 32);
         assert_eq!(std::fs::metadata(&path)?.permissions().mode() & 0o777, 0o600);
-        let refused = write_secret(&path).expect_err("an existing file must not be replaced");
-        assert!(refused.to_string().contains("exists already"), "{refused}");
+        let error = write_secret(&path).expect_err("an existing file must not be replaced");
+        assert!(error.to_string().contains("already exists"), "{error}");
         assert_eq!(std::fs::read_to_string(&path)?, text);
         Ok(())
     }

@@ -1,6 +1,7 @@
-//! The command line of `ullage`, and the composition of the services. Their logic is in their own crates.
+//! The `ullage` command line, and the code that assembles the services. The services' logic is in their own
+//! crates.
 
-// First: the macros in it are for all that follows.
+// Declared first, because the other modules use its macros.
 #[macro_use]
 mod output;
 
@@ -23,7 +24,7 @@ mod verify;
 use clap::{Parser, Subcommand};
 use std::process::ExitCode;
 
-/// One S3-compatible object store out of the unfilled disk space of many servers.
+/// An S3-compatible object store built from the unused disk space of many servers.
 #[derive(Debug, Parser)]
 #[command(name = "ullage", version, about, propagate_version = true)]
 struct Arguments {
@@ -31,51 +32,52 @@ struct Arguments {
     command: Command,
 }
 
-/// How values are written, once for all commands.
-const FORMS: &str = "SIZE is a number of bytes, or 2GiB, 1.5 TiB, 500MB (KiB, MiB, GiB, TiB, or K, M, G, T for short, are \
-                     powers of 1024; KB, MB, GB, TB are powers of 1000). TIME has its units: 500ms, 90s, 30 min, 1h30m, 7d; a \
-                     number alone is in the unit that the flag's name ends with. Addresses may have http:// or https:// in front \
-                     where it is true. In files, texts stand in quotes: capacity = \"2GiB\".";
+/// Help text on value formats, shared by all commands.
+const VALUE_FORMATS_HELP: &str = "SIZE is a number of bytes, or a value such as 2GiB, 1.5 TiB or 500MB (KiB, MiB, GiB and TiB, or K, M, \
+ G and T for short, are powers of 1024; KB, MB, GB and TB are powers of 1000). TIME includes a unit: \
+ 500ms, 90s, 30 min, 1h30m, 7d; a bare number uses the unit at the end of the flag's name. An address \
+ may start with http:// or https:// if that is the protocol it uses. In configuration files, strings \
+ must be quoted: capacity = \"2GiB\".";
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a whole store in one process: metadata service, vendors and S3 gateway.
-    #[command(after_help = FORMS)]
+    /// Run a complete store in one process: metadata service, vendors and S3 gateway.
+    #[command(after_help = VALUE_FORMATS_HELP)]
     Standalone(standalone::Options),
-    /// Run a metadata node: one of those that keep the FAT.
-    #[command(after_help = FORMS)]
+    /// Run a metadata node, which stores a replica of the FAT (File Allocation Table).
+    #[command(after_help = VALUE_FORMATS_HELP)]
     Metad(service::metad::Options),
     /// Run an S3 gateway.
-    #[command(after_help = FORMS)]
+    #[command(after_help = VALUE_FORMATS_HELP)]
     Gateway(service::gateway::Options),
-    /// Run a vendor agent: offer this server's room.
-    #[command(after_help = FORMS)]
+    /// Run a vendor agent (storage node), which offers this server's disk space to a cluster.
+    #[command(after_help = VALUE_FORMATS_HELP)]
     VendorAgent(service::vendor_agent::Options),
-    /// Offer a disk to another operator's cluster: join with a token, see the status, leave.
+    /// Offer a disk to another operator's cluster: join with a token, show the status, or leave.
     #[command(subcommand)]
     Vendor(vendor::Command),
-    /// Write a fresh secret (a key-encryption key, a cluster secret or a join key) to a new file, mode 0600, or make Secrets of
-    /// Kubernetes.
+    /// Generate a secret (key-encryption key, cluster secret or join key) and write it to a new file with
+    /// mode 0600, or create Kubernetes Secrets.
     Keygen(keygen::Options),
-    /// Look at a running store and change its settings. Without a command: how it is, and what to type next.
-    #[command(after_help = FORMS)]
+    /// Inspect and configure a running store. Without a subcommand, show its status and suggest next steps.
+    #[command(after_help = VALUE_FORMATS_HELP)]
     Admin(admin::Options),
-    /// Check, without any cluster, what vendors have signed: that they hold an object, or that they have erased it.
+    /// Verify vendors' signed storage proofs or deletion receipts offline, without a cluster.
     Verify(verify::Options),
-    /// Print the script with which a shell completes commands and flags.
+    /// Print a shell completion script.
     Completion(completion::Options),
 }
 
-/// The caller gave something that cannot be: a flag, a setting, a file. Exits with 2.
+/// An invalid flag, setting or file. The process exits with status 2.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct BadConfiguration(String);
 
-/// Runs the command that the arguments of the process name, and returns its exit code.
+/// Runs the command given on the command line, and returns its exit code.
 pub fn run() -> ExitCode {
     let arguments = Arguments::parse();
     logging::start();
-    let done = match arguments.command {
+    let result = match arguments.command {
         Command::Standalone(options) => standalone::run(&options),
         Command::Metad(options) => service::metad::run(&options),
         Command::Gateway(options) => service::gateway::run(&options),
@@ -86,11 +88,11 @@ pub fn run() -> ExitCode {
         Command::Verify(options) => verify::run(&options),
         Command::Completion(options) => completion::run(&options),
     };
-    match done {
-        Ok(()) if output::is_lost() => ExitCode::FAILURE,
+    match result {
+        Ok(()) if output::write_failed() => ExitCode::FAILURE,
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("ullage: {}", told(&error));
+            eprintln!("ullage: {}", format_error_chain(&error));
             if vendor::is_removal(&error) {
                 return ExitCode::from(vendor::REMOVED_EXIT_STATUS);
             }
@@ -99,22 +101,23 @@ pub fn run() -> ExitCode {
     }
 }
 
-/// This program as it was called, for commands that are printed to be pasted.
-fn program() -> String {
-    let called = std::env::args_os().next().unwrap_or_else(|| "ullage".into());
-    escape::for_shell(&called.to_string_lossy())
+/// Returns the shell-escaped name by which this program was invoked, for suggested commands that users can
+/// paste.
+fn program_name() -> String {
+    let argv0 = std::env::args_os().next().unwrap_or_else(|| "ullage".into());
+    escape::for_shell(&argv0.to_string_lossy())
 }
 
-/// An error with its causes, but for those whose words it says already.
-fn told(error: &anyhow::Error) -> String {
-    let mut words = String::new();
+/// Formats an error with its causes, skipping any cause that the message already ends with.
+fn format_error_chain(error: &anyhow::Error) -> String {
+    let mut message = String::new();
     for cause in error.chain().map(ToString::to_string) {
-        if !words.ends_with(&cause) {
-            let separator = if words.is_empty() { "" } else { ": " };
-            words = format!("{words}{separator}{cause}");
+        if !message.ends_with(&cause) {
+            let separator = if message.is_empty() { "" } else { ": " };
+            message = format!("{message}{separator}{cause}");
         }
     }
-    words
+    message
 }
 
 #[cfg(test)]
@@ -123,15 +126,16 @@ mod tests {
     use clap::CommandFactory as _;
 
     #[test]
-    fn no_two_flags_of_a_command_have_one_name() {
+    fn flag_names_are_unique_within_each_command() {
         Arguments::command().debug_assert();
-        // Every command has --version but the one for which it is a version of an object's.
-        for (words, understood) in [
+        // Every command has --version. In `fat show`, it takes an object version instead of printing the
+        // program's version.
+        for (args, accepted) in [
             (["fat", "show", "bucket/key", "--version", "null"], true),
             (["fat", "list", "--user", "alice", "--version"], false),
         ] {
-            let parsed = Arguments::try_parse_from(["ullage", "admin"].iter().chain(&words));
-            assert_eq!(parsed.is_ok(), understood, "{words:?}");
+            let parsed = Arguments::try_parse_from(["ullage", "admin"].iter().chain(&args));
+            assert_eq!(parsed.is_ok(), accepted, "{args:?}");
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Logs: to standard error, quiet when all is well. `ULLAGE_LOG` filters them (`info`, `ullage_gateway=debug`),
-//! `ULLAGE_LOG_FORMAT=json` makes each line an object. Vendors' names are added to the ids in each line.
+//! Logging setup. Logs are written to standard error, and are quiet in normal operation. `ULLAGE_LOG` sets
+//! the filter (`info`, `ullage_gateway=debug`), and `ULLAGE_LOG_FORMAT=json` writes each line as a JSON
+//! object. Vendor IDs in each line are annotated with the vendors' names.
 
 use prometheus::IntCounter;
 use serde_json::{Map, Value};
@@ -10,27 +11,28 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 use ullage_transport::vendor_names::{self, VendorNames};
 
-/// Unless told otherwise: what is amiss, the audit log (`ullage_gateway::api::audit::AUDIT`), and changes of the metadata nodes
-/// (`ullage_metad::raft::MEMBERS`).
-const QUIET: &str = "warn,openraft=error,async_nats=off,ullage_audit=info,ullage_members=info";
+/// The default filter: warnings and errors, the audit log (`ullage_gateway::api::audit::AUDIT`), and
+/// membership changes of the metadata nodes (`ullage_metad::raft::MEMBERS`).
+const DEFAULT_FILTER: &str = "warn,openraft=error,async_nats=off,ullage_audit=info,ullage_members=info";
 
-/// Counts errors from when there is a page to show them on.
+/// Counts logged errors. It is unset until the metrics registry exists.
 static ERRORS: OnceLock<IntCounter> = OnceLock::new();
 
-/// Has every line of level ERROR counted by `errors` from now on. Only the first counter of a process is heard.
+/// Counts every ERROR line in `errors` from now on. Only the first call in a process has an effect.
 pub fn count_errors(errors: IntCounter) {
-    // A process runs one service, and asks once.
+    // A process runs one service, which calls this once.
     let _ = ERRORS.set(errors);
 }
 
-/// Standard error, which is asked for once per line.
+/// A writer for standard error that counts ERROR lines. The subscriber requests one writer per line.
 #[derive(Clone, Copy)]
-struct CountedLines {
+struct LogWriter {
     is_json: bool,
 }
 
-impl CountedLines {
-    /// A JSON line keeps its values, which log queries match, and gets the names in a field of their own.
+impl LogWriter {
+    /// Adds vendor names to a line. A JSON line keeps its values, which log queries match, and gets the names
+    /// in a separate field.
     fn with_names(self, line: &str, names: &VendorNames) -> String {
         if !self.is_json {
             return names.annotate(line);
@@ -48,12 +50,12 @@ impl CountedLines {
     }
 }
 
-impl Write for CountedLines {
+impl Write for LogWriter {
     /// The subscriber passes each line in one call.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let named =
+        let annotated =
             vendor_names::with_recorded(|names| self.with_names(&String::from_utf8_lossy(line), names));
-        io::stderr().write_all(named.as_ref().map_or(line, String::as_bytes))?;
+        io::stderr().write_all(annotated.as_ref().map_or(line, String::as_bytes))?;
         Ok(line.len())
     }
 
@@ -62,7 +64,7 @@ impl Write for CountedLines {
     }
 }
 
-impl MakeWriter<'_> for CountedLines {
+impl MakeWriter<'_> for LogWriter {
     type Writer = Self;
 
     fn make_writer(&self) -> Self {
@@ -84,13 +86,13 @@ pub fn start() {
     vendor_names::enable();
     let is_json =
         std::env::var("ULLAGE_LOG_FORMAT").is_ok_and(|format| format.trim().eq_ignore_ascii_case("json"));
-    let filter = EnvFilter::try_from_env("ULLAGE_LOG").unwrap_or_else(|_| EnvFilter::new(QUIET));
+    let filter = EnvFilter::try_from_env("ULLAGE_LOG").unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER));
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(io::stderr().is_terminal())
-        // It would panic where nobody reads the log any more.
+        // Reporting internal errors would panic if standard error is a closed pipe.
         .log_internal_errors(false)
-        .with_writer(CountedLines { is_json });
+        .with_writer(LogWriter { is_json });
     if is_json {
         logs.json().init();
     } else {
@@ -100,13 +102,13 @@ pub fn start() {
 
 #[cfg(test)]
 mod tests {
-    use super::QUIET;
+    use super::DEFAULT_FILTER;
 
     #[test]
-    fn changes_are_logged_unless_told_otherwise() {
+    fn default_filter_includes_audit_and_membership_logs() {
         for target in [ullage_gateway::api::audit::AUDIT, ullage_metad::raft::MEMBERS] {
-            let shown = format!("{target}=info");
-            assert!(QUIET.split(',').any(|directive| directive == shown));
+            let expected = format!("{target}=info");
+            assert!(DEFAULT_FILTER.split(',').any(|directive| directive == expected));
         }
     }
 }

@@ -1,9 +1,11 @@
-//! The `ullage` binary. Its code is in the library, which Cargo can start to compile before the services are finished.
+//! The `ullage` binary. The code is in the library, which Cargo can start compiling before the service crates
+//! have finished.
 
 use std::process::ExitCode;
 
-/// RocksDB's C++ uses it too. It takes a tenth less processor time per small PUT than glibc's, and its background
-/// thread gives back what a burst of uploads needed (docs/decisions/2026-12-19-speed-tried-ideas.md).
+/// RocksDB's C++ code uses this allocator too. It uses a tenth less CPU time per small PUT than glibc's, and
+/// its background thread returns memory after a burst of uploads
+/// (docs/internals/decisions/speed-tried-ideas.md).
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

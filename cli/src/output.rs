@@ -1,16 +1,16 @@
-//! `print!` and its kin for this crate, in the place of the standard ones, which panic when their reader has gone
-//! (`ullage … | head`). Whoever has seen enough has, and what cannot be written for another reason fails the command at its
-//! end. Control characters are written out.
+//! Replacements for `println!` and `eprintln!`, which panic on a closed pipe (`ullage … | head`). A closed
+//! pipe is ignored here; any other error on standard output makes the command fail when it finishes. Control
+//! characters are escaped.
 
 use crate::escape;
 use std::fmt::Arguments;
 use std::io::{ErrorKind, Write as _};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Something could not be written on standard output though somebody wants it, on a full disk for instance.
-static LOST: AtomicBool = AtomicBool::new(false);
+/// Set when a write to standard output fails for a reason other than a closed pipe, such as a full disk.
+static WRITE_FAILED: AtomicBool = AtomicBool::new(false);
 
-/// Writes on standard output.
+/// Writes to standard output.
 pub fn out(text: Arguments<'_>) {
     let mut out = std::io::stdout().lock();
     if let Err(error) = out
@@ -18,12 +18,12 @@ pub fn out(text: Arguments<'_>) {
         .and_then(|()| out.flush())
         && error.kind() != ErrorKind::BrokenPipe
     {
-        LOST.store(true, Ordering::Relaxed);
+        WRITE_FAILED.store(true, Ordering::Relaxed);
         err(format_args!("ullage: cannot write to standard output: {error}\n"));
     }
 }
 
-/// Writes on standard error. Where that fails there is nobody left to tell.
+/// Writes to standard error. Failures are ignored, because there is nowhere to report them.
 pub fn err(text: Arguments<'_>) {
     drop(
         std::io::stderr()
@@ -32,9 +32,9 @@ pub fn err(text: Arguments<'_>) {
     );
 }
 
-/// Whether something that was to be printed is lost.
-pub fn is_lost() -> bool {
-    LOST.load(Ordering::Relaxed)
+/// Returns whether any standard output was lost to a write error.
+pub fn write_failed() -> bool {
+    WRITE_FAILED.load(Ordering::Relaxed)
 }
 
 macro_rules! println {

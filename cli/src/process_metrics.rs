@@ -1,25 +1,25 @@
-//! What every process tells of itself on its page of metrics: which build it is, what it takes of the machine, and how
-//! often it has logged an error. What the services in it tell is theirs.
+//! Metrics that every process exports: build information, resource usage and the number of logged errors.
+//! Each service registers its own metrics in addition.
 
 use crate::logging;
 use prometheus::{IntCounter, IntGauge, Opts, Registry};
 use ullage_model::codec::FORMAT_LEVEL;
 
-/// The commit that the binary was built from, if its builder has said so.
+/// The commit that the binary was built from, or empty if `ULLAGE_REVISION` was not set at build time.
 const REVISION: &str = match option_env!("ULLAGE_REVISION") {
     Some(revision) => revision,
     None => "",
 };
 
-/// A registry with the figures of this process, which runs `service`: the word behind `ullage_` in the names of metrics.
+/// Returns a registry with the process metrics. `service` is the word after `ullage_` in the metric names.
 ///
 /// # Errors
-/// When `service` cannot be in a name.
+/// `service` is not valid in a metric name.
 pub fn registry(service: &str) -> prometheus::Result<Registry> {
     let registry = Registry::new();
     let build = Opts::new(
         format!("ullage_{service}_build_info"),
-        "1; the labels say which version, commit and highest format level this process has.",
+        "Always 1. The labels give the version, the commit and the highest supported format level of this process.",
     );
     let build = build
         .const_label("version", env!("CARGO_PKG_VERSION"))
@@ -30,7 +30,7 @@ pub fn registry(service: &str) -> prometheus::Result<Registry> {
     registry.register(Box::new(build))?;
     let errors = IntCounter::new(
         format!("ullage_{service}_log_errors_total"),
-        "Lines of level ERROR that this process has logged.",
+        "Number of ERROR lines that this process has logged.",
     )?;
     registry.register(Box::new(errors.clone()))?;
     logging::count_errors(errors);

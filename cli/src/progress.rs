@@ -1,4 +1,5 @@
-//! How far a long command is, on standard error: a bar on a terminal, a plain line now and then elsewhere.
+//! Reports the progress of a long-running command on standard error: as a bar on a terminal, and otherwise as
+//! periodic lines.
 
 use crate::escape;
 use indicatif::{
@@ -6,84 +7,84 @@ use indicatif::{
 };
 use std::io::Read;
 use std::time::{Duration, Instant};
-use ullage_model::units::in_words;
+use ullage_model::units::format_bytes;
 
-/// Work that ends sooner shows no bar.
-const BAR_AFTER: Duration = Duration::from_secs(1);
-/// Before the first plain line, and between two.
-const LINE_EVERY: Duration = Duration::from_secs(10);
-/// A longer estimate only means that nothing has moved for a while.
+/// No bar is shown for work that finishes sooner than this.
+const BAR_DELAY: Duration = Duration::from_secs(1);
+/// Delay before the first progress line, and between lines.
+const LINE_INTERVAL: Duration = Duration::from_secs(10);
+/// Longer estimates are hidden, because they only mean that the work has stalled.
 const ESTIMATE_MAX: Duration = Duration::from_secs(100 * 24 * 3600);
-/// Between two drawings of a bar.
+/// The redraw interval of the bar.
 const TICK: Duration = Duration::from_millis(200);
 
-/// What work is measured in.
+/// The unit in which progress is measured.
 #[derive(Clone, Copy, Debug)]
 pub enum Measure {
-    /// Bytes, of so many if that is known.
+    /// Bytes, with the total if it is known.
     Bytes(Option<u64>),
-    /// Things, named in the plural.
+    /// Items, with their name in the plural.
     Count(&'static str),
-    /// Only the time that has passed.
+    /// Only the elapsed time.
     Time,
 }
 
-/// One piece of work. Its bar goes when this is dropped; print nothing until then.
+/// The progress display of one operation. Dropping it clears the bar; nothing else may be printed until then.
 pub struct Progress {
-    what: String,
+    label: String,
     measure: Measure,
-    began: Instant,
-    shown: Shown,
+    started: Instant,
+    output: ProgressOutput,
 }
 
-enum Shown {
+enum ProgressOutput {
     Bar(Option<ProgressBar>),
     Lines { last: Instant },
 }
 
 impl Progress {
-    /// Begins work that `what` names, such as "Fetching".
-    pub fn new(what: &str, measure: Measure) -> Self {
-        let began = Instant::now();
-        let shown = match ProgressDrawTarget::stderr().is_hidden() {
-            true => Shown::Lines { last: began },
-            false => Shown::Bar(None),
+    /// Starts reporting an operation with a label such as "Fetching".
+    pub fn new(label: &str, measure: Measure) -> Self {
+        let started = Instant::now();
+        let output = match ProgressDrawTarget::stderr().is_hidden() {
+            true => ProgressOutput::Lines { last: started },
+            false => ProgressOutput::Bar(None),
         };
         Self {
-            what: escape::line(what),
+            label: escape::line(label),
             measure,
-            began,
-            shown,
+            started,
+            output,
         }
     }
 
-    /// So much is done.
-    pub fn at(&mut self, done: u64) {
-        self.noting(done, "");
+    /// Sets the amount of completed work.
+    pub fn set_position(&mut self, done: u64) {
+        self.set_position_with_note(done, "");
     }
 
-    /// So much is done, and `note` says more about it.
-    pub fn noting(&mut self, done: u64, note: &str) {
-        let elapsed = self.began.elapsed();
-        match &mut self.shown {
-            Shown::Bar(bar) if elapsed >= BAR_AFTER => {
-                let bar = bar.get_or_insert_with(|| self.measure.bar(&self.what, done, elapsed));
+    /// Sets the amount of completed work, and a note to show next to it.
+    pub fn set_position_with_note(&mut self, done: u64, note: &str) {
+        let elapsed = self.started.elapsed();
+        match &mut self.output {
+            ProgressOutput::Bar(bar) if elapsed >= BAR_DELAY => {
+                let bar = bar.get_or_insert_with(|| self.measure.bar(&self.label, done, elapsed));
                 bar.set_position(done);
                 bar.set_message(escape::line(note));
             }
-            Shown::Lines { last } if last.elapsed() >= LINE_EVERY => {
+            ProgressOutput::Lines { last } if last.elapsed() >= LINE_INTERVAL => {
                 *last = Instant::now();
-                let joint = if note.is_empty() { "" } else { "; " };
-                let done = self.measure.words(done, elapsed);
-                eprintln!("{}: {done} so far{joint}{}", self.what, escape::line(note));
+                let separator = if note.is_empty() { "" } else { "; " };
+                let done = self.measure.format_progress(done, elapsed);
+                eprintln!("{}: {done} so far{separator}{}", self.label, escape::line(note));
             }
-            Shown::Bar(_) | Shown::Lines { .. } => {}
+            ProgressOutput::Bar(_) | ProgressOutput::Lines { .. } => {}
         }
     }
 
-    /// `input`, whose bytes are counted as they are read.
-    pub fn reading(self, input: impl Read) -> impl Read {
-        Counted {
+    /// Wraps `input` so that the bytes read from it are reported as progress.
+    pub fn wrap_reader(self, input: impl Read) -> impl Read {
+        ProgressReader {
             input,
             bytes: 0,
             progress: self,
@@ -91,75 +92,76 @@ impl Progress {
     }
 }
 
-/// Waits for work that cannot tell how far it is.
-pub async fn during<T>(what: &str, work: impl Future<Output = T>) -> T {
-    let (mut progress, mut work) = (Progress::new(what, Measure::Time), Box::pin(work));
+/// Awaits `work`, which has no measurable progress, while showing the elapsed time.
+pub async fn during<T>(label: &str, work: impl Future<Output = T>) -> T {
+    let (mut progress, mut work) = (Progress::new(label, Measure::Time), Box::pin(work));
     loop {
         match tokio::time::timeout(TICK, &mut work).await {
             Ok(done) => return done,
-            Err(_) => progress.at(0),
+            Err(_) => progress.set_position(0),
         }
     }
 }
 
 impl Measure {
-    fn bar(self, what: &str, done: u64, elapsed: Duration) -> ProgressBar {
-        let (all, figures) = match self {
-            Self::Bytes(Some(all)) => (
-                Some(all),
+    fn bar(self, label: &str, done: u64, elapsed: Duration) -> ProgressBar {
+        let (total, figures) = match self {
+            Self::Bytes(Some(total)) => (
+                Some(total),
                 "[{bar:20}] {bytes} of {total_bytes}{time_left}".to_owned(),
             ),
             Self::Bytes(None) => (None, "{spinner} {bytes}, {elapsed}".to_owned()),
-            Self::Count(things) => (None, format!("{{spinner}} {{human_pos}} {things}, {{elapsed}}")),
+            Self::Count(items) => (None, format!("{{spinner}} {{human_pos}} {items}, {{elapsed}}")),
             Self::Time => (None, "{spinner} {elapsed}".to_owned()),
         };
         let style = ProgressStyle::with_template(&format!("{{prefix}} {figures}  {{msg}}"));
         let style = style
             .expect("the templates above are well formed")
             .with_key("time_left", time_left);
-        let bar = ProgressBar::with_draw_target(all, ProgressDrawTarget::stderr())
+        let bar = ProgressBar::with_draw_target(total, ProgressDrawTarget::stderr())
             .with_style(style.progress_chars("=> ").tick_chars("|/-\\ "))
-            .with_prefix(what.to_owned())
+            .with_prefix(label.to_owned())
             .with_position(done)
             .with_elapsed(elapsed)
             .with_finish(ProgressFinish::AndClear);
-        // What was done before the bar appeared must not count as done in its first moment.
+        // Work completed before the bar appeared must not distort the estimated rate.
         bar.tick();
         bar.reset_eta();
         bar.enable_steady_tick(TICK);
         bar
     }
 
-    fn words(self, done: u64, elapsed: Duration) -> String {
+    fn format_progress(self, done: u64, elapsed: Duration) -> String {
         match self {
-            Self::Bytes(Some(all)) => format!("{} of {}", in_words(done), in_words(all)),
-            Self::Bytes(None) => in_words(done),
-            Self::Count(things) => format!("{done} {things}"),
+            Self::Bytes(Some(total)) => format!("{} of {}", format_bytes(done), format_bytes(total)),
+            Self::Bytes(None) => format_bytes(done),
+            Self::Count(items) => format!("{done} {items}"),
             Self::Time => format!("{} s", elapsed.as_secs()),
         }
     }
 }
 
-/// Nothing while there is no estimate: work that stands still is not about to end.
+/// Writes the estimated time remaining. Writes nothing if there is no estimate, so that stalled work does not
+/// look almost finished.
 fn time_left(state: &ProgressState, line: &mut dyn std::fmt::Write) {
     let left = state.eta();
     if !left.is_zero() && left < ESTIMATE_MAX {
-        // The line is in memory.
+        // Writing to an in-memory buffer cannot fail.
         let _ = write!(line, ", {:#} left", HumanDuration(left));
     }
 }
 
-struct Counted<R> {
+struct ProgressReader<R> {
     input: R,
     bytes: u64,
     progress: Progress,
 }
 
-impl<R: Read> Read for Counted<R> {
+impl<R: Read> Read for ProgressReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         let more = self.input.read(buffer)?;
         self.bytes += more as u64;
-        self.progress.at(self.bytes);
+        self.progress.set_position(self.bytes);
         Ok(more)
     }
 }

@@ -18,7 +18,7 @@ use ullage_transport::public_tls::{PemFiles, PublicTls};
 use zeroize::Zeroizing;
 
 settings! {
-    /// Settings of `ullage gateway`. Unknown keys are refused.
+    /// Settings of `ullage gateway`. Unknown keys are rejected.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct GatewayConfig {
         /// Directory in which the gateway stores its id, so that its reserved space is released at once when it restarts after a
@@ -35,12 +35,12 @@ settings! {
         pub listen: SocketAddr = SocketAddr::from((Ipv4Addr::LOCALHOST, 9000)),
         /// Address of the admin API, health checks and metrics.
         ///
-        /// It also serves the [console](console.md).
+        /// It also serves the [console](../operating/console.md).
         #[setting(Listener, standalone)]
         pub admin_listen: SocketAddr = SocketAddr::from((Ipv4Addr::LOCALHOST, 9001)),
         /// Address at which outbound-only vendors connect, under mutual TLS; the usual port is 9330.
         ///
-        /// Without it, this gateway cannot reach [such vendors](internet-vendors.md).
+        /// Without it, this gateway cannot reach [such vendors](../offering-a-disk/internet-vendors.md).
         #[setting(Listener, shown_default = "none")]
         pub vendor_listen: Option<SocketAddr>,
         /// HOST:PORT at which vendors reach `vendor_listen`. Each gateway needs its own.
@@ -58,7 +58,7 @@ settings! {
         pub cluster_secret_file: Option<PathBuf>,
         /// File with the key-encryption key, created by `ullage keygen`. Required. If the key is lost, all stored data is lost.
         ///
-        /// The file has one key on each line: two while the key is [rotated](encryption.md#rotate-the-kek).
+        /// The file has one key on each line: two while the key is [rotated](../using-s3/encryption.md#rotate-the-kek).
         #[setting(File)]
         pub kek_file: Option<PathBuf>,
         /// Region that clients use in their signatures.
@@ -69,18 +69,18 @@ settings! {
         pub domain: Option<String>,
         /// Domain under which buckets are served as websites: BUCKET.DOMAIN.
         ///
-        /// [Websites](website.md) are served on the S3 port. No host name that clients use for S3 may be below this domain.
+        /// [Websites](../using-s3/website.md) are served on the S3 port. No host name that clients use for S3 may be below this domain.
         #[setting(Domain, standalone)]
         pub website_domain: Option<String>,
         /// How long access log records are buffered before they are written to their buckets.
         ///
-        /// A gateway that crashes loses the buffered records of its [access logs](reports.md#access-logs).
+        /// A gateway that crashes loses the buffered records of its [access logs](../using-s3/reports.md#access-logs).
         #[setting(Seconds, standalone)]
         pub access_log_interval_s: u64 = 300,
         /// Access key of the root user. Required.
         ///
         /// `--root-access-key-file` or `ULLAGE_ROOT_ACCESS_KEY_FILE` names a file that contains it instead; there is no TOML key for
-        /// that. The file is [reloaded](operations.md#rotate-keys) when it changes.
+        /// that. The file is [reloaded](../operating/key-rotation.md) when it changes.
         #[setting(Text, value_name = "KEY")]
         pub root_access_key: Option<String>,
         /// Secret key of the root user. Required. Other users of the machine can see flags, so prefer a file or the environment.
@@ -91,7 +91,7 @@ settings! {
         /// Size of the largest object that is stored in the FAT itself; 0 = none. It can only lower the cluster's setting.
         #[setting(Size, standalone, shown_default = "the cluster's setting")]
         pub inline_bytes: u64 = INLINE_BYTES_MAX,
-        /// Memory for bodies that are being uploaded. When it is used up, clients are told to slow down.
+        /// Memory for bodies that are being uploaded. When it is used up, clients get 503 SlowDown.
         #[setting(Size, standalone)]
         pub upload_memory: u64 = UPLOAD_MEMORY_DEFAULT,
         /// Whether S3 accepts Signature Version 2, which older clients and boto3's presigned URLs use, in addition to Version 4.
@@ -102,7 +102,7 @@ settings! {
         pub signature_v2: bool = true,
         /// URLs of the OpenID Connect issuers whose ID tokens STS accepts.
         ///
-        /// The gateway fetches keys from these servers and no others. See [web identities](iam.md#web-identities).
+        /// The gateway fetches keys from these servers and no others. See [web identities](../using-s3/iam.md#web-identities).
         #[setting(List, standalone, value_name = "URL,...")]
         pub oidc_issuers: Vec<String>,
         /// File with CA certificates (PEM) that are trusted for OpenID Connect issuers, in addition to the system's.
@@ -110,7 +110,7 @@ settings! {
         pub oidc_ca_file: Option<PathBuf>,
         /// File with a JWT that is sent as a bearer token when the keys of its own issuer are fetched.
         ///
-        /// [Kubernetes requires this](iam.md#the-issuer-of-a-kubernetes-cluster).
+        /// [Kubernetes requires this](../using-s3/iam.md#the-issuer-of-a-kubernetes-cluster).
         #[setting(File, standalone)]
         pub oidc_token_file: Option<PathBuf>,
         /// Whether `/metrics/buckets` on the admin port reports what each bucket holds, without authentication.
@@ -144,47 +144,47 @@ settings! {
 }
 
 impl GatewayConfig {
-    /// Checks what can be checked without looking at anything else.
+    /// Validates the settings without accessing files or the network.
     ///
     /// # Errors
-    /// `Error::Config`, naming the key.
+    /// `Error::Config`, which names the invalid setting.
     pub fn check(&self) -> Result<(), Error> {
         if self.upload_memory < CHUNK_BYTES_MAX {
             return Err(Error::Config(format!(
-                "upload_memory is {}, less than one chunk of {CHUNK_BYTES_MAX} bytes",
+                "upload_memory is {}, but must be at least the maximum chunk size of {CHUNK_BYTES_MAX} bytes",
                 self.upload_memory
             )));
         }
         if self.inline_bytes > INLINE_BYTES_MAX {
             return Err(Error::Config(format!(
-                "inline_bytes is {}, above {INLINE_BYTES_MAX}",
+                "inline_bytes is {}, but must be at most {INLINE_BYTES_MAX}",
                 self.inline_bytes
             )));
         }
         if self.region.is_empty() {
-            return Err(Error::Config("region is empty".to_owned()));
+            return Err(Error::Config("region must not be empty".to_owned()));
         }
         self.check_website_domain()?;
         self.check_oidc_issuers()?;
         self.check_vendor_port()?;
         if self.access_log_interval_s == 0 {
             return Err(Error::Config(
-                "access_log_interval_s is 0: give 1 or more".to_owned(),
+                "access_log_interval_s must be at least 1".to_owned(),
             ));
         }
         if self.root_access_key.is_some() != self.root_secret_key.is_some() {
             return Err(Error::Config(
-                "root_access_key and root_secret_key come together".to_owned(),
+                "root_access_key and root_secret_key must be set together".to_owned(),
             ));
         }
         if self.tls_cert_file.is_some() != self.tls_key_file.is_some() {
             return Err(Error::Config(
-                "tls_cert_file and tls_key_file come together".to_owned(),
+                "tls_cert_file and tls_key_file must be set together".to_owned(),
             ));
         }
         match self.exposed_listener() {
             Some((name, address)) => Err(Error::Config(format!(
-                "{name} = {address} would serve plain HTTP beyond loopback; set insecure if that is meant"
+                "{name} = {address} would serve plain HTTP on a non-loopback address; set insecure to allow this"
             ))),
             None => Ok(()),
         }
@@ -206,8 +206,7 @@ impl GatewayConfig {
     fn check_vendor_port(&self) -> Result<(), Error> {
         match (self.vendor_listen, self.vendor_advertise.as_str()) {
             (Some(listen), "") if listen.ip().is_unspecified() => Err(Error::Config(format!(
-                "vendor_listen = {listen} is every address of this machine: set vendor_advertise to the HOST:PORT where \
-                 vendors reach this gateway"
+                "vendor_listen = {listen} is a wildcard address: set vendor_advertise to the HOST:PORT at which vendors reach this gateway"
             ))),
             (None, advertise) if !advertise.is_empty() => Err(Error::Config(
                 "vendor_advertise is set, but vendor_listen is not: set both, or neither".to_owned(),
@@ -228,19 +227,20 @@ impl GatewayConfig {
             .find(|url| !url.is_empty() && !is_issuer(url))
         {
             Some(url) => Err(Error::Config(format!(
-                "oidc_issuers: {url:?} is no issuer: give what its tokens say as iss, like https://id.example.com"
+                "oidc_issuers: {url:?} is not a valid issuer URL: use the iss claim of the issuer's tokens, such as https://id.example.com"
             ))),
             None => Ok(()),
         }
     }
 
-    /// Every host below the domain of websites is a website, so none of S3's may be there.
+    /// Every host name below the website domain is served as a website, so the S3 domain must not be below
+    /// it.
     fn check_website_domain(&self) -> Result<(), Error> {
         let dotted = |domain: &str| format!(".{}", domain.trim_matches('.').to_ascii_lowercase());
         match (&self.domain, &self.website_domain) {
             (Some(s3), Some(websites)) if dotted(s3).ends_with(&dotted(websites)) => {
                 Err(Error::Config(format!(
-                    "website_domain = {websites} would hide the buckets of domain = {s3}: give websites a domain of their own"
+                    "website_domain = {websites} would hide the buckets of domain = {s3}: use a separate domain for websites"
                 )))
             }
             _ => Ok(()),
@@ -263,14 +263,14 @@ impl GatewayConfig {
             .map(|url| url.trim().trim_end_matches('/'));
         match files.bearer_token().map_err(Error::Config)? {
             Some(token) if !issuers.any(|url| url == token.issuer) => Err(Error::Config(format!(
-                "oidc_token_file holds a token of {}: add that URL to oidc_issuers",
+                "oidc_token_file contains a token issued by {}: add that URL to oidc_issuers",
                 token.issuer
             ))),
             _ => Ok(files),
         }
     }
 
-    /// TLS of the S3 listener with what its files hold; `None` where plain HTTP is meant.
+    /// Loads the TLS certificate and key of the S3 listener. Returns `None` if it serves plain HTTP.
     ///
     /// # Errors
     /// `Error::Config`, naming the file.
@@ -279,7 +279,8 @@ impl GatewayConfig {
             return Ok(None);
         };
         let opened = PublicTls::open(PemFiles { certificate, key });
-        let opened = opened.map_err(|refused| Error::Config(format!("TLS of the S3 port: {refused}")));
+        let opened =
+            opened.map_err(|error| Error::Config(format!("cannot set up TLS for the S3 port: {error}")));
         opened.map(Some)
     }
 }
@@ -290,7 +291,6 @@ impl GatewayConfig {
 pub struct Secret(Zeroizing<String>);
 
 impl Secret {
-    /// The value.
     #[must_use]
     pub fn expose(&self) -> &str {
         &self.0
@@ -322,14 +322,14 @@ impl<T: From<SocketAddr>> Format<T> for Listener {
     }
 }
 
-/// An address to listen at, as people write it: `IP:PORT` or `localhost:PORT`, with `http://` in front or without. `:PORT` is
-/// every address that the machine has, of either family.
+/// Parses a listen address: `IP:PORT` or `localhost:PORT`, optionally preceded by `http://`. `:PORT` means
+/// all IPv4 and IPv6 addresses of the machine.
 fn listener(text: &str) -> Result<SocketAddr, String> {
-    let address = address::plain(text).map_err(|refused| match address::secured(text) {
+    let address = address::parse_plain(text).map_err(|error| match address::parse_tls(text) {
         Ok(address) => format!(
-            "{text}: leave https:// away; {address} speaks plain HTTP, or TLS if it is S3's and tls_cert_file is set"
+            "{text}: remove the https:// prefix; {address} serves plain HTTP, or TLS if it is the S3 port and tls_cert_file is set"
         ),
-        Err(_) => refused,
+        Err(_) => error,
     })?;
     let parsed = match address.rsplit_once(':') {
         Some(("", port)) => port.parse().ok().map(|port| (Ipv6Addr::UNSPECIFIED, port).into()),
@@ -338,7 +338,9 @@ fn listener(text: &str) -> Result<SocketAddr, String> {
         }
         _ => address.parse().ok(),
     };
-    parsed.ok_or_else(|| format!("{text:?} is not IP:PORT, as 127.0.0.1:9000 is, nor :PORT"))
+    parsed.ok_or_else(|| {
+        format!("{text:?} is not a valid listen address: use IP:PORT, such as 127.0.0.1:9000, or :PORT")
+    })
 }
 
 #[cfg(test)]
@@ -350,13 +352,13 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_sound_and_unknown_keys_are_refused() {
+    fn defaults_are_valid_and_unknown_keys_are_rejected() {
         parse("{}").unwrap().check().unwrap();
         assert!(parse(r#"{"upload_memroy": 1}"#).is_err());
     }
 
     #[test]
-    fn values_are_taken_as_people_write_them() {
+    fn parses_human_readable_sizes_and_addresses() {
         let config = parse(
             r#"{"upload_memory": "1.5 GiB", "inline_bytes": "4KB", "listen": "http://localhost:9100",
                 "admin_listen": "127.0.0.1:9101", "metad": ["https://m-1:9310", "m-2:9310"],
@@ -368,20 +370,20 @@ mod tests {
         assert_eq!(config.admin_listen.to_string(), "127.0.0.1:9101");
         assert_eq!(config.metad, ["m-1:9310", "m-2:9310"]);
         assert_eq!(config.domain.as_deref(), Some("s3.example.com"));
-        for (json, word) in [
+        for (json, expected) in [
             (r#"{"listen": "https://127.0.0.1:9000"}"#, "plain HTTP"),
             (r#"{"listen": "nowhere:9000"}"#, "nowhere"),
             (r#"{"listen": "localhost"}"#, "localhost"),
             (r#"{"metad": ["http://m-1:9310"]}"#, "TLS"),
             (r#"{"upload_memory": "much"}"#, "much"),
         ] {
-            let refused = parse(json).unwrap_err().to_string();
-            assert!(refused.contains(word), "{refused}");
+            let error = parse(json).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
         }
     }
 
     #[test]
-    fn a_port_alone_is_every_address() {
+    fn port_without_host_listens_on_all_addresses() {
         let config =
             parse(r#"{"listen": ":9000", "admin_listen": "http://:9001", "insecure": true}"#).unwrap();
         config.check().unwrap();
@@ -389,29 +391,29 @@ mod tests {
             (config.listen, config.admin_listen),
             ("[::]:9000".parse().unwrap(), "[::]:9001".parse().unwrap())
         );
-        let refused = parse(r#"{"listen": ":9000"}"#).unwrap().check();
+        let result = parse(r#"{"listen": ":9000"}"#).unwrap().check();
         assert!(
-            refused.unwrap_err().to_string().contains("insecure"),
-            "others reach it"
+            result.unwrap_err().to_string().contains("insecure"),
+            "a wildcard address is reachable from other machines"
         );
     }
 
     #[test]
-    fn under_tls_s3_may_be_served_to_others_and_the_admin_api_may_not() {
+    fn tls_allows_public_s3_listener_but_not_public_admin_listener() {
         let files = r#""tls_cert_file": "c", "tls_key_file": "k""#;
         parse(&format!(r#"{{{files}, "listen": ":9000"}}"#))
             .unwrap()
             .check()
             .unwrap();
-        let refused = parse(&format!(r#"{{{files}, "admin_listen": ":9001"}}"#))
+        let result = parse(&format!(r#"{{{files}, "admin_listen": ":9001"}}"#))
             .unwrap()
             .check();
-        assert!(refused.unwrap_err().to_string().contains("admin_listen"));
+        assert!(result.unwrap_err().to_string().contains("admin_listen"));
     }
 
     #[test]
-    fn settings_out_of_bounds_are_refused_by_name() {
-        for (json, named) in [
+    fn error_names_the_invalid_setting() {
+        for (json, setting) in [
             (r#"{"upload_memory": 1024}"#, "upload_memory"),
             (r#"{"inline_bytes": 1000000}"#, "inline_bytes"),
             (r#"{"listen": "0.0.0.0:9000"}"#, "listen"),
@@ -420,12 +422,12 @@ mod tests {
             (r#"{"tls_key_file": "k"}"#, "tls_cert_file"),
         ] {
             let error = parse(json).unwrap().check().unwrap_err().to_string();
-            assert!(error.contains(named), "{error}");
+            assert!(error.contains(setting), "{error}");
         }
     }
 
     #[test]
-    fn secrets_do_not_show() {
+    fn debug_output_hides_secrets() {
         let config = parse(r#"{"root_access_key": "a", "root_secret_key": "hidden"}"#).unwrap();
         assert!(!format!("{config:?}").contains("hidden"));
     }

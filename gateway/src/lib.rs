@@ -1,6 +1,7 @@
-//! Ullage's S3 gateway on four floors, each of which knows only those below: [`http`] listens, [`api`] understands and answers,
-//! [`data`] keeps the File Allocation Table's flows, [`cluster`] holds session, room and the other services. Background
-//! work is in `workers`, between [`api`] and [`data`].
+//! Ullage's S3 gateway. It has four layers, each of which depends only on those below it: [`http`] accepts
+//! connections, [`api`] parses requests and builds responses, [`data`] implements the read and write paths on
+//! top of the File Allocation Table, and [`cluster`] manages the session, leased space and the clients of the
+//! other services. Background work is in `workers`, between [`api`] and [`data`].
 
 pub mod api;
 pub mod cluster;

@@ -23,7 +23,7 @@ use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use ullage_model::rejection::Rejection;
-use ullage_transport::authority::{Authority, ClusterSecret};
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 use ullage_transport::client::{Client, ClientLimits};
 use ullage_transport::credentials::{Credentials, keep_issued};
 use ullage_transport::expiry;
@@ -80,8 +80,8 @@ pub fn run(
         let secret = ClusterSecret::read(secret)
             .map_err(|error| Error::Config(format!("cluster_secret_file: {error}")))?;
         let instance = match &config.data {
-            Some(data) => Instance::kept(data, &*environment.random)?,
-            None => Instance::passing(&*environment.random),
+            Some(data) => Instance::persistent(data, &*environment.random)?,
+            None => Instance::ephemeral(&*environment.random),
         };
         let mut connected = connect(&secret, &config.metad, instance.number(), &environment)?;
         if let Some(listen) = config.vendor_listen {
@@ -105,7 +105,7 @@ pub fn run(
             random: Arc::clone(&environment.random),
         };
         let metrics = Metrics::register(&environment.registry).and_then(|metrics| {
-            expiry::show_credentials(&environment.registry, "gateway", &connected.credentials)?;
+            expiry::register_credentials_expiry(&environment.registry, "gateway", &connected.credentials)?;
             Ok(metrics)
         });
         let metrics = metrics.map_err(|error| Error::Config(error.to_string()))?;
@@ -209,7 +209,7 @@ pub struct Connected {
     pub agents: NetworkAgents,
     vendor_port: Mutex<Option<VendorPort>>,
     credentials: Credentials,
-    authority: Arc<Authority>,
+    authority: Arc<CertificateAuthority>,
     clock: Arc<dyn Clock>,
 }
 
@@ -226,8 +226,9 @@ pub fn connect(
     if metad.is_empty() {
         return Err(Error::Config("metad names no address".to_owned()));
     }
-    let untrusted = |error: ullage_transport::authority::TrustError| Error::Config(error.to_string());
-    let authority = Arc::new(Authority::derive(secret).map_err(untrusted)?);
+    let untrusted =
+        |error: ullage_transport::certificate_authority::TrustError| Error::Config(error.to_string());
+    let authority = Arc::new(CertificateAuthority::derive(secret).map_err(untrusted)?);
     let now = wall(&*environment.clock);
     let credentials =
         Credentials::issued_by(&authority, Identity::Gateway(instance), now).map_err(untrusted)?;
@@ -302,7 +303,7 @@ impl Connected {
                 tokio::select! {
                     biased;
                     () = stop.cancelled() => {}
-                    () = metad.follow_members() => {}
+                    () = metad.refresh_members() => {}
                 }
             };
             tokio::join!(renewing, following, serving);

@@ -36,7 +36,7 @@ pub(crate) fn s3_error(error: Error) -> S3Error {
                 ErrorCode::ServiceUnavailable,
                 "Too many of the servers that store objects are away. Nothing was stored. Try again later.",
             )
-            .because(Refusal::Vendors)
+            .with_cause(Refusal::Vendors)
         }
         Error::TrafficLimit(blob) => {
             warn!(%blob, "a read needs a vendor that is at its monthly traffic limit");
@@ -45,9 +45,9 @@ pub(crate) fn s3_error(error: Error) -> S3Error {
                 "A server that stores this object has reached its monthly traffic limit, and no other copy is \
                  available. Try again next month, or ask the operator to have the limit raised.",
             )
-            .because(Refusal::Vendors)
+            .with_cause(Refusal::Vendors)
         }
-        Error::SlowDown(METAD_OVERLOADED) => S3Error::from(ErrorCode::SlowDown).because(Refusal::Metad),
+        Error::SlowDown(METAD_OVERLOADED) => S3Error::from(ErrorCode::SlowDown).with_cause(Refusal::Metad),
         Error::SlowDown(_) => ErrorCode::SlowDown.into(),
         Error::SlowBody => ErrorCode::RequestTimeout.into(),
         Error::BodyLength { .. } => ErrorCode::IncompleteBody.into(),
@@ -61,7 +61,7 @@ pub(crate) fn s3_error(error: Error) -> S3Error {
                 ErrorCode::SlowDown,
                 "Too few vendors took their copies of the object in time. Nothing was stored. Try again later.",
             )
-            .because(Refusal::Vendors)
+            .with_cause(Refusal::Vendors)
         }
         Error::SessionLost
         | Error::OutcomeUnknown(_)
@@ -112,7 +112,7 @@ fn of_rejection(rejection: &Rejection) -> S3Error {
         }
         Rejection::NoSuchUser | Rejection::NoSuchAccessKey => ErrorCode::InvalidAccessKeyId.into(),
         Rejection::NoRoom { .. } => ErrorCode::InsufficientStorage.into(),
-        Rejection::WindowFull => S3Error::from(ErrorCode::SlowDown).because(Refusal::Metad),
+        Rejection::WindowFull => S3Error::from(ErrorCode::SlowDown).with_cause(Refusal::Metad),
         Rejection::PartsChanged => S3Error::new(
             ErrorCode::OperationAborted,
             "Parts of the upload kept changing while it was completed. Try again.",
@@ -184,7 +184,7 @@ fn of_reservation(reservation: ReservationId, problem: &ReservationProblem) -> S
     let error =
         S3Error::new(code, format!("{reservation} {problem}.")).with("Reservation", reservation.to_string());
     match problem {
-        ReservationProblem::Short => error.because(Refusal::Vendors),
+        ReservationProblem::Short => error.with_cause(Refusal::Vendors),
         _ => error,
     }
 }

@@ -12,7 +12,7 @@ use anyhow::{Context as _, ensure};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use ullage_admin_api::vendors::Invitation;
-use ullage_admin_api::{Encoded, JsonRequest};
+use ullage_admin_api::{EncodedRequest, JsonRequest};
 use ullage_s3_client::signing::sha256_hex;
 
 use crate::credentials::Credentials;
@@ -351,7 +351,7 @@ impl Admin {
         Ok(R::decode_response(&self.send(request.encode()?).await?)?)
     }
 
-    async fn send(&self, encoded: Encoded) -> anyhow::Result<Vec<u8>> {
+    async fn send(&self, encoded: EncodedRequest) -> anyhow::Result<Vec<u8>> {
         let query: Vec<_> = encoded.query.iter().map(|it| (it.0, it.1.as_str())).collect();
         let payload_hash = sha256_hex(&encoded.body);
         let mut request = Request::object(encoded.method, &encoded.path[1..], "").query(&query);

@@ -71,7 +71,7 @@ async fn measure(home: &Path, chunks: usize) -> Result<(), Box<dyn Error>> {
     assert_eq!(node.metad.operate(lost).await, Ok(Reply::Done));
     let queued = async || {
         vendors[1].heartbeat(&node).await;
-        let upkeep = node.metad.upkeep().await?;
+        let upkeep = node.metad.repair_status().await?;
         let chunks = upkeep.chunks.ok_or_else(|| {
             ullage_protocol::metad::MetadError::Unavailable("chunks are not counted".to_owned())
         })?;

@@ -1,20 +1,20 @@
-//! The clock seam: monotonic time reaches the service through its constructor.
+//! The clock abstraction. The service receives its clock through its constructor, so that tests can replace
+//! it.
 
 use std::time::{Duration, Instant, SystemTime};
 use ullage_model::cluster_time::WallTime;
 
 /// A monotonic clock.
 pub trait Clock: Send + Sync + std::fmt::Debug + 'static {
-    /// Time since some fixed moment; never goes back.
+    /// Returns the time since an arbitrary fixed point. Never decreases.
     fn now(&self) -> Duration;
 
-    /// The wall clock, for people: it may be wrong, and go back.
+    /// Returns the wall-clock time, for dates that users see. It may be wrong and may go backwards.
     fn wall(&self) -> WallTime {
         WallTime(wall_ms())
     }
 }
 
-/// The machine's clock.
 #[derive(Clone, Copy, Debug)]
 pub struct SystemClock(Instant);
 
@@ -30,7 +30,8 @@ impl Clock for SystemClock {
     }
 }
 
-/// The machine's wall clock, in ms since 1970: for people, and to tell the lives of a cluster apart that began with one backup.
+/// Returns the system's wall-clock time in ms since the Unix epoch. It is used for dates that users see, and
+/// to distinguish incarnations of a cluster that were restored from the same backup.
 pub(crate) fn wall_ms() -> u64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     since.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))

@@ -1,11 +1,11 @@
-//! Settings of the metadata service: a node's own ([`MetadConfig`]), and the file they come from when the node is
-//! a process ([`MetadFile`]).
+//! Settings of the metadata service: [`MetadConfig`] configures a node, and [`MetadFile`] is the settings
+//! file of a node that runs as its own process.
 
 use crate::error::Error;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use ullage_model::fat::lost_after::Timeouts;
-use ullage_model::limits::{GIVE_UP_MS_DEFAULT, INLINE_BYTES_DEFAULT};
+use ullage_model::limits::{INLINE_BYTES_DEFAULT, LOST_AFTER_MS_DEFAULT};
 use ullage_model::namespace::lifecycle::Day;
 use ullage_settings::format::{
     Bool, Count, Directory, File, HttpListener, Milliseconds, Section, Size, TlsAddress, TlsAddresses,
@@ -16,70 +16,73 @@ use ullage_settings::settings;
 /// Settings of one metadata node.
 #[derive(Clone, Debug)]
 pub struct MetadConfig {
-    /// Data directory: log, state, snapshots, this node's grant key.
+    /// The data directory. It holds the log, the state, snapshots and the key that signs this node's access
+    /// tokens.
     pub data: PathBuf,
-    /// `host:port` where gateways, vendor agents and other nodes reach this one; empty in one process.
+    /// The `host:port` at which gateways, vendor agents and other nodes reach this node. Empty in a
+    /// standalone store.
     pub advertise: String,
-    /// Block cache shared by its databases, in bytes.
+    /// The size of the block cache that the node's databases share.
     pub cache_bytes: usize,
-    /// Bound on memtables of its databases, in bytes.
+    /// The limit on the memtables of the node's databases.
     pub write_buffer_bytes: usize,
-    /// Rows of objects written lately that are kept in memory, in bytes.
+    /// The size of the in-memory cache of recently written object rows.
     pub recent_bytes: usize,
-    /// Copies that the class `STANDARD` asks for when this node makes a new cluster.
+    /// The replication factor of the `STANDARD` class if this node bootstraps a cluster.
     pub first_copies: u32,
-    /// Longest inlined object when this node makes a new cluster, in bytes; 0 = off.
+    /// The maximum size of an inline object if this node bootstraps a cluster. 0 disables inlining.
     pub first_inline_bytes: u64,
-    /// Most bytes inlined in all when this node makes a new cluster.
+    /// The limit on the total size of inline objects if this node bootstraps a cluster.
     pub first_inline_budget_bytes: u64,
     /// Whether a new cluster is raised to this release's format level automatically. Only tests of earlier levels disable it.
     pub raise_first_level: bool,
-    /// How often agents are asked to report, in ms.
+    /// The heartbeat interval that vendor agents are instructed to use.
     pub heartbeat_ms: u64,
-    /// Silence after which a vendor gets no new room locked, in ms.
+    /// The time without a heartbeat after which no new space is leased on a vendor.
     pub stale_ms: u64,
-    /// Silence after which a vendor counts as dead, in ms. A new leader waits this long before it declares
-    /// anybody dead.
+    /// The time without a heartbeat after which a vendor is dead. A new leader waits this long before it
+    /// declares any vendor dead.
     pub dead_ms: u64,
-    /// Silence after which a vendor is given up, in ms: its copies are made again elsewhere. Longer than any restart.
+    /// The time without a heartbeat after which a vendor is declared lost and its chunks are re-replicated.
+    /// It should be longer than any restart.
     pub give_up_ms: u64,
-    /// How often each vendor is asked on a day, on average, to prove that it has a copy; 0 = never.
+    /// The average number of audits per vendor and day. 0 disables audits.
     pub audits_per_day: u32,
-    /// How long a vendor may take for that, in ms.
-    pub audit_answer_ms: u64,
-    /// For trials only: how long a day of lifecycle rules is, in ms, in place of 24 hours.
+    /// The time that a vendor has to respond to an audit.
+    pub audit_timeout_ms: u64,
+    /// For trials only: the length of a day in lifecycle rules, instead of 24 hours.
     pub lifecycle_day_ms: Option<u64>,
-    /// Interval of cluster-time ticks, in ms.
+    /// The interval between cluster-time ticks.
     pub tick_ms: u64,
-    /// Bytes that must stay free on the file system of `data`, at most an eighth of it; below, writes are
-    /// refused and deletes go on. 0 = never refuse.
+    /// The space that must stay free on the file system of `data`, capped at an eighth of its size. Below
+    /// this mark, writes are rejected but deletes continue. 0 disables the check.
     pub free_mark_bytes: u64,
-    /// Bytes of a file that is given up when the file system is nearly full all the same, so that deletes can
-    /// go on; at most a 32nd of it. 0 = none.
+    /// The size of the ballast file, which is deleted if the file system fills up anyway, so that deletes can
+    /// continue. It is capped at 1/32 of the file system. 0 disables the ballast.
     pub ballast_bytes: u64,
-    /// A backup to begin with if this node has no data and makes the cluster.
+    /// The backup to restore if this node has no data and bootstraps the cluster.
     pub restore_from: Option<PathBuf>,
 }
 
-/// Block cache of a node that is a process of its own, in bytes.
+/// The block cache size of a node that runs as its own process.
 const PROCESS_CACHE_BYTES: usize = 128 * 1024 * 1024;
-/// Rows written lately that such a node keeps, in bytes.
+/// The size of such a node's cache of recently written rows.
 const PROCESS_RECENT_BYTES: usize = 128 * 1024 * 1024;
-/// Bound on memtables of such a node, in bytes: the more, the less often the same rows are written again.
+/// The memtable limit of such a node. Larger memtables reduce write amplification.
 const PROCESS_WRITE_BUFFER_BYTES: usize = 128 * 1024 * 1024;
 
 impl MetadConfig {
-    /// The timeouts for offline vendors.
+    /// Returns the timeouts for offline vendors.
     pub(crate) fn vendor_timeouts(&self) -> Timeouts {
         Timeouts {
             dead_ms: self.dead_ms,
-            give_up_ms: self.give_up_ms,
+            declare_lost_ms: self.give_up_ms,
         }
     }
 
-    /// The same settings for a node that has a process to itself.
+    /// Applies the larger memory limits of a node that runs as its own process.
     #[must_use]
-    pub fn in_its_own_process(self) -> Self {
+    pub fn for_dedicated_process(self) -> Self {
         Self {
             cache_bytes: PROCESS_CACHE_BYTES,
             write_buffer_bytes: PROCESS_WRITE_BUFFER_BYTES,
@@ -88,7 +91,7 @@ impl MetadConfig {
         }
     }
 
-    /// Defaults for a node in `data`.
+    /// Returns the default settings for a node with the data directory `data`.
     #[must_use]
     pub fn new(data: PathBuf) -> Self {
         Self {
@@ -104,9 +107,9 @@ impl MetadConfig {
             heartbeat_ms: VENDOR_HEARTBEAT_MS_DEFAULT,
             stale_ms: STALE_MS_DEFAULT,
             dead_ms: DEAD_MS_DEFAULT,
-            give_up_ms: GIVE_UP_MS_DEFAULT,
+            give_up_ms: LOST_AFTER_MS_DEFAULT,
             audits_per_day: AUDITS_PER_DAY_DEFAULT,
-            audit_answer_ms: 60_000,
+            audit_timeout_ms: 60_000,
             lifecycle_day_ms: None,
             tick_ms: 1_000,
             free_mark_bytes: 256 * 1024 * 1024,
@@ -117,7 +120,7 @@ impl MetadConfig {
 }
 
 settings! {
-    /// Settings of `ullage metad`. Unknown keys are refused.
+    /// Settings of `ullage metad`. Unknown keys are rejected.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct MetadFile {
         /// Directory for the log, the tables, snapshots and this node's keys. It is created on the first start.
@@ -136,7 +139,7 @@ settings! {
         /// the same order. If all nodes are empty, the first address bootstraps the cluster. A node that joins later at a listed
         /// address becomes a voter once it has caught up.
         ///
-        /// Spell each address like that node's `advertise`. See [growing a cluster](operations.md#grow).
+        /// Spell each address like that node's `advertise`. See [growing a cluster](../operating/scaling.md#add-capacity).
         #[setting(TlsAddresses, required)]
         pub peers: Vec<String>,
         /// File with the cluster secret, created by `ullage keygen`.
@@ -144,22 +147,22 @@ settings! {
         pub cluster_secret_file: PathBuf,
         /// File with the join key, created by `ullage keygen`. Vendor agents that have the same key need no join token.
         ///
-        /// The file is read whenever a vendor joins, so a new [join key](operations.md#grow) takes effect at once.
+        /// The file is read whenever a vendor joins, so a new [join key](../operating/scaling.md#add-capacity) takes effect at once.
         #[setting(File)]
         pub join_key_file: Option<PathBuf>,
         /// Metadata backup from which a new cluster starts. Only the first of the peers reads it, and only while the data directories
         /// of all metadata nodes are empty. In a standalone store, DIR/metad must be empty or missing.
         ///
-        /// See [restoring a backup](operations.md#restore).
+        /// See [restoring a backup](../operating/disaster-recovery.md#restore).
         #[setting(File, standalone)]
         pub restore_from: Option<PathBuf>,
         /// For trials only: the length of a day in lifecycle rules. With 10s, objects that expire after 30 days are deleted after
         /// five minutes, in every bucket.
         ///
-        /// The minimum is 100 ms. See [trying rules out](lifecycle.md#trying-rules-out).
+        /// The minimum is 100 ms. See [trying rules out](../using-s3/lifecycle.md#trying-rules-out).
         #[setting(Milliseconds, standalone, shown_default = "24h")]
         pub lifecycle_day_ms: Option<u64>,
-        /// Timings and sizes of the replication.
+        /// Timeouts and log sizes for Raft replication.
         #[setting(Section)]
         pub raft: RaftSection,
         /// Timings of the vendors' heartbeats and audits.
@@ -173,10 +176,10 @@ pub(crate) const ELECTION_MIN_MS_DEFAULT: u64 = 500;
 pub(crate) const ELECTION_MAX_MS_DEFAULT: u64 = 900;
 pub(crate) const SNAPSHOT_AFTER_BYTES_DEFAULT: u64 = 64 * 1024 * 1024;
 pub(crate) const KEEP_LOG_BYTES_DEFAULT: u64 = 1024 * 1024 * 1024;
-pub(crate) const SEATS_DEFAULT: bool = true;
+pub(crate) const AUTO_PROMOTION_DEFAULT: bool = true;
 
 settings! {
-    /// `[raft]`. `None` stands for the default.
+    /// The `[raft]` section. `None` selects the default.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct RaftSection {
         /// Interval of the leader's heartbeats.
@@ -200,7 +203,7 @@ settings! {
         /// its data with the new node at its address.
         ///
         /// With `false`, only `ullage admin metad` promotes and replaces nodes.
-        #[setting(Bool, shown_default = SEATS_DEFAULT)]
+        #[setting(Bool, shown_default = AUTO_PROMOTION_DEFAULT)]
         pub seats: Option<bool>,
     }
 }
@@ -211,7 +214,7 @@ const DEAD_MS_DEFAULT: u64 = 60_000;
 const AUDITS_PER_DAY_DEFAULT: u32 = 96;
 
 settings! {
-    /// `[vendors]`. `None` stands for the default.
+    /// The `[vendors]` section. `None` selects the default.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct VendorsSection {
         /// Interval of the vendors' heartbeats.
@@ -224,7 +227,7 @@ settings! {
         #[setting(Milliseconds, shown_default = DEAD_MS_DEFAULT)]
         pub dead_ms: Option<u64>,
         /// Time without a heartbeat after which a vendor is declared lost and its chunks are re-replicated.
-        #[setting(Milliseconds, shown_default = GIVE_UP_MS_DEFAULT)]
+        #[setting(Milliseconds, shown_default = LOST_AFTER_MS_DEFAULT)]
         pub give_up_ms: Option<u64>,
         /// How often per day, on average, each vendor must prove that it stores a copy; 0 = never.
         #[setting(Count, value_name = "NUMBER", shown_default = AUDITS_PER_DAY_DEFAULT)]
@@ -232,10 +235,10 @@ settings! {
     }
 }
 
-/// Most first members: more voters make every write slower and nothing safer.
+/// The maximum number of initial members. More voters would slow down every write without adding safety.
 const PEERS_MAX: usize = 7;
 
-fn wrong(key: &'static str, reason: impl Into<String>) -> Error {
+fn invalid_setting(key: &'static str, reason: impl Into<String>) -> Error {
     Error::Setting {
         key,
         reason: reason.into(),
@@ -243,19 +246,19 @@ fn wrong(key: &'static str, reason: impl Into<String>) -> Error {
 }
 
 impl MetadFile {
-    /// Where others reach this node.
+    /// Returns the address at which other services reach this node.
     #[must_use]
     pub fn advertised(&self) -> &str {
         self.advertise.as_deref().unwrap_or(&self.listen)
     }
 
-    /// Checks what types do not.
+    /// Validates the constraints that the types do not enforce.
     ///
     /// # Errors
-    /// [`Error::Setting`] with the key that is at fault.
+    /// [`Error::Setting`] with the offending key.
     pub fn check(&self) -> Result<(), Error> {
         if self.data.as_os_str().is_empty() {
-            return Err(wrong("data", "it is empty"));
+            return Err(invalid_setting("data", "must not be empty"));
         }
         host("listen", &self.listen)?;
         host("admin_listen", &self.admin_listen)?;
@@ -269,9 +272,11 @@ impl MetadFile {
             .parse::<IpAddr>()
             .is_ok_and(|ip| ip.is_unspecified())
         {
-            return Err(wrong(
+            return Err(invalid_setting(
                 "advertise",
-                format!("{advertised} names no host that others can reach: set advertise"),
+                format!(
+                    "other services cannot connect to the wildcard address {advertised}; set advertise to a reachable address"
+                ),
             ));
         }
         check_lifecycle_day(self.lifecycle_day_ms)?;
@@ -281,12 +286,15 @@ impl MetadFile {
 
     fn check_peers(&self) -> Result<(), Error> {
         if self.peers.is_empty() || self.peers.len() > PEERS_MAX {
-            return Err(wrong("peers", format!("1 to {PEERS_MAX} addresses are wanted")));
+            return Err(invalid_setting(
+                "peers",
+                format!("must list 1 to {PEERS_MAX} addresses"),
+            ));
         }
         for (at, peer) in self.peers.iter().enumerate() {
             host("peers", peer)?;
             if self.peers[..at].contains(peer) {
-                return Err(wrong("peers", format!("{peer} is named twice")));
+                return Err(invalid_setting("peers", format!("{peer} is listed twice")));
             }
         }
         Ok(())
@@ -297,69 +305,72 @@ impl MetadFile {
         let shortest = self.raft.election_min_ms.unwrap_or(ELECTION_MIN_MS_DEFAULT);
         let longest = self.raft.election_max_ms.unwrap_or(ELECTION_MAX_MS_DEFAULT);
         if heartbeat == 0 || heartbeat.saturating_mul(2) > shortest {
-            return Err(wrong(
+            return Err(invalid_setting(
                 "raft.heartbeat_ms",
-                format!("{heartbeat} ms is not at most half of election_min_ms, {shortest} ms"),
+                format!(
+                    "{heartbeat} ms must be positive and at most half of election_min_ms ({shortest} ms)"
+                ),
             ));
         }
         if shortest >= longest {
-            return Err(wrong(
+            return Err(invalid_setting(
                 "raft.election_max_ms",
-                format!("{longest} ms is not more than election_min_ms, {shortest} ms"),
+                format!("{longest} ms must be greater than election_min_ms ({shortest} ms)"),
             ));
         }
         let heartbeat = self.vendors.heartbeat_ms.unwrap_or(VENDOR_HEARTBEAT_MS_DEFAULT);
         let stale = self.vendors.stale_ms.unwrap_or(STALE_MS_DEFAULT);
         let dead = self.vendors.dead_ms.unwrap_or(DEAD_MS_DEFAULT);
         if heartbeat == 0 || heartbeat.saturating_mul(2) > stale {
-            return Err(wrong(
+            return Err(invalid_setting(
                 "vendors.heartbeat_ms",
-                format!("{heartbeat} ms is not at most half of stale_ms, {stale} ms"),
+                format!("{heartbeat} ms must be positive and at most half of stale_ms ({stale} ms)"),
             ));
         }
         if stale >= dead {
-            return Err(wrong(
+            return Err(invalid_setting(
                 "vendors.dead_ms",
-                format!("{dead} ms is not more than stale_ms, {stale} ms"),
+                format!("{dead} ms must be greater than stale_ms ({stale} ms)"),
             ));
         }
-        let give_up = self.vendors.give_up_ms.unwrap_or(GIVE_UP_MS_DEFAULT);
-        if give_up < dead {
-            return Err(wrong(
+        let lost_after = self.vendors.give_up_ms.unwrap_or(LOST_AFTER_MS_DEFAULT);
+        if lost_after < dead {
+            return Err(invalid_setting(
                 "vendors.give_up_ms",
-                format!("{give_up} ms is less than dead_ms, {dead} ms"),
+                format!("{lost_after} ms must be at least dead_ms ({dead} ms)"),
             ));
         }
         Ok(())
     }
 }
 
-/// Checks the setting `lifecycle_day_ms`.
-///
-/// # Errors
-/// [`Error::Setting`].
+/// Validates the `lifecycle_day_ms` setting.
 pub fn check_lifecycle_day(day_ms: Option<u64>) -> Result<(), Error> {
     match day_ms {
-        Some(ms) if !Day::LENGTHS_MS.contains(&ms) => Err(wrong(
+        Some(ms) if !Day::LENGTHS_MS.contains(&ms) => Err(invalid_setting(
             "lifecycle_day_ms",
-            format!("{ms} ms is not {} ms to 24 hours", Day::LENGTHS_MS.start()),
+            format!(
+                "{ms} ms must be between {} ms and 24 hours",
+                Day::LENGTHS_MS.start()
+            ),
         )),
         _ => Ok(()),
     }
 }
 
-/// The host of a `host:port`.
+/// Returns the host part of a `host:port` address.
 fn host<'a>(key: &'static str, address: &'a str) -> Result<&'a str, Error> {
     let parts = address.rsplit_once(':');
-    let named = parts.filter(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
-    let (host, _) = named.ok_or_else(|| wrong(key, format!("{address:?} is no host:port")))?;
+    let valid = parts.filter(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
+    let (host, _) =
+        valid.ok_or_else(|| invalid_setting(key, format!("{address:?} is not a valid host:port address")))?;
     Ok(host.trim_start_matches('[').trim_end_matches(']'))
 }
 
 impl MetadFile {
-    /// The configuration of a node in its own process.
+    /// Returns the configuration of a node that runs as its own process.
     pub(crate) fn node(&self) -> MetadConfig {
-        let mut config = MetadConfig::new(self.data.clone()).in_its_own_process();
+        let mut config = MetadConfig::new(self.data.clone()).for_dedicated_process();
         self.advertised().clone_into(&mut config.advertise);
         self.apply_to(config)
     }
@@ -381,10 +392,10 @@ impl MetadFile {
 
 #[cfg(test)]
 mod tests {
-    use super::{MetadFile, wrong};
+    use super::{MetadFile, invalid_setting};
     use crate::error::Error;
 
-    const LEAST: &str = r#"
+    const MINIMAL: &str = r#"
         data = "/var/lib/ullage/metad"
         listen = "10.0.0.1:9310"
         peers = ["10.0.0.1:9310", "10.0.0.2:9310", "10.0.0.3:9310"]
@@ -392,16 +403,20 @@ mod tests {
     "#;
 
     fn parse(text: &str) -> Result<MetadFile, Error> {
-        let file = toml::from_str::<MetadFile>(text).map_err(|error| wrong("file", error.message()))?;
+        let file =
+            toml::from_str::<MetadFile>(text).map_err(|error| invalid_setting("file", error.message()))?;
         file.check()?;
         Ok(file)
     }
 
     #[track_caller]
-    fn refused(text: &str, key: &str) -> String {
+    fn rejection_reason(text: &str, key: &str) -> String {
         match parse(text) {
-            Err(Error::Setting { key: named, reason }) => {
-                assert_eq!(named, key, "{reason}");
+            Err(Error::Setting {
+                key: actual_key,
+                reason,
+            }) => {
+                assert_eq!(actual_key, key, "{reason}");
                 reason
             }
             other => panic!("{other:?}"),
@@ -409,19 +424,19 @@ mod tests {
     }
 
     #[test]
-    fn what_is_absent_has_its_default() {
-        let file = parse(LEAST).unwrap();
+    fn missing_settings_use_defaults() {
+        let file = parse(MINIMAL).unwrap();
         assert_eq!(file.advertised(), "10.0.0.1:9310");
         assert_eq!(file.admin_listen, "0.0.0.0:9311");
-        let named = format!("{LEAST}\nadvertise = \"metad-1:9310\"\n[raft]\nheartbeat_ms = 100\n");
-        let file = parse(&named).unwrap();
+        let text = format!("{MINIMAL}\nadvertise = \"metad-1:9310\"\n[raft]\nheartbeat_ms = 100\n");
+        let file = parse(&text).unwrap();
         assert_eq!(file.advertised(), "metad-1:9310");
         assert_eq!(file.raft.heartbeat_ms, Some(100));
     }
 
     #[test]
-    fn values_are_taken_as_people_write_them() {
-        let text = LEAST.replace("\"10.0.0", "\"https://10.0.0");
+    fn accepts_urls_and_values_with_units() {
+        let text = MINIMAL.replace("\"10.0.0", "\"https://10.0.0");
         let text = format!(
             "admin_listen = \"http://10.0.0.1:9311\"\n{text}\n[raft]\nheartbeat_ms = \"0.1s\"\nelection_min_ms = 400\n\
              keep_log_bytes = \"2 GiB\"\nsnapshot_after_bytes = 67108864\n[vendors]\ndead_ms = \"2 min\"\n"
@@ -440,46 +455,49 @@ mod tests {
             (file.vendors.dead_ms, file.vendors.stale_ms),
             (Some(120_000), None)
         );
-        let plain = LEAST.replace("\"10.0.0", "\"http://10.0.0");
-        assert!(refused(&plain, "file").contains("TLS"));
-        let tls = format!("admin_listen = \"https://10.0.0.1:9311\"\n{LEAST}");
-        assert!(refused(&tls, "file").contains("plain HTTP"));
-        assert!(refused(&format!("{LEAST}\n[raft]\nkeep_log_bytes = \"much\""), "file").contains("much"));
+        let plain = MINIMAL.replace("\"10.0.0", "\"http://10.0.0");
+        assert!(rejection_reason(&plain, "file").contains("TLS"));
+        let tls = format!("admin_listen = \"https://10.0.0.1:9311\"\n{MINIMAL}");
+        assert!(rejection_reason(&tls, "file").contains("plain HTTP"));
+        assert!(
+            rejection_reason(&format!("{MINIMAL}\n[raft]\nkeep_log_bytes = \"much\""), "file")
+                .contains("much")
+        );
     }
 
     #[test]
-    fn a_key_that_nobody_knows_or_that_is_missing_is_named() {
-        assert!(refused(&format!("{LEAST}\nlisten_at = \"x\""), "file").contains("listen_at"));
-        assert!(refused(&format!("{LEAST}\n[raft]\nbeat = 1"), "file").contains("beat"));
-        assert!(refused(&LEAST.replace("peers", "pears"), "file").contains("pears"));
-        assert!(refused("data = \"/x\"", "file").contains("peers"));
+    fn error_names_unknown_or_missing_key() {
+        assert!(rejection_reason(&format!("{MINIMAL}\nlisten_at = \"x\""), "file").contains("listen_at"));
+        assert!(rejection_reason(&format!("{MINIMAL}\n[raft]\nbeat = 1"), "file").contains("beat"));
+        assert!(rejection_reason(&MINIMAL.replace("peers", "pears"), "file").contains("pears"));
+        assert!(rejection_reason("data = \"/x\"", "file").contains("peers"));
     }
 
     #[test]
-    fn a_value_that_does_not_fit_is_named_by_its_key() {
-        let with = |from: &str, to: &str| LEAST.replace(from, to);
-        refused(&with("/var/lib/ullage/metad", ""), "data");
-        refused(
+    fn error_names_key_of_invalid_value() {
+        let with = |from: &str, to: &str| MINIMAL.replace(from, to);
+        rejection_reason(&with("/var/lib/ullage/metad", ""), "data");
+        rejection_reason(
             &with("listen = \"10.0.0.1:9310\"", "listen = \"10.0.0.1\""),
             "listen",
         );
-        refused(
+        rejection_reason(
             &with("listen = \"10.0.0.1:9310\"", "listen = \"0.0.0.0:9310\""),
             "advertise",
         );
-        refused(
+        rejection_reason(
             &with("listen = \"10.0.0.1:9310\"", "listen = \"[::]:9310\""),
             "advertise",
         );
-        refused(&with("10.0.0.2", "10.0.0.3"), "peers");
-        refused(&with("10.0.0.2:9310", "10.0.0.2:"), "peers");
+        rejection_reason(&with("10.0.0.2", "10.0.0.3"), "peers");
+        rejection_reason(&with("10.0.0.2:9310", "10.0.0.2:"), "peers");
         for (section, key) in [
             ("[raft]\nheartbeat_ms = 400", "raft.heartbeat_ms"),
             ("[raft]\nelection_min_ms = 1000", "raft.election_max_ms"),
             ("[vendors]\nheartbeat_ms = 4000", "vendors.heartbeat_ms"),
             ("[vendors]\ndead_ms = 4000", "vendors.dead_ms"),
         ] {
-            refused(&format!("{LEAST}\n{section}"), key);
+            rejection_reason(&format!("{MINIMAL}\n{section}"), key);
         }
     }
 }

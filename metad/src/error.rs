@@ -1,187 +1,131 @@
-//! The one error type of this crate. What a command is refused for is no error: a refusal is a replicated
-//! reply (`model`).
+//! The error type of this crate. A rejected command is not an error: a rejection is a replicated reply (see
+//! `model`).
 
 use std::path::{Path, PathBuf};
 use ullage_model::store::StoreError;
 
-/// Why the metadata service could not do something.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A file operation failed.
     #[error("cannot {action} {}", path.display())]
     Io {
-        /// What was tried.
         action: &'static str,
-        /// On what.
         path: PathBuf,
-        /// What the system says.
         #[source]
         source: std::io::Error,
     },
-    /// RocksDB failed.
     #[error("cannot {action} the {database} database: {reason}")]
     Database {
         /// `log` or `state`.
         database: &'static str,
-        /// What was tried.
         action: &'static str,
-        /// What RocksDB says.
         reason: String,
     },
-    /// An earlier write or sync of this database failed; it takes no more until a restart.
+    /// An earlier write or sync of this database failed. It accepts no more writes until the node restarts.
     #[error("the {database} database stopped after a failed write: {reason}")]
     Poisoned {
         /// `log` or `state`.
         database: &'static str,
-        /// The failure that stopped it.
         reason: String,
     },
-    /// Another process, or another service of this one, has the data directory open.
+    /// Another process, or another service in this process, has the data directory open.
     #[error("{} is in use by another process", path.display())]
-    InUse {
-        /// The data directory.
-        path: PathBuf,
-    },
-    /// The data directory belongs to another cluster. It was not written to.
-    #[error("{} holds data of cluster {found}, not of cluster {expected}", path.display())]
+    InUse { path: PathBuf },
+    /// The data directory belongs to another cluster. It was not modified.
+    #[error("{} belongs to cluster {found}, not to cluster {expected}", path.display())]
     OtherCluster {
-        /// The data directory.
         path: PathBuf,
-        /// The cluster it names.
         found: String,
-        /// The cluster this node was told to be in.
         expected: String,
     },
-    /// The data directory belongs to another replication group. It was not written to.
-    #[error("{} holds data of group {found}, not of group {expected}", path.display())]
+    /// The data directory belongs to another Raft group. It was not modified.
+    #[error("{} belongs to Raft group {found}, not to group {expected}", path.display())]
     OtherGroup {
-        /// The data directory.
         path: PathBuf,
-        /// The group it names.
         found: u64,
-        /// The group this node was told to serve.
         expected: u64,
     },
-    /// The data directory was written by a newer release. It was not written to.
-    #[error("{} has format level {found}; this release knows levels up to {known}", path.display())]
+    /// The data directory was written by a newer release. It was not modified.
+    #[error("{} has format level {found}, but this release supports levels up to {supported}", path.display())]
     NewerFormat {
-        /// The data directory.
         path: PathBuf,
-        /// Its level.
         found: u32,
-        /// The highest level known here.
-        known: u32,
+        supported: u32,
     },
-    /// What lies on disk is not what was written there.
+    /// The content of a file or directory differs from what was written.
     #[error("{} is damaged: {reason}", path.display())]
-    Damaged {
-        /// The file or directory.
-        path: PathBuf,
-        /// What is wrong.
-        reason: String,
-    },
-    /// A database read what it never wrote: its disk, or the memory above it, is not to be trusted. The data
+    Damaged { path: PathBuf, reason: String },
+    /// A database read data that it never wrote, so its disk or the machine's memory is unreliable. The data
     /// directory is quarantined.
     #[error("the {database} database is corrupt: {reason}")]
     Corrupt {
         /// `log` or `state`.
         database: &'static str,
-        /// What was found.
         reason: String,
     },
-    /// The data directory was set aside, because its content is not what the group agreed on.
+    /// The data directory was quarantined because its content differs from the state that the group agreed
+    /// on.
     #[error(
-        "{} is quarantined: {reason}. Move the directory away and start this node with an empty one. At the \
-         same address it takes the old one's place by itself, else by ullage admin metad add ADDRESS --replaces {node:016x}",
+        "{} is quarantined: {reason}. Move the directory away and start this node with an empty one. At \
+         the same address, the new node replaces the old one automatically; otherwise run ullage admin \
+         metad add ADDRESS --replaces {node:016x}",
         path.display()
     )]
     Quarantined {
-        /// The data directory.
         path: PathBuf,
-        /// The node it belongs to.
+        /// The node that owns the directory.
         node: u64,
-        /// Why.
         reason: String,
     },
-    /// A member could not be asked, or refused to answer.
-    #[error("cannot {action} the member at {address}: {reason}")]
+    /// A request to another member failed or was rejected.
+    #[error("cannot {action} the metadata node at {address}: {reason}")]
     Peer {
-        /// What was tried.
         action: &'static str,
-        /// Where.
         address: String,
-        /// Why.
         reason: String,
     },
-    /// A change of the members is refused as things are. Nothing was changed.
-    #[error("the members stay as they are: {reason}")]
-    Members {
-        /// Why.
-        reason: String,
-    },
-    /// A backup is not taken. Nothing was written but what the next attempt removes.
+    /// A membership change was rejected in the current state. Nothing was changed.
+    #[error("the cluster membership was not changed: {reason}")]
+    Members { reason: String },
+    /// A backup was rejected. The next attempt removes anything that was written.
     #[error("cannot restore the backup {}: {reason}", path.display())]
-    Backup {
-        /// The backup.
-        path: PathBuf,
-        /// Why.
-        reason: String,
-    },
-    /// A row or the state machine failed.
+    Backup { path: PathBuf, reason: String },
+    /// A row could not be read, or the state machine failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// A command's encoding exceeds the limit. It was not appended.
+    /// The encoded command exceeds the size limit. It was not appended.
     #[error("a command of {bytes} bytes exceeds the limit of {limit} bytes")]
-    CommandTooLong {
-        /// Its length.
-        bytes: usize,
-        /// The limit.
-        limit: usize,
-    },
-    /// Bytes to be proposed are no command this release knows. They were not appended.
-    #[error("the bytes to be proposed are no command")]
-    NoCommand,
-    /// Too many or too large proposals are in flight. This one was not appended; try again later.
+    CommandTooLong { bytes: usize, limit: usize },
+    /// The proposed bytes are not a command that this release knows. They were not appended.
+    #[error("the proposal is not a valid command")]
+    InvalidCommand,
+    /// Too many proposals, or too many bytes of them, are in flight. This one was not appended and can be
+    /// retried later.
     #[error("too many proposals are in flight")]
     Overloaded,
-    /// This node does not lead the group. The proposal was not appended, the read not served.
-    #[error("this node does not lead the group")]
+    /// This node is not the leader. The proposal was not appended, or the read was not served.
+    #[error("this node is not the leader")]
     NotLeader {
-        /// Address of the leader, if known.
+        /// The leader's address, if known.
         leader: Option<String>,
     },
-    /// This node leads but its leadership is not confirmed yet, or is being handed over. The proposal was not
-    /// appended; try again soon.
+    /// This node is the leader, but its leadership is not confirmed yet or is being transferred. The proposal
+    /// was not appended and can be retried shortly.
     #[error("the leader is not ready yet")]
     LeaderNotReady,
-    /// The proposal was appended or may have been, and its outcome is unknown: ask by session and sequence,
-    /// never repeat it blindly.
+    /// The proposal may have been appended, and its outcome is unknown. The caller must resolve it by session
+    /// and sequence, and must never retry it blindly.
     #[error("the outcome of the proposal is unknown: {reason}")]
-    OutcomeUnknown {
-        /// Why.
-        reason: String,
-    },
+    OutcomeUnknown { reason: String },
     /// A linearizable read could not be confirmed before its deadline.
     #[error("the read could not be confirmed: {reason}")]
-    ReadUnconfirmed {
-        /// Why.
-        reason: String,
-    },
-    /// The group has stopped; a proposal was not appended.
-    #[error("the replication group has stopped: {reason}")]
-    Stopped {
-        /// Why.
-        reason: String,
-    },
-    /// A setting does not fit.
+    ReadUnconfirmed { reason: String },
+    /// The Raft group has stopped. The proposal was not appended.
+    #[error("the Raft group has stopped: {reason}")]
+    Stopped { reason: String },
+    /// A setting is invalid.
     #[error("setting {key}: {reason}")]
-    Setting {
-        /// Its name.
-        key: &'static str,
-        /// What is wrong.
-        reason: String,
-    },
+    Setting { key: &'static str, reason: String },
 }
 
 impl Error {

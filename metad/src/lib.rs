@@ -1,16 +1,17 @@
-//! The metadata service: the File Allocation Table and the namespace behind Raft on RocksDB.
+//! The metadata service: the File Allocation Table and the namespace, replicated with Raft and stored in
+//! RocksDB.
 //!
-//! `store` alone names RocksDB, `raft` alone names openraft. Everything else proposes commands
-//! ([`propose`]), reads states ([`reads`]) and knows neither. [`leader`] is the leader's in-memory state, and [`node`]
-//! holds all of these. On top of it, `duties` and `health` run in the background and [`service`] implements the calls.
-//! [`http`] serves the calls on the network, and [`server`] is the process around it.
+//! Only `store` uses RocksDB, and only `raft` uses openraft. All other modules propose commands ([`propose`])
+//! and read the state ([`reads`]) without depending on either. [`leader`] is the leader's in-memory state,
+//! and [`node`] owns all of these parts. On top of the node, `tasks` and `health` run in the background and
+//! [`service`] implements the calls. [`http`] serves the calls on the network, and [`server`] runs the
+//! process.
 
+pub mod access_tokens;
 pub mod backup;
 pub mod clock;
 pub mod config;
-mod duties;
 pub mod error;
-pub mod grants;
 mod health;
 pub mod http;
 pub mod leader;
@@ -24,5 +25,6 @@ pub mod server;
 pub mod service;
 pub mod space;
 pub mod store;
+mod tasks;
 
 pub use error::Error;

@@ -1,8 +1,9 @@
-//! Paths and the lane of the calls between metadata nodes that are not Raft's own.
+//! The paths and the connection channel for calls between metadata nodes that are not part of Raft.
 
-/// A metadata node has its own row set by the leader: `Command` → `Done`.
+/// A metadata node requests that the leader commit its member row: `Command` → `Done`.
 pub(crate) const PUBLISH: &str = "/v1/member/publish";
 /// The leader polls the disk of another node: `Done` → `Done`, or `MetadError::NoRoom` while it is full.
 pub(crate) const DISK: &str = "/v1/member/disk";
-/// Connections on which calls are passed on to the leader; others are Raft's.
-pub(crate) const FORWARD_LANE: u8 = 16;
+/// The channel whose connections carry calls that are forwarded to the leader. The other channels carry
+/// Raft's traffic.
+pub(crate) const FORWARD_CHANNEL: u8 = 16;

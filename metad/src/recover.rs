@@ -1,61 +1,70 @@
-//! A cluster that has lost the majority of its metadata nodes, from what one of them still has. Done while the node does not
-//! run: its state is written out as a backup, with which the node begins a group of its own when it starts next. Its old
-//! data stay beside.
+//! Recovers a cluster that has lost the majority of its metadata nodes from the data of one surviving node.
+//!
+//! Recovery runs while the node is stopped. The node's whole log is applied and the state is written out as a
+//! backup, from which the node bootstraps a new group at its next start. The old data is moved to a
+//! subdirectory and kept. An interrupted recovery can be run again.
 
 use crate::backup::{self, Header};
 use crate::clock::wall_ms;
 use crate::error::Error;
 use crate::node::FIRST_GROUP;
-use crate::raft::{RECOVERED, Remains, Survivor, standing};
+use crate::raft::{RECOVERED, Survivor, SurvivorSummary, applied_position};
 use crate::store::{Budget, DataDirectory, make_directory, sync_directory};
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use ullage_model::fat::query;
-use ullage_transport::authority::Authority;
+use ullage_transport::certificate_authority::CertificateAuthority;
 
-/// Where the old data are kept.
-pub const BEFORE: &str = "before-recovery";
-/// What is moved there; the marker first: without it nothing starts with the rest.
-const MOVED: [&str; 4] = ["ullage-metad", "raft-log", "state", "grant-key"];
+/// The subdirectory in which the old data is kept.
+pub const OLD_DATA_DIRECTORY: &str = "before-recovery";
+/// The entries that are moved there. The marker is moved first, because a node cannot start on the rest
+/// without it.
+const MOVED_ENTRIES: [&str; 4] = ["ullage-metad", "raft-log", "state", "grant-key"];
 
-/// What the data directory in `data` has. Nothing is done to it that a start of the node would not do.
+/// Summarizes the data directory `data`. Changes nothing that starting the node would not change.
 ///
 /// # Errors
-/// When it cannot be read, is in use, set aside, or of no cluster.
-pub async fn look(data: &Path) -> Result<Remains, Error> {
+/// Fails if the directory cannot be read, is in use or quarantined, or belongs to no cluster.
+pub async fn inspect(data: &Path) -> Result<SurvivorSummary, Error> {
     let opened = open(data)?;
-    Survivor::open(&opened, &budget())?.remains().await
+    Survivor::open(&opened, &budget())?.summarize().await
 }
 
-/// Makes the node in `data` the one metadata node of its cluster, from its next start on. Answers where its old data are.
+/// Makes the node in `data` the only metadata node of its cluster from its next start. Returns the path of
+/// its old data.
 ///
 /// # Errors
-/// As [`look`], and when the disk fails: the command can be given again.
-pub async fn recover_alone(data: &Path, authority: &Authority) -> Result<PathBuf, Error> {
+/// Fails as [`inspect`] does, or on a disk error. The command can then be run again.
+pub async fn recover_alone(data: &Path, ca: &CertificateAuthority) -> Result<PathBuf, Error> {
     let recovered = data.join(RECOVERED);
-    let before = data.join(BEFORE);
-    if !recovered.exists() || data.join(MOVED[0]).exists() {
-        if before.exists() {
-            let reason = "it holds what an earlier recovery left: move it away if nobody needs it".to_owned();
-            return Err(Error::Damaged { path: before, reason });
+    let old_data = data.join(OLD_DATA_DIRECTORY);
+    if !recovered.exists() || data.join(MOVED_ENTRIES[0]).exists() {
+        if old_data.exists() {
+            let reason =
+                "it holds data from an earlier recovery; move it elsewhere if it is not needed".to_owned();
+            return Err(Error::Damaged {
+                path: old_data,
+                reason,
+            });
         }
         let opened = open(data)?;
         let mut survivor = Survivor::open(&opened, &budget())?;
         let state = survivor.apply_all().await?;
-        save(&state.snapshot(), &recovered, authority)?;
+        save(&state.snapshot(), &recovered, ca)?;
     }
-    make_directory(&before)?;
-    for name in MOVED {
-        let (from, to) = (data.join(name), before.join(name));
+    make_directory(&old_data)?;
+    for name in MOVED_ENTRIES {
+        let (from, to) = (data.join(name), old_data.join(name));
         if from.exists() {
             fs::rename(&from, &to).map_err(Error::io("move", &from))?;
-            // It is at its new place before it is gone from the old one.
-            sync_directory(&before)?;
+            // Sync the destination first, so that the entry is durable there before it disappears from the
+            // source.
+            sync_directory(&old_data)?;
             sync_directory(data)?;
         }
     }
-    Ok(before)
+    Ok(old_data)
 }
 
 fn budget() -> Budget {
@@ -63,33 +72,37 @@ fn budget() -> Budget {
 }
 
 fn open(data: &Path) -> Result<DataDirectory, Error> {
-    let marker = data.join(MOVED[0]);
+    let marker = data.join(MOVED_ENTRIES[0]);
     if !marker.exists() {
-        let reason = "there is no metadata node's data".to_owned();
+        let reason = "it contains no metadata node's data".to_owned();
         return Err(Error::Damaged {
             path: data.to_path_buf(),
             reason,
         });
     }
-    // Nothing is minted where there is a marker.
+    // No ids are generated when a marker exists, so no randomness is needed.
     DataDirectory::open_member(data, FIRST_GROUP, &mut |_| ())
 }
 
-fn save(state: &crate::store::StateSnapshot<'_>, path: &Path, authority: &Authority) -> Result<(), Error> {
+fn save(
+    state: &crate::store::StateSnapshot<'_>,
+    path: &Path,
+    ca: &CertificateAuthority,
+) -> Result<(), Error> {
     let cluster = query::cluster(state)?;
-    let cluster = cluster.ok_or_else(|| Error::damaged(path, "there is no cluster in the state"))?;
+    let cluster = cluster.ok_or_else(|| Error::damaged(path, "the state contains no cluster"))?;
     let header = Header::new(
         &cluster,
-        &standing(state)?,
-        Some(authority.fingerprint().0),
+        &applied_position(state)?,
+        Some(ca.fingerprint().0),
         wall_ms(),
     );
-    let beside = path.with_extension("new");
+    let temporary = path.with_extension("new");
     let write = || -> Result<(), backup::BackupError> {
-        let mut file = File::create(&beside)?;
+        let mut file = File::create(&temporary)?;
         backup::write(&header, state, &mut |block| file.write_all(&block))?;
         file.sync_all()?;
-        fs::rename(&beside, path)?;
+        fs::rename(&temporary, path)?;
         Ok(())
     };
     write().map_err(|error| Error::Backup {

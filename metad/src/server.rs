@@ -1,11 +1,11 @@
-//! A metadata node as a process: opens its data directory, proves itself with a certificate of its own issue,
-//! listens, joins the others, and on the way out hands its leadership over before it lets go.
+//! Runs a metadata node as a process. It opens the data directory, issues its own certificate, listens and
+//! joins the other nodes. On shutdown it transfers its leadership before it closes the databases.
 
 use crate::clock::Clock;
 use crate::config::MetadFile;
 use crate::error::Error;
 use crate::http::{self, CallMetrics};
-use crate::node::{FIRST_GROUP, Issuing, Metad, MetadParts};
+use crate::node::{EnrolmentIssuer, FIRST_GROUP, Metad, MetadParts};
 use crate::raft::{GroupConfig, Peers};
 use crate::store::{Budget, DataDirectory};
 use futures::future::BoxFuture;
@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use ullage_transport::authority::{Authority, ClusterSecret, TrustError};
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret, TrustError};
 use ullage_transport::client::{Client, ClientLimits};
 use ullage_transport::credentials::{Credentials, WallClock, keep_issued};
 use ullage_transport::expiry;
@@ -26,28 +26,25 @@ use ullage_transport::join_key::JoinKey;
 use ullage_transport::network::{Listener, Network};
 use ullage_transport::server::{ServerLimits, serve};
 
-/// How long a node that stops waits for another one to lead.
-const HAND_OVER_WITHIN: Duration = Duration::from_secs(5);
-/// How long a node waits in one go to catch up after its start, before it says that it still waits.
-const READY_WITHIN: Duration = Duration::from_secs(30);
+/// How long a stopping node waits for another node to take over as the leader.
+const LEADERSHIP_TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a starting node logs that it is still waiting to catch up.
+const READY_LOG_INTERVAL: Duration = Duration::from_secs(30);
 
-/// What a node gets from the world.
+/// A node's external dependencies, which tests and the simulator replace.
 pub struct Environment {
-    /// How it reaches others and is reached.
     pub network: Arc<dyn Network>,
-    /// Its monotonic clock.
     pub clock: Arc<dyn Clock>,
-    /// Its wall clock, which certificates go by.
+    /// The wall clock, used for certificates.
     pub wall: WallClock,
-    /// Where its secrets come from.
+    /// The source of randomness for secrets.
     pub random: Box<dyn RngCore + Send>,
-    /// Seed of Raft's randomness; `None` takes the operating system's.
+    /// Seed for Raft's randomness. `None` uses the operating system's.
     pub raft_seed: Option<u64>,
-    /// Memory that its databases share with others of the process; `None` takes the settings'.
+    /// A memory budget shared with other databases in the process. `None` uses the settings.
     pub budget: Option<Budget>,
-    /// Its data directory, if not the one of the settings.
+    /// Overrides the data directory in the settings.
     pub data: Option<DataDirectory>,
-    /// Where its figures go.
     pub registry: Registry,
 }
 
@@ -57,10 +54,10 @@ impl std::fmt::Debug for Environment {
     }
 }
 
-/// Runs a node until `stop`, then lets it go in an orderly way.
+/// Runs a node until `stop` is cancelled, then shuts it down gracefully.
 ///
 /// # Errors
-/// When it cannot start; see [`Node::start`].
+/// Fails if the node cannot start (see [`Node::start`]) or stops permanently while running.
 pub fn run(
     file: &MetadFile,
     environment: Environment,
@@ -80,14 +77,14 @@ pub fn run(
     })
 }
 
-/// How often a node is looked at while all is well.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often a running node is checked for a permanent failure.
+const FAILURE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A node at work.
+/// A running metadata node.
 #[derive(Debug)]
 pub struct Node {
     metad: Arc<Metad>,
-    /// Ends the health page last.
+    /// Stops the health endpoint, which shuts down last.
     admin: CancellationToken,
     serving: CancellationToken,
     ready: Arc<AtomicBool>,
@@ -96,36 +93,34 @@ pub struct Node {
 }
 
 impl Node {
-    /// Waits until the node has stopped for good, because its disk failed or its state is not that of the others.
-    /// Nothing but a new process, and maybe a person, helps then.
+    /// Waits until the node has stopped permanently, because its disk failed or its state diverged from the
+    /// other replicas. Recovery needs a restart, and possibly an operator.
     async fn failed(&self) -> String {
         loop {
             if let Some(failure) = self.metad.failure() {
                 return failure;
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(FAILURE_POLL_INTERVAL).await;
         }
     }
 
-    /// Opens the node and listens. Whether it serves yet, its health page says: it may have to wait for others.
+    /// Opens the node and starts listening. It may still have to wait for other nodes; its health endpoint
+    /// reports when it is ready.
     ///
     /// # Errors
-    /// When a setting, the cluster secret or the data directory is at fault, or an address is taken.
+    /// Fails if a setting, the cluster secret or the data directory is invalid, or an address is in use.
     pub fn start(file: &MetadFile, environment: Environment) -> BoxFuture<'_, Result<Self, Error>> {
         Box::pin(async move {
-            let secret = ClusterSecret::read(&file.cluster_secret_file).map_err(untrusted)?;
-            let authority = Arc::new(Authority::derive(&secret).map_err(untrusted)?);
-            Self::start_trusting(file, authority, environment).await
+            let secret = ClusterSecret::read(&file.cluster_secret_file).map_err(secret_error)?;
+            let ca = Arc::new(CertificateAuthority::derive(&secret).map_err(secret_error)?);
+            Self::start_with_ca(file, ca, environment).await
         })
     }
 
-    /// As [`Node::start`], in the cluster of `authority`.
-    ///
-    /// # Errors
-    /// As [`Node::start`].
-    pub fn start_trusting(
+    /// Like [`Node::start`], but uses `ca` as the cluster's CA.
+    pub fn start_with_ca(
         file: &MetadFile,
-        authority: Arc<Authority>,
+        ca: Arc<CertificateAuthority>,
         environment: Environment,
     ) -> BoxFuture<'_, Result<Self, Error>> {
         Box::pin(async move {
@@ -141,12 +136,13 @@ impl Node {
             } = environment;
             let mut config = file.node();
             if let Some(path) = &file.join_key_file {
-                JoinKey::read_for(path, &authority).map_err(|error| Error::Setting {
+                JoinKey::read_for(path, &ca).map_err(|error| Error::Setting {
                     key: "join_key_file",
                     reason: error.to_string(),
                 })?;
             }
-            // Before anything is written: an address that is taken is a mistake to be mended.
+            // Bind before anything is written: an address that is in use is a configuration error that must
+            // be fixed first.
             let listener = listen(&*network, "listen", &file.listen).await?;
             let admin_listener = listen(&*network, "admin_listen", &file.admin_listen).await?;
             let data = match data {
@@ -160,11 +156,13 @@ impl Node {
                 (config.free_mark_bytes, config.ballast_bytes) = (0, 0);
             }
             let identity = Identity::Metad(data.identity().node);
-            let credentials = Credentials::issued_by(&authority, identity, wall()).map_err(untrusted)?;
+            let credentials = Credentials::issued_by(&ca, identity, wall()).map_err(secret_error)?;
             let credentials = credentials.with_wall_clock(Arc::clone(&wall));
-            expiry::show_credentials(&registry, "metad", &credentials).map_err(|error| Error::Setting {
-                key: "metrics",
-                reason: error.to_string(),
+            expiry::register_credentials_expiry(&registry, "metad", &credentials).map_err(|error| {
+                Error::Setting {
+                    key: "metrics",
+                    reason: error.to_string(),
+                }
             })?;
             let client = Client::new(network, credentials.clone(), ClientLimits::default());
             let parts = MetadParts {
@@ -182,8 +180,8 @@ impl Node {
                     first: file.peers.clone(),
                 }),
                 raft_seed,
-                issuing: Some(Issuing {
-                    authority: Arc::clone(&authority),
+                issuing: Some(EnrolmentIssuer {
+                    ca: Arc::clone(&ca),
                     wall: Arc::clone(&wall),
                     join_key: file.join_key_file.clone(),
                 }),
@@ -203,7 +201,7 @@ impl Node {
                     limits,
                     serving.clone(),
                 )),
-                tokio::spawn(keep_issued(credentials, authority, wall, serving.clone())),
+                tokio::spawn(keep_issued(credentials, ca, wall, serving.clone())),
                 tokio::spawn(await_ready(
                     Arc::clone(&metad),
                     Arc::clone(&ready),
@@ -222,20 +220,19 @@ impl Node {
         })
     }
 
-    /// The service itself.
     #[must_use]
     pub fn metad(&self) -> &Arc<Metad> {
         &self.metad
     }
 
-    /// Whether it serves.
+    /// Whether the node is ready to serve requests.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.ready.load(Ordering::Acquire) && self.metad.is_ready()
     }
 
-    /// Stops the node: it is not ready from now on, hands its leadership over, lets what is under way end, and
-    /// closes its databases.
+    /// Stops the node gracefully: reports it as not ready, transfers its leadership, lets in-flight requests
+    /// finish, and closes the databases.
     pub fn stop(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let Self {
@@ -247,29 +244,29 @@ impl Node {
                 admin_task,
             } = self;
             ready.store(false, Ordering::Release);
-            metad.step_down(HAND_OVER_WITHIN).await;
+            metad.step_down(LEADERSHIP_TRANSFER_TIMEOUT).await;
             serving.cancel();
             for task in tasks {
                 if let Err(error) = task.await {
-                    tracing::error!(%error, "a task of the node did not end well");
+                    tracing::error!(%error, "a task of the metadata node failed");
                 }
             }
             admin.cancel();
             if let Err(error) = admin_task.await {
-                tracing::error!(%error, "the health page did not end well");
+                tracing::error!(%error, "the health endpoint task failed");
             }
             metad.shutdown().await;
         })
     }
 
-    /// Ends the node without a word to anybody, as a crash would, but that its databases are let go of.
+    /// Stops the node without notifying its peers, as a crash would, except that the databases are closed.
     pub fn abandon(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.serving.cancel();
             self.admin.cancel();
             for task in self.tasks.into_iter().chain([self.admin_task]) {
                 task.abort();
-                // That it was cut off is the point.
+                // The cancellation error is expected.
                 drop(task.await);
             }
             self.metad.shutdown().await;
@@ -281,50 +278,51 @@ async fn listen(network: &dyn Network, key: &'static str, address: &str) -> Resu
     let listener = network.listen(address).await;
     listener.map_err(|error| Error::Setting {
         key,
-        reason: format!("cannot listen at {address}: {error}"),
+        reason: format!("cannot listen on {address}: {error}"),
     })
 }
 
 fn health_of(metad: &Arc<Metad>, ready: &Arc<AtomicBool>, registry: Registry) -> Health {
-    // Weak: whoever looks at the health page must not keep the databases open.
-    let (of_live, of_ready) = (Arc::downgrade(metad), Arc::downgrade(metad));
+    // Weak references, so that health checks do not keep the databases open.
+    let (for_liveness, for_readiness) = (Arc::downgrade(metad), Arc::downgrade(metad));
     let ready = Arc::clone(ready);
-    let is_live = move || of_live.upgrade().is_some_and(|metad| metad.is_live());
-    let is_ready =
-        move || ready.load(Ordering::Acquire) && of_ready.upgrade().is_some_and(|metad| metad.is_ready());
-    let said = |holds: bool, otherwise| if holds { Ok(()) } else { Err(otherwise) };
+    let is_live = move || for_liveness.upgrade().is_some_and(|metad| metad.is_live());
+    let is_ready = move || {
+        ready.load(Ordering::Acquire) && for_readiness.upgrade().is_some_and(|metad| metad.is_ready())
+    };
+    let to_result = |ok: bool, otherwise| if ok { Ok(()) } else { Err(otherwise) };
     Health::new(registry, move || {
-        said(
+        to_result(
             is_ready(),
-            "no leader is known, or not caught up with it, or stopping",
+            "this node has no leader, has not caught up with the leader, or is shutting down",
         )
     })
-    .living(move || said(is_live(), "a part of this node has stopped"))
+    .with_liveness(move || to_result(is_live(), "a component of this node has stopped"))
 }
 
-/// Says that the node is ready once it has caught up with its cluster.
+/// Marks the node as ready once it has caught up with its cluster.
 async fn await_ready(metad: Arc<Metad>, ready: Arc<AtomicBool>, stop: CancellationToken) {
     loop {
         let caught_up = tokio::select! {
             () = stop.cancelled() => return,
-            caught_up = metad.group.ready(READY_WITHIN) => caught_up,
+            caught_up = metad.group.ready(READY_LOG_INTERVAL) => caught_up,
         };
         match caught_up {
             Ok(()) => {
-                tracing::info!(node = format!("{:016x}", metad.node()), cluster = %metad.cluster(), "this node serves");
+                tracing::info!(node = format!("{:016x}", metad.node()), cluster = %metad.cluster(), "metadata node is ready");
                 ready.store(true, Ordering::Release);
                 return;
             }
             Err(Error::Stopped { reason }) => {
-                tracing::error!(reason, "this node's group has stopped");
+                tracing::error!(reason, "this node's Raft group has stopped");
                 return;
             }
-            Err(error) => tracing::warn!(%error, "this node still waits for its cluster"),
+            Err(error) => tracing::warn!(%error, "still waiting to join and catch up with the cluster"),
         }
     }
 }
 
-fn untrusted(error: TrustError) -> Error {
+fn secret_error(error: TrustError) -> Error {
     Error::Setting {
         key: "cluster_secret_file",
         reason: error.to_string(),

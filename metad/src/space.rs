@@ -1,5 +1,5 @@
-//! Room on the disk of the metadata itself: a mark below which nothing may be added, and a ballast file that
-//! is given up when the disk is nearly full all the same, so that deletes, which write too, can go on.
+//! Guards the free space on the metadata disk. Below a low watermark, commands that add data are rejected. If
+//! the disk fills up anyway, a ballast file is deleted so that deletes, which also write, can continue.
 
 use crate::error::Error;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
@@ -10,23 +10,23 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// How often the file system is asked.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// The mark is at most this part of the file system.
-const MARK_SHARE: u64 = 8;
-/// The ballast is at most this part of the file system.
-const BALLAST_SHARE: u64 = 32;
-/// Below this part of the mark the ballast is given up.
-const GIVEN_UP_SHARE: u64 = 4;
-/// Data is taken again when this part of the mark is free above it.
-const RELIEF_SHARE: u64 = 16;
+/// How often the file system's free space is checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The watermark is at most 1/N of the file system.
+const WATERMARK_DIVISOR: u64 = 8;
+/// The ballast is at most 1/N of the file system.
+const BALLAST_DIVISOR: u64 = 32;
+/// The ballast is deleted when free space drops below 1/N of the watermark.
+const BALLAST_RELEASE_DIVISOR: u64 = 4;
+/// Hysteresis: writes are accepted again when free space exceeds the watermark by 1/N of it.
+const HYSTERESIS_DIVISOR: u64 = 16;
 const BALLAST: &str = "ballast";
 
-/// The free room of one data directory.
+/// Monitors the free space of one data directory.
 #[derive(Debug)]
 pub struct Space {
     directory: PathBuf,
-    mark: u64,
+    watermark: u64,
     ballast_bytes: u64,
     capacity: AtomicU64,
     free: AtomicU64,
@@ -34,85 +34,86 @@ pub struct Space {
 }
 
 impl Space {
-    /// Looks at the file system of `directory`, and lays down the ballast if there is room for it.
+    /// Checks the file system of `directory`, and creates the ballast if there is space for it.
     ///
     /// # Errors
-    /// When the file system cannot be asked.
+    /// Fails if the file system cannot be queried.
     pub fn open(directory: &Path, mark_bytes: u64, ballast_bytes: u64) -> Result<Self, Error> {
-        let (capacity, free) = ask(directory)?;
+        let (capacity, free) = query_file_system(directory)?;
         let space = Self {
             directory: directory.to_path_buf(),
-            mark: mark_bytes.min(capacity / MARK_SHARE),
-            ballast_bytes: ballast_bytes.min(capacity / BALLAST_SHARE),
+            watermark: mark_bytes.min(capacity / WATERMARK_DIVISOR),
+            ballast_bytes: ballast_bytes.min(capacity / BALLAST_DIVISOR),
             capacity: AtomicU64::new(capacity),
             free: AtomicU64::new(free),
             low: AtomicBool::new(false),
         };
-        space.look()?;
+        space.refresh()?;
         Ok(space)
     }
 
-    /// Whether there is a mark or ballast, so that looking has a point.
+    /// Whether a watermark or ballast is configured, so that monitoring is useful.
     #[must_use]
-    pub fn matters(&self) -> bool {
-        self.mark > 0 || self.ballast_bytes > 0
+    pub fn is_enabled(&self) -> bool {
+        self.watermark > 0 || self.ballast_bytes > 0
     }
 
-    /// Whether so little is free that nothing may be added.
+    /// Whether free space is so low that no data may be added.
     #[must_use]
     pub fn is_low(&self) -> bool {
         self.low.load(Ordering::Relaxed)
     }
 
-    /// Bytes of the whole file system when last looked at.
+    /// The size of the file system at the last check.
     #[must_use]
     pub fn capacity_bytes(&self) -> u64 {
         self.capacity.load(Ordering::Relaxed)
     }
 
-    /// Bytes free when last looked at.
+    /// The free space at the last check.
     #[must_use]
     pub fn free_bytes(&self) -> u64 {
         self.free.load(Ordering::Relaxed)
     }
 
-    /// Asks the file system; gives the ballast up or lays it down again.
+    /// Queries the file system, and deletes or re-creates the ballast as needed.
     ///
     /// # Errors
-    /// When the file system cannot be asked.
-    pub fn look(&self) -> Result<(), Error> {
-        let (capacity, mut free) = ask(&self.directory)?;
-        if free < self.mark / GIVEN_UP_SHARE && self.give_up_ballast() {
-            free = ask(&self.directory)?.1;
+    /// Fails if the file system cannot be queried.
+    pub fn refresh(&self) -> Result<(), Error> {
+        let (capacity, mut free) = query_file_system(&self.directory)?;
+        if free < self.watermark / BALLAST_RELEASE_DIVISOR && self.delete_ballast() {
+            free = query_file_system(&self.directory)?.1;
         }
         self.capacity.store(capacity, Ordering::Relaxed);
         self.free.store(free, Ordering::Relaxed);
         let was_low = self.is_low();
-        let low = free < self.mark || (was_low && free < self.mark + self.mark / RELIEF_SHARE);
+        let low =
+            free < self.watermark || (was_low && free < self.watermark + self.watermark / HYSTERESIS_DIVISOR);
         self.low.store(low, Ordering::Relaxed);
         if low && !was_low {
-            tracing::error!(free_bytes = free, mark_bytes = self.mark, directory = %self.directory.display(),
-                "the metadata's disk is nearly full: writes are refused, deletes go on");
+            tracing::error!(free_bytes = free, mark_bytes = self.watermark, directory = %self.directory.display(),
+                "the metadata disk is nearly full; writes are rejected, but deletes are still accepted");
         } else if was_low && !low {
-            tracing::info!(free_bytes = free, "the metadata's disk has room again");
+            tracing::info!(free_bytes = free, "the metadata disk has enough free space again");
         }
-        if !low && free >= self.mark + self.mark / RELIEF_SHARE + self.ballast_bytes {
-            self.lay_ballast();
+        if !low && free >= self.watermark + self.watermark / HYSTERESIS_DIVISOR + self.ballast_bytes {
+            self.create_ballast();
         }
         Ok(())
     }
 
-    /// Looks again and again until `stop` resolves.
+    /// Checks the free space periodically until `stop` is set.
     pub(crate) async fn watch(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
         loop {
             tokio::select! {
                 _ = stop.wait_for(|stopped| *stopped) => return,
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
             let space = Arc::clone(&self);
-            let looked = tokio::task::spawn_blocking(move || space.look()).await;
-            if let Ok(Err(error)) = looked {
-                tracing::error!(%error, "cannot tell how full the metadata's disk is");
+            let result = tokio::task::spawn_blocking(move || space.refresh()).await;
+            if let Ok(Err(error)) = result {
+                tracing::error!(%error, "cannot determine the free space on the metadata disk");
             }
         }
     }
@@ -121,31 +122,34 @@ impl Space {
         self.directory.join(BALLAST)
     }
 
-    /// Whether there was any.
-    fn give_up_ballast(&self) -> bool {
-        let given_up = fs::remove_file(self.ballast()).is_ok();
-        if given_up {
-            tracing::error!("the ballast is given up so that deletes can go on");
+    /// Returns whether there was a ballast file.
+    fn delete_ballast(&self) -> bool {
+        let deleted = fs::remove_file(self.ballast()).is_ok();
+        if deleted {
+            tracing::error!(
+                "deleted the ballast file so that deletes can continue on the nearly full metadata disk"
+            );
         }
-        given_up
+        deleted
     }
 
-    /// Lays the ballast down if it is not there. Without it deletes may stop on a full disk, but nothing is lost.
-    fn lay_ballast(&self) {
+    /// Creates the ballast file if it does not exist. Without it, deletes may fail on a full disk, but no
+    /// data is lost.
+    fn create_ballast(&self) {
         let path = self.ballast();
         if self.ballast_bytes == 0 || path.exists() {
             return;
         }
-        let laid = File::create(&path)
+        let created = File::create(&path)
             .and_then(|file| Ok(fallocate(&file, FallocateFlags::empty(), 0, self.ballast_bytes)?));
-        if let Err(error) = laid {
-            tracing::warn!(%error, path = %path.display(), "cannot reserve ballast");
+        if let Err(error) = created {
+            tracing::warn!(%error, path = %path.display(), "cannot create the ballast file");
         }
     }
 }
 
-/// Capacity of the file system of `directory`, and what of it is free to this process, in bytes.
-fn ask(directory: &Path) -> Result<(u64, u64), Error> {
+/// Returns the capacity of the file system of `directory` and the space available to this process, in bytes.
+fn query_file_system(directory: &Path) -> Result<(u64, u64), Error> {
     let found = statvfs(directory).map_err(|error| Error::io("inspect", directory)(error.into()))?;
     Ok((
         found.f_blocks.saturating_mul(found.f_frsize),

@@ -139,8 +139,8 @@ async fn an_object_of_very_many_chunks_goes_while_others_keep_their_pace() {
     for column in [
         Column::Chunks,
         Column::Copies,
-        Column::EraseOrders,
-        Column::Releases,
+        Column::DeletionOrders,
+        Column::GarbageQueue,
     ] {
         rows.scan(column, &KeyRange::all(), Direction::Forward, &mut |key, _| {
             panic!("{column:?} still has {key:?}")

@@ -1,46 +1,48 @@
-//! Addresses as people write them in settings: HOST:PORT, often with the scheme in front that a browser would want.
-//! Whoever looks one up or listens at it gets HOST:PORT.
+//! Parsing of network addresses in settings. Operators write HOST:PORT, often with a URL scheme in front.
+//! These functions check and strip the scheme, so that the code that resolves or binds an address always gets
+//! HOST:PORT.
 
 use core::net::Ipv6Addr;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
-/// HOST:PORT of `address`, where services meet under TLS.
+/// Returns the HOST:PORT of an address at which services communicate over TLS.
 ///
 /// # Errors
-/// When its scheme says something else.
-pub fn secured(address: &str) -> Result<&str, String> {
-    match parts(address) {
+/// Fails if the address has a scheme other than `https`.
+pub fn parse_tls(address: &str) -> Result<&str, String> {
+    match split_scheme(address) {
         ("" | "https", address) => Ok(address),
         ("http", _) => Err(format!(
             "{address} asks for plain HTTP, but services reach each other under TLS only: leave http:// away"
         )),
-        _ => Err(unknown(address)),
+        _ => Err(unknown_scheme_error(address)),
     }
 }
 
-/// HOST:PORT of `address`, where plain HTTP is served.
+/// Returns the HOST:PORT of an address that serves plain HTTP.
 ///
 /// # Errors
-/// When its scheme says something else.
-pub fn plain(address: &str) -> Result<&str, String> {
-    match parts(address) {
+/// Fails if the address has a scheme other than `http`.
+pub fn parse_plain(address: &str) -> Result<&str, String> {
+    match split_scheme(address) {
         ("" | "http", address) => Ok(address),
         ("https", _) => Err(format!(
             "{address} asks for TLS, but plain HTTP is served there: leave https:// away, and put a TLS proxy in front"
         )),
-        _ => Err(unknown(address)),
+        _ => Err(unknown_scheme_error(address)),
     }
 }
 
-/// The host alone of `domain`, below which buckets have names of their own. A proxy in front may make TLS of it, so either
-/// scheme fits; `*.` in front is how certificates and name servers write the same.
+/// Returns the host part of the base domain for virtual-hosted-style bucket names. Both `http` and `https`
+/// are accepted, because a proxy may terminate TLS. A leading `*.`, as written in certificates and DNS
+/// records, is removed.
 ///
 /// # Errors
-/// When it has another scheme.
+/// Fails if the domain has any other scheme.
 pub fn domain(domain: &str) -> Result<&str, String> {
-    let ("" | "http" | "https", host) = parts(domain) else {
-        return Err(unknown(domain));
+    let ("" | "http" | "https", host) = split_scheme(domain) else {
+        return Err(unknown_scheme_error(domain));
     };
     let host = match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
@@ -49,8 +51,9 @@ pub fn domain(domain: &str) -> Result<&str, String> {
     Ok(host.strip_prefix("*.").unwrap_or(host))
 }
 
-/// The scheme, if there is one, in lower case, and what it stands before. Others than HTTP's are `?`.
-fn parts(address: &str) -> (&'static str, &str) {
+/// Splits an address into its lower-case scheme (empty if there is none) and the rest. Schemes other than
+/// `http` and `https` are returned as `?`.
+fn split_scheme(address: &str) -> (&'static str, &str) {
     let address = address.trim();
     let Some((scheme, rest)) = address.split_once("://") else {
         return ("", address);
@@ -60,14 +63,14 @@ fn parts(address: &str) -> (&'static str, &str) {
     (scheme.unwrap_or("?"), rest.strip_suffix('/').unwrap_or(rest))
 }
 
-fn unknown(address: &str) -> String {
+fn unknown_scheme_error(address: &str) -> String {
     format!("{address} has a scheme that is not known here: give HOST:PORT")
 }
 
-/// Whether `one` and `other`, each HOST:PORT, are two spellings of one address: letter case, the dot that may end a name, and
-/// the forms of an IP address make no difference. Nothing is looked up.
+/// Returns whether two HOST:PORT strings are the same address, ignoring case, a trailing dot in the host
+/// name, and differences in IP address notation. Does no DNS lookup.
 #[must_use]
-pub fn same(one: &str, other: &str) -> bool {
+pub fn is_same(one: &str, other: &str) -> bool {
     let ip = |address: &str| address.parse::<core::net::SocketAddr>().ok();
     if let (Some(one), Some(other)) = (ip(one), ip(other)) {
         return one == other;
@@ -82,115 +85,94 @@ pub fn same(one: &str, other: &str) -> bool {
     one == other || (parts(one) == parts(other) && parts(one).1.is_some())
 }
 
-/// What a field with addresses may be.
+/// A settings field that holds one address, an optional address, or a list of addresses.
 pub trait Addresses: Sized {
-    /// Each address as `read` has it.
-    ///
-    /// # Errors
-    /// The first of `read`.
-    fn each(self, read: fn(&str) -> Result<&str, String>) -> Result<Self, String>;
+    /// Applies `parse` to each address, and stops at the first error.
+    fn try_map(self, parse: fn(&str) -> Result<&str, String>) -> Result<Self, String>;
 }
 
 impl Addresses for String {
-    fn each(self, read: fn(&str) -> Result<&str, String>) -> Result<Self, String> {
-        read(&self).map(str::to_owned)
+    fn try_map(self, parse: fn(&str) -> Result<&str, String>) -> Result<Self, String> {
+        parse(&self).map(str::to_owned)
     }
 }
 
 impl Addresses for Option<String> {
-    fn each(self, read: fn(&str) -> Result<&str, String>) -> Result<Self, String> {
-        self.map(|address| address.each(read)).transpose()
+    fn try_map(self, parse: fn(&str) -> Result<&str, String>) -> Result<Self, String> {
+        self.map(|address| address.try_map(parse)).transpose()
     }
 }
 
 impl Addresses for Vec<String> {
-    fn each(self, read: fn(&str) -> Result<&str, String>) -> Result<Self, String> {
-        self.into_iter().map(|address| address.each(read)).collect()
+    fn try_map(self, parse: fn(&str) -> Result<&str, String>) -> Result<Self, String> {
+        self.into_iter().map(|address| address.try_map(parse)).collect()
     }
 }
 
-/// For `deserialize_with`: as [`secured`].
-///
-/// # Errors
-/// As [`secured`].
+/// Applies [`parse_tls`], for use with `deserialize_with`.
 pub fn deserialize_secured<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
     T: Addresses + Deserialize<'de>,
 {
     T::deserialize(deserializer)?
-        .each(secured)
+        .try_map(parse_tls)
         .map_err(D::Error::custom)
 }
 
-/// For `deserialize_with`: as [`plain`].
-///
-/// # Errors
-/// As [`plain`].
+/// Applies [`parse_plain`], for use with `deserialize_with`.
 pub fn deserialize_plain<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
     T: Addresses + Deserialize<'de>,
 {
     T::deserialize(deserializer)?
-        .each(plain)
+        .try_map(parse_plain)
         .map_err(D::Error::custom)
 }
 
-/// HOST:PORT to listen at: `:PORT` is every address that the machine has, which is `[::]:PORT` in full.
+/// Expands `:PORT`, which means all of the machine's addresses, to `[::]:PORT`.
 #[must_use]
-pub fn listened(address: String) -> String {
+pub fn with_wildcard_host(address: String) -> String {
     match address.strip_prefix(':').map(str::parse::<u16>) {
         Some(Ok(port)) => format!("[::]:{port}"),
         _ => address,
     }
 }
 
-/// HOST:PORT under which others reach a service, with the brackets that an IPv6 address needs: who puts a machine's address and a
-/// port together need not know its family.
+/// Adds the brackets that an IPv6 host needs, so that an operator can join a machine's address and a port
+/// without knowing the address family.
 #[must_use]
-pub fn reached(address: String) -> String {
+pub fn with_ipv6_brackets(address: String) -> String {
     match address.rsplit_once(':') {
         Some((host, port)) if host.parse::<Ipv6Addr>().is_ok() => format!("[{host}]:{port}"),
         _ => address,
     }
 }
 
-/// For `deserialize_with`: as [`secured`] and [`reached`].
-///
-/// # Errors
-/// As [`secured`].
+/// Deserializes an advertised address with [`parse_tls`] and [`with_ipv6_brackets`].
 pub fn deserialize_secured_reached<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    deserialize_secured(deserializer).map(reached)
+    deserialize_secured(deserializer).map(with_ipv6_brackets)
 }
 
-/// For `deserialize_with`: where to listen under TLS, as [`secured`] and [`listened`].
-///
-/// # Errors
-/// As [`secured`].
+/// Deserializes a TLS listen address with [`parse_tls`] and [`with_wildcard_host`].
 pub fn deserialize_secured_listener<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    deserialize_secured(deserializer).map(listened)
+    deserialize_secured(deserializer).map(with_wildcard_host)
 }
 
-/// For `deserialize_with`: where to listen with plain HTTP, as [`plain`] and [`listened`].
-///
-/// # Errors
-/// As [`plain`].
+/// Deserializes a plain HTTP listen address with [`parse_plain`] and [`with_wildcard_host`].
 pub fn deserialize_plain_listener<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    deserialize_plain(deserializer).map(listened)
+    deserialize_plain(deserializer).map(with_wildcard_host)
 }
 
-/// For `deserialize_with`: as [`domain`].
-///
-/// # Errors
-/// As [`domain`].
+/// Applies [`domain`], for use with `deserialize_with`.
 pub fn deserialize_domain<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
     T: Addresses + Deserialize<'de>,
 {
     T::deserialize(deserializer)?
-        .each(domain)
+        .try_map(domain)
         .map_err(D::Error::custom)
 }
 
@@ -198,46 +180,46 @@ where
 mod tests {
     use super::{
         deserialize_plain, deserialize_plain_listener, deserialize_secured, deserialize_secured_listener,
-        domain, plain, reached, same, secured,
+        domain, is_same, parse_plain, parse_tls, with_ipv6_brackets,
     };
     use serde::de::IntoDeserializer;
     use serde::de::value::{Error, SeqDeserializer};
 
     #[test]
-    fn a_scheme_that_fits_may_stand_in_front() {
+    fn accepts_matching_scheme() {
         for address in [
             "metad-1:9310",
             " metad-1:9310 ",
             "https://metad-1:9310",
             "HTTPS://metad-1:9310/",
         ] {
-            assert_eq!(secured(address), Ok("metad-1:9310"), "{address}");
+            assert_eq!(parse_tls(address), Ok("metad-1:9310"), "{address}");
         }
         for address in ["[::1]:9311", "http://[::1]:9311", "Http://[::1]:9311/"] {
-            assert_eq!(plain(address), Ok("[::1]:9311"), "{address}");
+            assert_eq!(parse_plain(address), Ok("[::1]:9311"), "{address}");
         }
-        assert_eq!(secured(""), Ok(""));
+        assert_eq!(parse_tls(""), Ok(""));
     }
 
     #[test]
-    fn a_scheme_that_contradicts_is_refused_with_the_reason() {
-        let refused = secured("http://metad-1:9310").expect_err("plain HTTP");
+    fn rejects_conflicting_scheme_with_reason() {
+        let refused = parse_tls("http://metad-1:9310").expect_err("plain HTTP");
         assert!(
             refused.contains("TLS") && refused.contains("http://metad-1:9310"),
             "{refused}"
         );
-        let refused = plain("https://127.0.0.1:9001").expect_err("TLS");
+        let refused = parse_plain("https://127.0.0.1:9001").expect_err("TLS");
         assert!(
             refused.contains("plain HTTP") && refused.contains("proxy"),
             "{refused}"
         );
-        for read in [secured, plain, domain] {
+        for read in [parse_tls, parse_plain, domain] {
             assert!(read("ftp://metad-1:9310").is_err());
         }
     }
 
     #[test]
-    fn a_port_alone_is_every_address() {
+    fn bare_port_listens_on_all_addresses() {
         for (written, address) in [
             (":9310", "[::]:9310"),
             ("0.0.0.0:9310", "0.0.0.0:9310"),
@@ -254,14 +236,14 @@ mod tests {
     }
 
     #[test]
-    fn spellings_of_one_address_are_the_same() {
+    fn equivalent_spellings_of_address_compare_equal() {
         for (one, other) in [
             ("metad-1:9310", "Metad-1:9310"),
             ("metad-1.example.com.:9310", "metad-1.example.com:9310"),
             ("[::1]:9310", "[0:0:0:0:0:0:0:1]:9310"),
             ("10.0.0.1:9310", "10.0.0.1:9310"),
         ] {
-            assert!(same(one, other) && same(other, one), "{one} {other}");
+            assert!(is_same(one, other) && is_same(other, one), "{one} {other}");
         }
         for (one, other) in [
             ("metad-1:9310", "metad-1:9311"),
@@ -269,12 +251,12 @@ mod tests {
             ("10.0.0.1:9310", "10.0.0.10:9310"),
             ("metad-1:port", "METAD-1:port"),
         ] {
-            assert!(!same(one, other), "{one} {other}");
+            assert!(!is_same(one, other), "{one} {other}");
         }
     }
 
     #[test]
-    fn an_ipv6_address_with_a_port_gets_its_brackets() {
+    fn adds_brackets_to_ipv6_address_with_port() {
         for (written, address) in [
             ("fd00:10::5:9320", "[fd00:10::5]:9320"),
             ("::1:9320", "[::1]:9320"),
@@ -283,12 +265,12 @@ mod tests {
             ("vendor-1:9320", "vendor-1:9320"),
             ("", ""),
         ] {
-            assert_eq!(reached(written.to_owned()), address);
+            assert_eq!(with_ipv6_brackets(written.to_owned()), address);
         }
     }
 
     #[test]
-    fn a_domain_is_a_host() {
+    fn domain_is_reduced_to_host_name() {
         for text in [
             "s3.example.com",
             "https://s3.example.com/",
@@ -301,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_hold_one_address_or_many() {
+    fn deserializes_single_address_and_list() {
         let one: Result<String, Error> = deserialize_plain("http://a:1".into_deserializer());
         assert_eq!(one.as_deref(), Ok("a:1"));
         let many = SeqDeserializer::<_, Error>::new(["https://a:1", " b:2"].into_iter());

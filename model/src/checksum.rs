@@ -39,20 +39,20 @@ pub enum ChecksumAlgorithm {
     Sha1,
     /// SHA-256, 32 bytes.
     Sha256,
-    /// MD5, 16 bytes. This one and those that follow are stored from format level 3 on.
+    /// MD5, 16 bytes. This and the following algorithms require format level 3.
     Md5,
     /// SHA-512, 64 bytes.
     Sha512,
     /// XXH64 with seed 0, 8 bytes big-endian.
     XxHash64,
-    /// XXH3 of 64 bits, 8 bytes big-endian.
+    /// 64-bit XXH3, 8 bytes big-endian.
     XxHash3,
-    /// XXH3 of 128 bits, 16 bytes big-endian.
+    /// 128-bit XXH3, 16 bytes big-endian.
     XxHash128,
 }
 
 impl ChecksumAlgorithm {
-    /// The format level from which on rows and commands may name it.
+    /// Returns the lowest format level at which rows and commands may use this algorithm.
     #[must_use]
     pub fn level(self) -> u32 {
         match self {
@@ -71,15 +71,12 @@ pub enum ChecksumKind {
     Composite,
 }
 
-/// A stored checksum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checksum {
-    /// Which.
     pub algorithm: ChecksumAlgorithm,
-    /// Of what.
     pub kind: ChecksumKind,
-    /// The value, big-endian, as long as the algorithm says.
+    /// Big-endian. The length depends on the algorithm.
     pub value: Bytes,
-    /// Parts, for a composite one; 0 otherwise.
+    /// The number of parts for a composite checksum, otherwise 0.
     pub parts: u32,
 }

@@ -1,21 +1,22 @@
-//! Cluster time: the replicated clock in which leases and grants are dated. No wall clock may enter here.
+//! Cluster time: the replicated clock that dates leases and access tokens. It must never depend on a wall
+//! clock.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Milliseconds of cluster time since the cluster was made. Advanced only by applied ticks.
+/// Milliseconds of cluster time since the cluster was created. It advances only when a tick is applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClusterTime(pub u64);
 
 impl ClusterTime {
-    /// This time plus `duration_ms`, saturating.
+    /// Adds `duration_ms`, saturating on overflow.
     #[must_use]
     pub fn plus(self, duration_ms: u64) -> Self {
         Self(self.0.saturating_add(duration_ms))
     }
 
-    /// Milliseconds from `earlier` to this time; 0 if `earlier` is later.
+    /// Returns the milliseconds from `earlier` to this time, or 0 if `earlier` is later.
     #[must_use]
     pub fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
@@ -28,8 +29,8 @@ impl fmt::Display for ClusterTime {
     }
 }
 
-/// Milliseconds since the Unix epoch by somebody's wall clock: for Last-Modified and log lines only, never
-/// compared for safety.
+/// Milliseconds since the Unix epoch according to some node's wall clock. Used only for Last-Modified and log
+/// lines; safety never depends on comparing these.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct WallTime(pub u64);

@@ -1,31 +1,32 @@
-//! The one encoding of everything stored or sent between services: a version byte, then postcard
-//! (<https://postcard.jamesmunns.com/wire-format>). JSON appears in the admin API only.
+//! The encoding of everything that is stored or sent between services: a version byte followed by postcard
+//! (<https://postcard.jamesmunns.com/wire-format>). Only the admin API uses JSON.
 //!
-//! A layout never changes. What must say more gets a new layout, which names the one before it ([`follows`]), and a
-//! format level from which it is written. So every release reads what all before it wrote, and writes what
-//! whoever will read it knows: replicated rows at the level of the cluster, messages at the level of the other side.
+//! A layout never changes. A type that needs more fields gets a new layout, which declares its predecessor
+//! ([`follows`]) and the format level from which it is written. Every release can therefore read the data of
+//! all earlier releases, and can write in a layout that the reader supports. Replicated rows are written at
+//! the cluster's format level, and messages at the peer's.
 
 pub use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 use std::cell::Cell;
 
-/// Greatest format level that this release knows: of layouts, and of the behaviour of `decide`. docs/formats.md
-/// names what each level brought.
+/// The highest format level that this release supports, for both layouts and the behaviour of `decide`.
+/// docs/internals/formats.md lists what each level introduced.
 pub const FORMAT_LEVEL: u32 = 7;
 
-/// A value with a version of its own layout.
+/// A type whose encoding starts with a layout version.
 pub trait Versioned: Serialize + DeserializeOwned {
     /// The leading byte of this layout.
     const VERSION: u8 = 1;
-    /// The format level from which on this layout is written. Below it the one before is.
+    /// The lowest format level at which this layout is written. Lower levels use the previous layout.
     const LEVEL: u32 = 1;
-    /// What error messages and golden files call it; the same for all its layouts.
+    /// The name used in error messages and golden files. It is the same for all layouts of a type.
     const NAME: &'static str;
 
-    /// Reads `bytes`, which begin with a version other than [`Versioned::VERSION`].
+    /// Decodes `bytes` that start with a version other than [`Versioned::VERSION`].
     ///
     /// # Errors
-    /// When no layout before this one has that version, or as [`decode`].
+    /// Fails if no earlier layout has that version, or for the same reasons as [`decode`].
     fn decode_older(bytes: &[u8]) -> Result<Self, DecodeError> {
         Err(DecodeError::Version {
             name: Self::NAME,
@@ -34,51 +35,48 @@ pub trait Versioned: Serialize + DeserializeOwned {
         })
     }
 
-    /// The value as somebody reads it who knows only a `level` below [`Versioned::LEVEL`]. The first layout is
-    /// known to everybody.
+    /// Encodes the value for a reader whose format level is below [`Versioned::LEVEL`]. Every release
+    /// supports the first layout.
     fn encode_older(&self, _level: u32) -> Bytes {
         encode(self)
     }
 }
 
-/// Bytes that are not a value of the expected type and version.
+/// The bytes are not a valid encoding of the expected type and version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// There is no byte at all.
     #[error("cannot decode {0}: no bytes")]
     Empty(&'static str),
-    /// The leading byte names a layout this build does not know.
+    /// This build does not support the layout in the leading byte.
     #[error("cannot decode {name}: layout {found}, this build knows {known}")]
     Version {
-        /// The type.
         name: &'static str,
-        /// The byte found.
         found: u8,
-        /// The byte expected.
         known: u8,
     },
-    /// The bytes are not postcard of the type, or bytes are left over.
+    /// The bytes are not valid postcard for the type, or there are trailing bytes.
     #[error("cannot decode {name}: {reason}")]
     Layout {
-        /// The type.
         name: &'static str,
-        /// What postcard says.
+        /// The error from postcard, or the number of trailing bytes.
         reason: String,
     },
 }
 
-/// Bytes of a value up to which what it was encoded in is kept for the next one.
+/// The scratch buffer is reused only if the encoded value was at most this long.
 const SCRATCH_BYTES_MAX: usize = 64 * 1024;
 
 thread_local! {
-    /// Where values are encoded: most are small, and would otherwise be moved several times as they grow.
+    /// A reusable encoding buffer. Most values are small, and a fresh buffer would be reallocated several
+    /// times as it grows.
     static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Appends to a buffer. `postcard::to_extend` does so by an iterator, and a call for each byte of an id.
-struct Appending(Vec<u8>);
+/// Appends to a buffer. `postcard::to_extend` does the same through an iterator, which costs a call for each
+/// byte of an id.
+struct AppendToVec(Vec<u8>);
 
-impl postcard::ser_flavors::Flavor for Appending {
+impl postcard::ser_flavors::Flavor for AppendToVec {
     type Output = Vec<u8>;
 
     #[inline]
@@ -90,7 +88,7 @@ impl postcard::ser_flavors::Flavor for Appending {
     #[inline]
     fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
         match bytes {
-            // Most numbers and lengths.
+            // Fast path: most numbers and lengths are a single byte.
             [byte] => self.0.push(*byte),
             _ => self.0.extend_from_slice(bytes),
         }
@@ -102,17 +100,17 @@ impl postcard::ser_flavors::Flavor for Appending {
     }
 }
 
-/// `value` in its newest layout: the version byte and postcard. For what only this release reads, and for what is
+/// Encodes `value` in its newest layout. Use this for data that only this release reads, and for data that is
 /// signed.
 ///
 /// # Panics
-/// Never for the types of this crate: postcard fails only on maps of unknown length and on a full buffer,
-/// and neither occurs.
+/// Never for the types of this crate: postcard fails only on maps of unknown length and on a full buffer, and
+/// neither occurs.
 pub fn encode<T: Versioned>(value: &T) -> Bytes {
     let mut scratch = SCRATCH.take();
     scratch.clear();
     scratch.push(T::VERSION);
-    match postcard::serialize_with_flavor(value, Appending(scratch)) {
+    match postcard::serialize_with_flavor(value, AppendToVec(scratch)) {
         Ok(scratch) if scratch.len() > SCRATCH_BYTES_MAX => Bytes::from(scratch),
         Ok(scratch) => {
             let bytes = Bytes::copy_from_slice(&scratch);
@@ -123,10 +121,10 @@ pub fn encode<T: Versioned>(value: &T) -> Bytes {
     }
 }
 
-/// `value` in the newest layout that whoever knows format `level` can read.
+/// Encodes `value` in the newest layout that a reader at format `level` supports.
 ///
 /// # Panics
-/// As [`encode`].
+/// See [`encode`].
 pub fn encode_at<T: Versioned>(value: &T, level: u32) -> Bytes {
     if T::LEVEL <= level {
         encode(value)
@@ -135,10 +133,10 @@ pub fn encode_at<T: Versioned>(value: &T, level: u32) -> Bytes {
     }
 }
 
-/// The value that [`encode`] or [`encode_at`] made bytes of, in this release or an earlier one.
+/// Decodes the output of [`encode`] or [`encode_at`] from this or any earlier release.
 ///
 /// # Errors
-/// When the bytes are empty, of an unknown layout, not postcard of `T`, or have a tail.
+/// Fails if the input is empty, has an unknown layout, is not valid postcard for `T`, or has trailing bytes.
 pub fn decode<T: Versioned>(bytes: &[u8]) -> Result<T, DecodeError> {
     let (&found, rest) = bytes.split_first().ok_or(DecodeError::Empty(T::NAME))?;
     if found != T::VERSION {
@@ -157,8 +155,8 @@ pub fn decode<T: Versioned>(bytes: &[u8]) -> Result<T, DecodeError> {
     }
 }
 
-/// First layouts: `versioned!(A, B = 2, C1 as "C")`. The number is the version byte, 1 if none is given; a layout that has
-/// a successor goes by the successor's name.
+/// Declares the first layout of each type: `versioned!(A, B = 2, C1 as "C")`. The number is the version byte,
+/// and defaults to 1. A layout that has a successor uses the successor's name.
 #[macro_export]
 macro_rules! versioned {
     (@name $type:ty) => { stringify!($type) };
@@ -172,8 +170,9 @@ macro_rules! versioned {
 }
 pub use versioned;
 
-/// A later layout, written from a format level on: `follows!(Row after Row1, level 2)`. Needs `From<Row1> for Row` and
-/// `From<&Row> for Row1`; where fields were only added, [`extends`] writes both.
+/// Declares a later layout and the format level from which it is written: `follows!(Row after Row1, level
+/// 2)`. Requires `From<Row1> for Row` and `From<&Row> for Row1`. If fields were only added, [`extends`]
+/// generates both.
 #[macro_export]
 macro_rules! follows {
     ($new:ident after $old:ident, level $level:literal) => {
@@ -201,7 +200,8 @@ macro_rules! follows {
 }
 pub use follows;
 
-/// `extends!(Row1 { kept, also_kept } by Row { added: its_value_if_the_row_is_older })`: how either struct becomes the other.
+/// Generates the conversions in both directions between a layout and a successor that only adds fields:
+/// `extends!(Row1 { kept, also_kept } by Row { added: its_value_if_the_row_is_older })`.
 #[macro_export]
 macro_rules! extends {
     ($old:ident { $($kept:ident),* $(,)? } by $new:ident { $($added:ident: $value:expr),* $(,)? }) => {
@@ -233,7 +233,7 @@ mod tests {
     versioned!(Text);
 
     #[test]
-    fn values_of_any_length_come_back_whatever_was_encoded_before() {
+    fn values_of_any_length_round_trip_through_reused_buffer() {
         for length in [3, SCRATCH_BYTES_MAX, 0, 3 * SCRATCH_BYTES_MAX, 200, 1] {
             let text = Text("x".repeat(length));
             let encoded = encode(&text);
@@ -255,7 +255,7 @@ mod tests {
         sealed: bool,
     }
 
-    /// Counts in millilitres: more than an addition.
+    /// Changes the unit to millilitres, so `extends!` is not enough.
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     struct Cask {
         millilitres: u64,
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn every_level_is_written_as_it_is_known_there_and_all_are_read() {
+    fn encodes_layout_of_each_level_and_decodes_all_layouts() {
         for (level, version) in [(1, 1), (2, 2), (3, 2), (4, 3), (9, 3)] {
             let encoded = encode_at(&cask(), level);
             assert_eq!(encoded[0], version, "level {level}");
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn layouts_from_nowhere_are_refused_by_name() {
+    fn rejects_unknown_layout_with_type_name() {
         assert_eq!((Cask::NAME, Cask::VERSION), ("Cask", 3));
         for found in [0, 4, 255] {
             let refused = decode::<Cask>(&[found, 1, 1, 1]).unwrap_err();

@@ -1,8 +1,8 @@
-//! Everything that can change the replicated state. A command is one Raft entry: its
-//! `codec` bytes are made once, at proposal, and are at most `limits::COMMAND_BYTES_MAX`.
+//! All commands that can change the replicated state. A command is one Raft entry. It is encoded once, when
+//! it is proposed, and is at most `limits::COMMAND_BYTES_MAX` long.
 //!
-//! Random parts of ids, wall-clock times and choices (which vendors' room to lock) enter here; `decide`
-//! only checks and applies them.
+//! Everything nondeterministic is passed in through the command: the random parts of ids, wall-clock times,
+//! and choices such as which vendors' space to lock. `decide` only validates and applies them.
 
 mod requested;
 mod session;
@@ -14,9 +14,9 @@ use crate::fat::adopt::OfferedCopy;
 use crate::fat::copies::AddCopy;
 use crate::fat::damage::DamagedCopy;
 use crate::fat::move_controls::{ControlChange, MOVE_CONTROLS_LEVEL, MoveKind};
-use crate::fat::query::ErasePermit;
+use crate::fat::query::DeletionPermit;
 use crate::fat::rows::{
-    AuditOutcome, ClassRow1, ClassRow2, ClassRow3, CopyPlace, DeviceReport, ErasureReceipt, InlineRow,
+    AuditOutcome, ChunkLocation, ClassRow1, ClassRow2, ClassRow3, DeletionReceipt, DeviceReport, InlineRow,
     MemberRow, Selection, VendorState,
 };
 use crate::fat::vendor::RegisterRequest;
@@ -36,326 +36,268 @@ pub use session::SessionCommand;
     reason = "nearly all commands are those of sessions, the largest"
 )]
 pub enum Command {
-    /// First command of a cluster. Refused when there is a cluster already.
+    /// The first command of a cluster. Rejected if the cluster is already initialised.
     Initialise {
-        /// Its name for ever.
+        /// The cluster's permanent id.
         cluster: ClusterId,
-        /// The classes it starts with; `STANDARD` among them.
+        /// The initial classes, which must include `STANDARD`.
         classes: Vec<ClassRow1>,
-        /// Inline settings (`used_bytes` 0).
+        /// The inline settings, with `used_bytes` set to 0.
         inline: InlineRow,
     },
-    /// Advances cluster time to the greater of itself and `to`, and does what falls due then: bounded work,
-    /// `limits::ROWS_PER_COMMAND`.
-    Tick {
-        /// New cluster time.
-        to: ClusterTime,
-    },
-    /// Registers the check value of a KEK; answers the stored value, which the gateway compares.
+    /// Advances cluster time to `to`, unless it is already later, and runs the work that becomes due. The
+    /// work is bounded by `limits::ROWS_PER_COMMAND`.
+    Tick { to: ClusterTime },
+    /// Registers the check value of a KEK. Returns the stored value, which the gateway compares with its own.
     CheckKek {
-        /// The KEK.
         kek: KekId,
-        /// What the gateway computed.
+        /// The check value that the gateway computed.
         value: Bytes,
     },
-    /// Changes cap and budget of inlining; `used_bytes` is ignored.
+    /// Changes the size cap and the total budget for inline blobs. `used_bytes` is ignored.
     SetInline(InlineRow),
-    /// Registers a vendor, or the same one again by its public key.
+    /// Registers a vendor, or re-registers the vendor with the same public key.
     RegisterVendor(RegisterRequest),
-    /// A vendor's devices changed enough to matter.
+    /// Records a significant change in a vendor's devices.
     UpdateDevices {
-        /// The vendor.
         vendor: VendorId,
-        /// All its devices now.
+        /// The complete current list of its devices.
         devices: Vec<DeviceReport>,
     },
-    /// A vendor turned stale, dead or healthy.
-    SetVendorState {
-        /// The vendor.
-        vendor: VendorId,
-        /// Its new state.
-        state: VendorState,
-    },
-    /// Makes or changes a class, at format level 1; `settings_version` is ignored and minted.
+    /// Marks a vendor as stale, dead or healthy.
+    SetVendorState { vendor: VendorId, state: VendorState },
+    /// Creates or changes a class at format level 1. `settings_version` is ignored, and a new one is
+    /// assigned.
     SetClass(ClassRow1),
-    /// Opens a session.
     OpenSession {
-        /// Name of the gateway, for people.
+        /// The gateway's display name.
         gateway: String,
         /// See `SessionRow::instance`.
         instance: u64,
     },
-    /// Sign of life of a session; forgets outcomes below `acknowledged_below`.
+    /// A session's keepalive. Discards the stored outcomes below `acknowledged_below`.
     RenewSession {
-        /// The session.
         session: SessionId,
-        /// All outcomes below are known to the gateway.
+        /// The gateway has received the outcomes of all lower sequence numbers.
         acknowledged_below: u64,
         /// See `SessionRow::observed_index`.
         observed_index: u64,
     },
-    /// Ends a session: its commands are refused from now on. Idempotent.
-    EndSession {
-        /// The session.
-        session: SessionId,
-    },
-    /// One bounded step of abandoning an ended session's building blobs, manifests and leases. Answers
+    /// Ends a session, so that its further commands are rejected. Idempotent.
+    EndSession { session: SessionId },
+    /// Runs one bounded step of cleaning up an ended session's building blobs, manifests and leases. Returns
     /// `Reply::Progress`.
-    AbandonStep {
-        /// The session.
-        session: SessionId,
-    },
-    /// Asks a lease's session (by a flag it sees when it renews) to give back what it has not granted.
-    RecallLease {
-        /// The lease.
-        lease: LeaseId,
-    },
-    /// Sets a lease to closing, by the leader: its deadline passed or its session ended. Idempotent.
-    ExpireLease {
-        /// The lease.
-        lease: LeaseId,
-    },
-    /// A vendor confirmed the close of a lease: the room it did not settle is free.
-    ConfirmClose {
-        /// The lease.
-        lease: LeaseId,
-        /// The vendor.
-        vendor: VendorId,
-    },
-    /// One bounded step of draining the release queue: turns copies into erase orders, pages of extents
-    /// into released blobs. Answers `Reply::Progress`.
+    AbandonStep { session: SessionId },
+    /// Requests that a lease's session return the space that it has not yet handed out in access tokens. The
+    /// session sees the flag when it renews.
+    RecallLease { lease: LeaseId },
+    /// Sets a lease to closing. The leader proposes this when the deadline has passed or the session has
+    /// ended. Idempotent.
+    ExpireLease { lease: LeaseId },
+    /// Records that a vendor has confirmed the close of a lease, which frees the lease's uncommitted space on
+    /// that vendor.
+    ConfirmClose { lease: LeaseId, vendor: VendorId },
+    /// Runs one bounded step of garbage collection: turns the copies of queued blobs into deletion orders,
+    /// and pages of extents into unreferenced blobs. Returns `Reply::Progress`.
     DrainReleases {
-        /// Which releases have no readers any more. What may have some is left, however late this is applied.
-        permit: ErasePermit,
+        /// Identifies the garbage that has no readers left. Garbage that may have readers is kept, however
+        /// late this command is applied.
+        permit: DeletionPermit,
     },
-    /// A vendor has erased copies, durably.
+    /// Records that a vendor has durably deleted copies.
     AcknowledgeErased {
-        /// The vendor.
         vendor: VendorId,
-        /// (release index, copy) of each order; orders that are not there are passed over.
+        /// The (garbage index, copy) of each deletion order. Unknown orders are skipped.
         copies: Vec<(u64, CopyId)>,
     },
-    /// Copies turned out damaged or lost.
+    /// Reports copies as damaged or lost.
     ReportDamaged {
-        /// Where.
         vendor: VendorId,
-        /// Which.
         copies: Vec<DamagedCopy>,
     },
-    /// A command of a session, decided at most once.
+    /// Wraps a session command, which is applied at most once.
     InSession {
-        /// The session.
         session: SessionId,
-        /// Names the command within its session. A repeated sequence answers the stored outcome.
+        /// Identifies the command within its session. A repeated sequence number returns the stored outcome.
         sequence: u64,
-        /// The command.
         command: SessionCommand,
     },
-    /// What became of (session, sequence)? Answers the stored outcome, or records it abandoned so that it
-    /// can never be decided, and answers `Reply::Abandoned`.
+    /// Resolves a command whose outcome is unknown. Returns the stored outcome if there is one. Otherwise it
+    /// marks the sequence number as abandoned, so that the command can never be applied, and returns
+    /// `Reply::Abandoned`.
     Resolve {
-        /// The session; may have ended.
+        /// The session may have ended.
         session: SessionId,
-        /// The sequence.
         sequence: u64,
     },
-    /// A metadata node tells of itself, or what has changed of it, at format level 1.
+    /// Registers or updates a metadata node at format level 1.
     SetMember {
-        /// Its id.
         node: u64,
         /// See `MemberRow::address`.
         address: String,
-        /// What its grants are signed with.
+        /// The public key that verifies the node's access tokens.
         issuer: PublicKey,
-        /// Greatest level of `decide`'s behaviour that it knows.
+        /// The highest format level that the node supports.
         format_level: u32,
     },
-    /// A metadata node has left the membership. Idempotent.
-    RemoveMember {
-        /// Its id.
-        node: u64,
-    },
-    /// Raises the level of `decide`'s behaviour; refused while a member does not know it.
-    RaiseFormat {
-        /// The new level.
-        to: u32,
-    },
-    /// Invites one vendor.
+    /// Records that a metadata node has left the membership. Idempotent.
+    RemoveMember { node: u64 },
+    /// Raises the format level, which selects the behaviour of `decide`. Rejected if any member does not
+    /// support the new level.
+    RaiseFormat { to: u32 },
+    /// Creates an invitation for one vendor.
     Invite {
         /// BLAKE3 of the secret.
         secret: Digest,
-        /// How long the invitation lives, in ms of cluster time.
+        /// The invitation's TTL, in ms of cluster time.
         life_ms: u64,
     },
-    /// Registers a vendor by an invitation, which is used up by it, or again by its public key, for which none
-    /// is needed. Answers `Reply::Vendor`.
+    /// Registers a vendor and consumes its invitation. A vendor whose public key is already registered needs
+    /// no invitation. Returns `Reply::Vendor`.
     EnrolVendor {
-        /// What it says of itself.
+        /// The vendor's description of itself.
         register: RegisterRequest,
-        /// BLAKE3 of the secret it came with.
+        /// BLAKE3 of the secret that the vendor presented.
         invite: Option<Digest>,
     },
-    /// Shuts a vendor out, for good. Idempotent.
-    RevokeVendor {
-        /// The vendor.
-        vendor: VendorId,
-    },
-    /// Makes damaged copies good that their vendor has reported lost, has found again and has verified.
-    /// Idempotent.
+    /// Revokes a vendor permanently. Idempotent.
+    RevokeVendor { vendor: VendorId },
+    /// Marks damaged copies as good after their vendor, which reported them lost, has found and verified
+    /// them. Idempotent.
     ReportFound {
-        /// The vendor.
         vendor: VendorId,
-        /// The copies; at most `limits::COPIES_PER_BATCH`.
+        /// At most `limits::COPIES_PER_BATCH`.
         copies: Vec<CopyId>,
     },
-    /// `SetMember` from format level 2 on. `left` is ignored.
+    /// Replaces `SetMember` from format level 2. `left` is ignored.
     SetMemberRow(MemberRow),
-    /// `SetClass` from format level 3 on. What is stored already follows: see `SurveyRow`.
+    /// Replaces `SetClass` from format level 3. The new rule also applies to existing chunks: see
+    /// `PlacementScanRow`.
     SetClassRow(ClassRow2),
-    /// Has a vendor emptied, or not any more.
+    /// Starts or cancels the drain of a vendor.
     DrainVendor {
-        /// The vendor.
         vendor: VendorId,
-        /// Whether it is to end up empty.
+        /// `true` starts the drain, and `false` cancels it.
         drain: bool,
-        /// Even if chunks are left with fewer copies than their classes want, but never with fewer than `least`.
+        /// Drains even if chunks are left with fewer copies than their classes require, but never below the
+        /// write quorum.
         forced: bool,
     },
-    /// Announces that a vendor will be away for a while, from now on; 0 ends that.
+    /// Starts a maintenance window, during which the vendor is expected to be offline.
     MaintainVendor {
-        /// The vendor.
         vendor: VendorId,
-        /// How long, in ms of cluster time.
+        /// The duration from now, in ms of cluster time. 0 ends the window.
         life_ms: u64,
     },
-    /// Gives up a vendor that is dead: its copies are made again elsewhere.
-    GiveUpVendor {
-        /// The vendor.
-        vendor: VendorId,
-    },
-    /// One bounded step of a vendor's sweep. Answers `Reply::Progress`.
-    SweepVendor {
-        /// The vendor.
-        vendor: VendorId,
-    },
-    /// One bounded step of the survey of all chunks. Answers `Reply::Progress`.
+    /// Declares a dead vendor lost, so that its chunks are re-replicated to other vendors.
+    GiveUpVendor { vendor: VendorId },
+    /// Runs one bounded step of a vendor scan. Returns `Reply::Progress`.
+    SweepVendor { vendor: VendorId },
+    /// Runs one bounded step of the placement scan over all chunks. Returns `Reply::Progress`.
     SurveyChunks,
-    /// A vendor has signed for a further copy of a chunk: it counts from now on, and a copy that is not needed any more
-    /// is ordered erased.
+    /// Adds a copy for which a vendor has signed a receipt, and orders the deletion of any copy that becomes
+    /// surplus.
     AddCopy(AddCopy),
-    /// Gives up a copy that stands in the way of a good one: it is damaged, and others can be read, or it lies at a vendor
-    /// whose emptying is forced, and `least` others are good.
+    /// Drops a copy that blocks repair or a drain. The copy must either be damaged while another copy is
+    /// readable, or be on a vendor under a forced drain while a write quorum of other copies is good.
     DropCopy {
-        /// The chunk.
-        place: CopyPlace,
-        /// The copy.
+        place: ChunkLocation,
         copy: CopyId,
-        /// Where it is.
         vendor: VendorId,
     },
-    /// Takes from chunks the copies that they do not need, at most `limits::CHUNKS_PER_SURVEY` chunks.
-    TendChunks(Vec<CopyPlace>),
-    /// Notes the release that a vendor's agent is of.
+    /// Removes the surplus copies of up to `limits::CHUNKS_PER_SCAN_STEP` chunks.
+    TendChunks(Vec<ChunkLocation>),
+    /// Records the software release of a vendor's agent.
     SetVendorRelease {
-        /// The vendor.
         vendor: VendorId,
         /// See `VendorReleaseRow::release`.
         release: String,
     },
-    /// Notes that a backup of the metadata is complete.
+    /// Records that a metadata backup has completed.
     NoteBackup {
-        /// When it was begun.
+        /// When the backup started.
         time: WallTime,
     },
-    /// Raises the epoch above one that a vendor knows from an earlier life of the cluster: see `ids::Life`.
+    /// Raises the epoch above one that a vendor has seen in an earlier incarnation of the cluster: see
+    /// `ids::ClusterIncarnation`.
     RaiseEpoch {
-        /// The epoch that the vendor knows.
+        /// The epoch that the vendor has seen.
         above: Epoch,
     },
-    /// Lets vendors erase copies of earlier epochs that the FAT does not name.
+    /// Allows vendors to delete copies from earlier epochs that the FAT does not reference.
     EndQuarantine {
-        /// Even while chunks are lost.
+        /// Proceeds even while chunks are lost.
         forced: bool,
     },
-    /// Counts on quarantined copies again whose chunks lack copies.
+    /// Adopts quarantined copies of under-replicated chunks.
     AdoptCopies {
-        /// Who keeps them.
+        /// The vendor that stores the copies.
         vendor: VendorId,
-        /// At most `limits::CHUNKS_PER_SURVEY`. Those that are not wanted are passed over.
+        /// At most `limits::CHUNKS_PER_SCAN_STEP`. Copies that are not needed are skipped.
         offered: Vec<OfferedCopy>,
     },
-    /// `SetClassRow` from format level 5 on. Keeps the stored limit per owner.
+    /// Replaces `SetClassRow` from format level 5. Keeps the stored limit per owner.
     SetClassBounds(ClassRow3),
-    /// `AddCopy` from format level 5 on: how the vendor was selected is remembered.
+    /// Replaces `AddCopy` from format level 5, and also records how the vendor was selected.
     AddSelectedCopy(AddCopy, Selection),
-    /// As `AcknowledgeErased`, for copies of objects that users took back: what the vendor signed is kept for them.
+    /// Like `AcknowledgeErased`, for copies of checked-out objects. The vendor's signed deletion receipt is
+    /// stored for the user.
     AcknowledgeSigned {
-        /// The vendor.
         vendor: VendorId,
-        /// As there, at most `limits::CHECKOUT_COPIES_PER_BATCH`.
+        /// As in `AcknowledgeErased`, but at most `limits::CHECKOUT_COPIES_PER_BATCH`.
         copies: Vec<(u64, CopyId)>,
-        /// What it signed; whoever proposes this has verified it.
-        receipt: ErasureReceipt,
+        /// The proposer must have verified the signature.
+        receipt: DeletionReceipt,
     },
-    /// One bounded step of forgetting objects that users took back long ago. Answers `Reply::Progress`.
+    /// Runs one bounded step of pruning expired checkout records. Returns `Reply::Progress`.
     ForgetCheckouts,
-    /// Takes over the time of the leader's clock, and closes accounts of vendors of earlier days, in bounded steps. Answers
-    /// `Reply::Progress`.
+    /// Replicates the leader's wall clock, and closes vendors' ledger periods from earlier days, in bounded
+    /// steps. Returns `Reply::Progress`.
     SettleAccounts {
-        /// What its clock says.
+        /// The leader's wall-clock time.
         now: WallTime,
     },
-    /// Keeps room of a reservation elsewhere, because a vendor is gone, leaves, or has less than it had.
+    /// Moves a reservation's space to other vendors, because a vendor is offline, is leaving, or has lost
+    /// capacity.
     PlaceReserved {
-        /// The reservation.
         reservation: ReservationId,
-        /// What is given up: (vendor, bytes).
+        /// The space to release, as (vendor, bytes).
         less: Vec<(VendorId, u64)>,
-        /// What is kept instead: (vendor, device class, bytes).
+        /// The space to reserve instead, as (vendor, device class, bytes).
         more: Vec<(VendorId, String, u64)>,
     },
-    /// Notes what became of an audit.
+    /// Records the outcome of an audit.
     NoteAudit {
-        /// Who was audited.
         vendor: VendorId,
-        /// The copy that it was to show.
+        /// The copy that the vendor had to prove it stores.
         copy: CopyId,
-        /// What became of it.
         outcome: AuditOutcome,
     },
-    /// One bounded step of forgetting what happened to copies long ago. Answers `Reply::Progress`.
+    /// Runs one bounded step of pruning old placement history. Returns `Reply::Progress`.
     ForgetPast,
-    /// One bounded step of what lifecycle rules ask for.
+    /// Runs one bounded step of the work that lifecycle rules require.
     Lifecycle(LifecycleStep),
     /// Pauses, resumes or limits repair or rebalancing.
-    ControlMoves {
-        /// Which of the two.
-        kind: MoveKind,
-        /// The new setting.
-        change: ControlChange,
-    },
-    /// `EnrolVendor` without an invitation, for a vendor that has a certificate but is unknown since a restore. From format
-    /// level 7 on.
+    ControlMoves { kind: MoveKind, change: ControlChange },
+    /// Like `EnrolVendor` without an invitation, for a vendor that has a certificate but is unknown since a
+    /// restore. Requires format level 7.
     ReadmitVendor(RegisterRequest),
-    /// Changes a vendor's departure at its owner's request. From format level 7 on.
+    /// Changes a vendor's departure at its owner's request. Requires format level 7.
     ChangeDeparture {
-        /// The vendor that leaves.
         vendor: VendorId,
-        /// The change.
         change: crate::fat::departure::DepartureChange,
     },
-    /// Sets how long a vendor may be offline before it is declared lost. From format level 7 on.
+    /// Sets how long a vendor may be offline before it is declared lost. Requires format level 7.
     SetLostAfter {
-        /// The vendor.
         vendor: VendorId,
-        /// In ms; 0 returns to the cluster's timeout.
+        /// 0 reverts to the cluster's timeout.
         offline_ms: u64,
     },
 }
 
 impl Command {
-    /// The format level from which on it may be proposed: replicas of releases that know only lower ones cannot read
-    /// it, and would stop.
+    /// Returns the lowest format level at which this command may be proposed. A replica that supports only
+    /// lower levels could not decode it, and would stop.
     #[must_use]
     pub fn level(&self) -> u32 {
         match self {

@@ -1,4 +1,5 @@
-//! `decide`: the whole state machine. One command and the rows as they are, in; changes and a reply, out.
+//! The state machine. `decide` takes one command and the current rows, and returns the row changes and a
+//! reply.
 
 mod events;
 
@@ -8,51 +9,52 @@ use crate::fat::rows::{ClassRow, MemberRow};
 use crate::ids::SessionId;
 use crate::limits::ROWS_PER_COMMAND;
 use crate::namespace::lock::Removal;
-use crate::namespace::release::Namespace;
+use crate::namespace::refcount::Namespace;
 use crate::reply::Reply;
-use crate::step::{At, Step, Stop};
+use crate::step::{LogPosition, Step, TransitionError};
 use crate::store::{Change, Read, StoreError};
 use crate::{admin, fat, namespace, session};
 
-/// What a command does.
+/// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// Rows to write and delete, each once, in the order of columns and keys.
+    /// The rows to write and delete, each at most once, sorted by column and key.
     pub changes: Vec<Change>,
-    /// The answer.
     pub reply: Reply,
 }
 
-/// Decides `command` on `rows`.
+/// Applies `command` to `rows` and returns the resulting changes.
 ///
 /// # Errors
-/// Only when the store fails, its rows contradict each other, or they are of a format level that this release does
-/// not know; a refusal is a reply.
+/// Fails only if the store fails, the rows are inconsistent, or this release does not support their format
+/// level. A rejection is returned as a reply.
 ///
 /// # Panics
-/// When a transition changed more than `limits::ROWS_PER_COMMAND` rows: one of its bounds is wrong.
-pub fn decide(rows: &dyn Read, at: At, command: &Command) -> Result<Decision, StoreError> {
-    let level = fat::member::known_level(rows)?;
+/// Panics if a transition changed more than `limits::ROWS_PER_COMMAND` rows, which means that one of its
+/// bounds is wrong.
+pub fn decide(rows: &dyn Read, at: LogPosition, command: &Command) -> Result<Decision, StoreError> {
+    let level = fat::member::supported_level(rows)?;
     let mut step = Step::new(rows, at, level);
     match transition(&mut step, command) {
         Ok(reply) => {
             let changed = step.changed_rows();
             assert!(changed <= ROWS_PER_COMMAND, "a command changed {changed} rows");
-            let changes = namespace::encryption::rewrap::watched(rows, level, step.into_changes())?;
+            let changes =
+                namespace::encryption::rewrap::flag_stale_key_writes(rows, level, step.into_changes())?;
             Ok(Decision {
-                changes: admin::class_deletion::watched(rows, at, level, changes)?,
+                changes: admin::class_deletion::invalidate_scans(rows, at, level, changes)?,
                 reply,
             })
         }
-        Err(Stop::Rejected(rejection)) => Ok(Decision {
+        Err(TransitionError::Rejected(rejection)) => Ok(Decision {
             changes: Vec::new(),
             reply: Reply::Refused(rejection),
         }),
-        Err(Stop::Store(error)) => Err(error),
+        Err(TransitionError::Store(error)) => Err(error),
     }
 }
 
-fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Stop> {
+fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, TransitionError> {
     match command {
         Command::Initialise {
             cluster,
@@ -66,7 +68,8 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Stop> {
         Command::UpdateDevices { vendor, devices } => fat::vendor::update_devices(step, *vendor, devices),
         Command::SetVendorState { vendor, state } => fat::vendor::set_state(step, *vendor, *state),
         Command::SetClass(class) => {
-            // Who does not know of `least` and bounds does not mean to change them.
+            // Older gateways send neither the write quorum nor placement constraints, so keep the stored
+            // values.
             let mut row = ClassRow::from(class.clone());
             if let Some(before) = fat::query::class(step, &row.name)? {
                 if before.copies == row.copies {
@@ -87,19 +90,19 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Stop> {
         Command::RecallLease { lease } => fat::close::recall(step, *lease),
         Command::ExpireLease { lease } => fat::close::expire(step, *lease),
         Command::ConfirmClose { lease, vendor } => fat::close::confirm(step, *lease, *vendor),
-        Command::DrainReleases { permit } => fat::release::drain(step, &Namespace, permit),
+        Command::DrainReleases { permit } => fat::garbage::collect(step, &Namespace, permit),
         Command::AcknowledgeErased { vendor, copies } => {
-            fat::release::acknowledge(step, &Namespace, *vendor, copies, None)
+            fat::garbage::acknowledge(step, &Namespace, *vendor, copies, None)
         }
         Command::AcknowledgeSigned {
             vendor,
             copies,
             receipt,
-        } => fat::release::acknowledge_signed(step, &Namespace, *vendor, copies, receipt),
-        Command::ForgetCheckouts => fat::checkout::forget(step),
-        Command::ForgetPast => fat::past::forget(step),
+        } => fat::garbage::acknowledge_signed(step, &Namespace, *vendor, copies, receipt),
+        Command::ForgetCheckouts => fat::checkout::prune(step),
+        Command::ForgetPast => fat::history::prune(step),
         Command::ReportDamaged { vendor, copies } => fat::damage::report(step, *vendor, copies),
-        Command::ReportFound { vendor, copies } => fat::damage::found(step, *vendor, copies),
+        Command::ReportFound { vendor, copies } => fat::damage::report_found(step, *vendor, copies),
         Command::InSession {
             session,
             sequence,
@@ -114,7 +117,7 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Stop> {
             issuer,
             format_level,
         } => {
-            let told = MemberRow {
+            let member = MemberRow {
                 node: *node,
                 address: address.clone(),
                 issuer: *issuer,
@@ -122,9 +125,9 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Stop> {
                 left: None,
                 release: String::new(),
             };
-            fat::member::set(step, told)
+            fat::member::set(step, member)
         }
-        Command::SetMemberRow(told) => fat::member::set(step, told.clone()),
+        Command::SetMemberRow(member) => fat::member::set(step, member.clone()),
         Command::RemoveMember { node } => fat::member::remove(step, *node),
         Command::RaiseFormat { to } => {
             let reply = fat::member::raise_format(step, *to)?;
@@ -152,23 +155,23 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Stop> {
             vendor,
             copy,
             outcome,
-        } => fat::audit::note(step, *vendor, *copy, *outcome),
+        } => fat::audit::record(step, *vendor, *copy, *outcome),
         Command::DrainVendor {
             vendor,
             drain,
             forced,
         } => fat::departure::drain_by_operator(step, *vendor, *drain, *forced),
         Command::ChangeDeparture { vendor, change } => fat::departure::change(step, *vendor, *change),
-        Command::MaintainVendor { vendor, life_ms } => fat::plan::maintain(step, *vendor, *life_ms),
-        Command::GiveUpVendor { vendor } => fat::plan::give_up(step, *vendor),
-        Command::SweepVendor { vendor } => fat::plan::sweep(step, &Namespace, *vendor),
-        Command::SurveyChunks => fat::survey::step(step),
+        Command::MaintainVendor { vendor, life_ms } => fat::plan::set_maintenance(step, *vendor, *life_ms),
+        Command::GiveUpVendor { vendor } => fat::plan::declare_lost(step, *vendor),
+        Command::SweepVendor { vendor } => fat::plan::scan_step(step, &Namespace, *vendor),
+        Command::SurveyChunks => fat::placement_scan::step(step),
         Command::AddCopy(add) => fat::copies::add(step, add, None),
         Command::AddSelectedCopy(add, selection) => fat::copies::add(step, add, Some(selection)),
-        Command::DropCopy { place, copy, vendor } => fat::copies::give_up(step, *place, *copy, *vendor),
-        Command::TendChunks(places) => fat::copies::tend(step, places),
+        Command::DropCopy { place, copy, vendor } => fat::copies::drop_copy(step, *place, *copy, *vendor),
+        Command::TendChunks(places) => fat::copies::trim_surplus(step, places),
         Command::SetVendorRelease { vendor, release } => fat::vendor::set_release(step, *vendor, release),
-        Command::NoteBackup { time } => fat::epoch::note_backup(step, *time),
+        Command::NoteBackup { time } => fat::epoch::record_backup(step, *time),
         Command::RaiseEpoch { above } => fat::epoch::raise(step, *above),
         Command::EndQuarantine { forced } => fat::epoch::end_quarantine(step, *forced),
         Command::AdoptCopies { vendor, offered } => fat::adopt::adopt(step, *vendor, offered),
@@ -176,31 +179,35 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Stop> {
             reservation,
             less,
             more,
-        } => fat::reservation::place(step, *reservation, less, more),
+        } => fat::reservation::relocate(step, *reservation, less, more),
         Command::SetLostAfter { vendor, offline_ms } => fat::lost_after::set(step, *vendor, *offline_ms),
         Command::ControlMoves { kind, change } => fat::move_controls::change(step, *kind, *change),
-        Command::SettleAccounts { now } => fat::account::settle(step, *now),
-        Command::Lifecycle(due) => namespace::lifecycle::take_step(step, due),
+        Command::SettleAccounts { now } => fat::ledger::settle(step, *now),
+        Command::Lifecycle(due) => namespace::lifecycle::apply_step(step, due),
     }
 }
 
-/// Advances cluster time and does a bounded part of what falls due: leases past their deadline turn closing,
-/// silent sessions end, sessions that ended long ago, completed uploads, expired invitations and members that
-/// left long ago are forgotten. What is left falls due again at the next tick.
-fn tick(step: &mut Step<'_>, to: ClusterTime) -> Result<Reply, Stop> {
+/// Advances cluster time and runs a bounded part of the work that is due. It closes overdue leases, ends
+/// expired reservations and unresponsive sessions, and prunes long-ended sessions, completed uploads, expired
+/// invitations and long-departed members. The next tick continues with any remaining work.
+fn tick(step: &mut Step<'_>, to: ClusterTime) -> Result<Reply, TransitionError> {
     let now = fat::cluster::advance_time(step, to)?;
     fat::close::close_overdue(step, now)?;
     fat::reservation::end_due(step, now)?;
-    fat::session::end_silent(step, now)?;
-    session::forget_ended(step, now)?;
-    namespace::release::forget_completed(step, now)?;
-    fat::invite::forget_expired(step, now)?;
-    fat::member::forget_left(step, now)?;
+    fat::session::end_expired(step, now)?;
+    session::prune_ended(step, now)?;
+    namespace::refcount::expire_completed_uploads(step, now)?;
+    fat::invite::prune_expired(step, now)?;
+    fat::member::prune_departed(step, now)?;
     Ok(Reply::Done)
 }
 
-/// Decides a command of a session, and queues its events and replicas.
-fn in_session(step: &mut Step<'_>, session: SessionId, command: &SessionCommand) -> Result<Reply, Stop> {
+/// Applies a session command, and queues its notifications and replication.
+fn in_session(
+    step: &mut Step<'_>,
+    session: SessionId,
+    command: &SessionCommand,
+) -> Result<Reply, TransitionError> {
     let reply = session_transition(step, session, command)?;
     events::record(step, command, &reply)?;
     Ok(reply)
@@ -210,8 +217,9 @@ fn session_transition(
     step: &mut Step<'_>,
     session: SessionId,
     command: &SessionCommand,
-) -> Result<Reply, Stop> {
-    // Commands of earlier levels are refused in their own words, which are replicated.
+) -> Result<Reply, TransitionError> {
+    // Commands from earlier levels have their own rejection messages, which are replicated and must not
+    // change.
     if command.level() >= namespace::FEATURES_LEVEL {
         crate::rejection::check_level(step.level, command.level())?;
     }
@@ -225,7 +233,7 @@ fn session_transition(
             fat::allocate::renew(step, session, *lease, *duration_ms)
         }
         SessionCommand::ShrinkLease { lease, rows } => fat::close::shrink(step, session, *lease, rows),
-        SessionCommand::ReturnLease { lease } => fat::close::give_back(step, session, *lease),
+        SessionCommand::ReturnLease { lease } => fat::close::return_lease(step, session, *lease),
         SessionCommand::Slice(slice) => namespace::blob::slice(step, session, slice, &[]),
         SessionCommand::NotedSlice { slice, notes } => namespace::blob::slice(step, session, slice, notes),
         SessionCommand::AbandonBlob { blob } => namespace::blob::abandon(step, session, *blob),
@@ -350,7 +358,7 @@ fn session_transition(
             namespace::access::set_object(step, who, object, seen.as_ref(), *acl)
         }
         SessionCommand::CopyPart(copy) => namespace::copy_part::copy(step, copy),
-        SessionCommand::Reserve { new, rows } => namespace::reservation::make_within_limit(step, new, rows),
+        SessionCommand::Reserve { new, rows } => namespace::reservation::create_within_limit(step, new, rows),
         SessionCommand::ExtendReservation {
             user,
             reservation,
@@ -358,7 +366,7 @@ fn session_transition(
             now,
         } => namespace::reservation::extend(step, *user, *reservation, *life_ms, *now),
         SessionCommand::ReturnReservation { user, reservation } => {
-            fat::reservation::give_back(step, *user, *reservation)
+            fat::reservation::return_reservation(step, *user, *reservation)
         }
         SessionCommand::AllocateReserved {
             reservation,
@@ -370,7 +378,7 @@ fn session_transition(
             let from = (*reservation, *user);
             fat::reservation::draw::lease(step, session, from, class, rows, *duration_ms)
         }
-        SessionCommand::NoteTransfers(transfers) => fat::account::note_transfers(step, transfers),
+        SessionCommand::NoteTransfers(transfers) => fat::ledger::record_transfers(step, transfers),
         SessionCommand::Lock(command) => namespace::lock::decide(step, command),
         SessionCommand::Edit(command) => namespace::edit::decide(step, session, command),
         SessionCommand::Identity(command) => namespace::identity::decide(step, session, command),

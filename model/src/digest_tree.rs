@@ -1,6 +1,9 @@
-//! A chunk's digest is BLAKE3 over its stored bytes, and BLAKE3 is a tree: whoever has one part of the bytes, and the
-//! digests of the subtrees beside the way from there to the root, can compute the digest of the whole. So a vendor proves
-//! that it has a part that it could not foresee, and whoever checks it needs nothing but the digest in the FAT.
+//! Merkle proofs for parts of a chunk.
+//!
+//! A chunk's digest is the BLAKE3 hash of its stored bytes, and BLAKE3 is a hash tree. The digest can
+//! therefore be recomputed from one part of the bytes and the digests of the sibling subtrees on the path
+//! from that part to the root. A vendor uses this to prove that it stores a part that it could not predict,
+//! and the verifier needs only the digest in the FAT.
 
 use crate::codec::Bytes;
 use crate::ids::Digest;
@@ -10,53 +13,54 @@ use blake3::hazmat::{left_subtree_len, merge_subtrees_non_root, merge_subtrees_r
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
-/// Longest part that is shown, in bytes.
+/// The maximum length of the part included in a proof.
 pub const PART_BYTES: u64 = 16 * 1024;
-/// Most subtrees beside the way to a part: more than the longest chunk has.
-pub const BESIDE_MAX: usize = 24;
+/// The maximum number of sibling subtrees in a proof. It is enough for the largest chunk.
+pub const SIBLINGS_MAX: usize = 24;
 
-/// A part of some bytes, and what stands for the others.
+/// A Merkle proof: one part of the data, and the digests that cover the rest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Excerpt {
-    /// The part, at most [`PART_BYTES`].
+    /// At most [`PART_BYTES`] long.
     pub bytes: Bytes,
-    /// Digests of the subtrees beside the way from the root to the part, those nearest to the root first.
+    /// The digests of the sibling subtrees on the path from the root to the part, starting at the root.
     pub beside: Vec<Digest>,
 }
 
-/// The way from the root to a part.
-struct Way {
+/// The path from the root of the tree to a part.
+struct MerklePath {
     part: Range<u64>,
-    /// The subtrees beside it, from the root on, and whether each lies before the part.
-    beside: Vec<(Range<u64>, bool)>,
+    /// The sibling subtrees, starting at the root, and whether each one precedes the part.
+    siblings: Vec<(Range<u64>, bool)>,
 }
 
-/// The way to the part of `length` bytes in which byte `at` lies. Who is asked and who asks go the same.
-fn way(length: u64, at: u64) -> Way {
-    let (mut part, mut beside) = (0..length, Vec::new());
+/// Returns the path to the part that contains byte `at` of `length` bytes. The prover and the verifier
+/// compute the same path.
+fn merkle_path(length: u64, at: u64) -> MerklePath {
+    let (mut part, mut siblings) = (0..length, Vec::new());
     while part.end - part.start > PART_BYTES {
         let middle = part.start + left_subtree_len(part.end - part.start);
         if at < middle {
-            beside.push((middle..part.end, false));
+            siblings.push((middle..part.end, false));
             part.end = middle;
         } else {
-            beside.push((part.start..middle, true));
+            siblings.push((part.start..middle, true));
             part.start = middle;
         }
     }
-    Way { part, beside }
+    MerklePath { part, siblings }
 }
 
 impl Excerpt {
-    /// The digest of all `length` bytes, if this is the part of them in which byte `at` lies; `None` if it has not that
-    /// part's shape.
+    /// Computes the digest of all `length` bytes, assuming that this is the part that contains byte `at`.
+    /// Returns `None` if the proof has the wrong shape for that part.
     #[must_use]
     pub fn digest(&self, length: u64, at: u64) -> Option<Digest> {
-        let Way { part, beside } = way(length, at.min(length.saturating_sub(1)));
-        if self.bytes.len() as u64 != part.end - part.start || self.beside.len() != beside.len() {
+        let MerklePath { part, siblings } = merkle_path(length, at.min(length.saturating_sub(1)));
+        if self.bytes.len() as u64 != part.end - part.start || self.beside.len() != siblings.len() {
             return None;
         }
-        let mut pairs = beside.iter().zip(&self.beside).rev();
+        let mut pairs = siblings.iter().zip(&self.beside).rev();
         let Some(mut pair) = pairs.next() else {
             return Some(Digest::of(&self.bytes));
         };
@@ -83,44 +87,44 @@ impl Excerpt {
     }
 }
 
-/// Makes an [`Excerpt`] of bytes as they pass, in order.
-pub struct Excerpting {
-    way: Way,
+/// Builds an [`Excerpt`] from bytes that are streamed in order.
+pub struct ExcerptBuilder {
+    path: MerklePath,
     length: u64,
-    passed: u64,
+    consumed: u64,
     part: Vec<u8>,
-    /// The subtree that the next bytes belong to, unless they are of the part.
+    /// Hashes the current sibling subtree. Unused while the bytes belong to the part itself.
     hasher: Hasher,
     values: Vec<Option<Digest>>,
 }
 
-impl Excerpting {
-    /// Of `length` bytes, the part in which byte `at` lies.
+impl ExcerptBuilder {
+    /// Starts a proof for the part that contains byte `at` of `length` bytes.
     #[must_use]
     pub fn new(length: u64, at: u64) -> Self {
-        let way = way(length, at.min(length.saturating_sub(1)));
+        let path = merkle_path(length, at.min(length.saturating_sub(1)));
         Self {
-            values: vec![None; way.beside.len()],
-            way,
+            values: vec![None; path.siblings.len()],
+            path,
             length,
-            passed: 0,
+            consumed: 0,
             part: Vec::new(),
             hasher: Hasher::new(),
         }
     }
 
-    /// Takes the next bytes. What comes behind the end is not looked at.
+    /// Consumes the next bytes. Any bytes past the end are ignored.
     pub fn update(&mut self, mut bytes: &[u8]) {
-        while !bytes.is_empty() && self.passed < self.length {
-            let is_here = |range: &Range<u64>| range.contains(&self.passed);
-            let at = self.way.beside.iter().position(|(range, _)| is_here(range));
-            let range = at.map_or(&self.way.part, |at| &self.way.beside[at].0).clone();
-            let left = usize::try_from(range.end - self.passed).unwrap_or(usize::MAX);
+        while !bytes.is_empty() && self.consumed < self.length {
+            let is_here = |range: &Range<u64>| range.contains(&self.consumed);
+            let at = self.path.siblings.iter().position(|(range, _)| is_here(range));
+            let range = at.map_or(&self.path.part, |at| &self.path.siblings[at].0).clone();
+            let left = usize::try_from(range.end - self.consumed).unwrap_or(usize::MAX);
             let (now, later) = bytes.split_at(left.min(bytes.len()));
             match at {
                 Some(at) => {
-                    if self.passed == range.start {
-                        // A reset one keeps its old offset.
+                    if self.consumed == range.start {
+                        // `Hasher::reset` would keep the old input offset.
                         self.hasher = Hasher::new();
                         self.hasher.set_input_offset(range.start);
                     }
@@ -131,19 +135,19 @@ impl Excerpting {
                 }
                 None => self.part.extend_from_slice(now),
             }
-            self.passed += now.len() as u64;
+            self.consumed += now.len() as u64;
             bytes = later;
         }
     }
 
-    /// The excerpt; `None` if fewer bytes came than were to come.
+    /// Returns the proof, or `None` if fewer bytes than expected were received.
     #[must_use]
     pub fn finish(self) -> Option<Excerpt> {
-        let all = self.passed == self.length;
-        let beside: Option<Vec<Digest>> = self.values.into_iter().collect();
-        beside.filter(|_| all).map(|beside| Excerpt {
+        let is_complete = self.consumed == self.length;
+        let siblings: Option<Vec<Digest>> = self.values.into_iter().collect();
+        siblings.filter(|_| is_complete).map(|siblings| Excerpt {
             bytes: Bytes::from(self.part),
-            beside,
+            beside: siblings,
         })
     }
 }
@@ -152,7 +156,7 @@ impl Excerpting {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-    use super::{BESIDE_MAX, Digest, Excerpt, Excerpting, PART_BYTES};
+    use super::{Digest, Excerpt, ExcerptBuilder, PART_BYTES, SIBLINGS_MAX};
     use crate::limits::CHUNK_BYTES_MAX;
     use crate::units::stored_bytes;
 
@@ -163,13 +167,13 @@ mod tests {
     }
 
     fn excerpt(bytes: &[u8], at: u64, step: usize) -> Excerpt {
-        let mut excerpting = Excerpting::new(bytes.len() as u64, at);
-        bytes.chunks(step).for_each(|bytes| excerpting.update(bytes));
-        excerpting.finish().unwrap()
+        let mut builder = ExcerptBuilder::new(bytes.len() as u64, at);
+        bytes.chunks(step).for_each(|bytes| builder.update(bytes));
+        builder.finish().unwrap()
     }
 
     #[test]
-    fn every_part_of_bytes_of_any_length_leads_to_their_digest() {
+    fn proof_of_any_part_yields_digest_of_whole() {
         for length in [
             1,
             1000,
@@ -183,7 +187,7 @@ mod tests {
             for at in [0, length / 3, length / 2, length - 1] {
                 for step in [all.len(), 1000, 32_784] {
                     let excerpt = excerpt(&all, at, step);
-                    assert!(excerpt.bytes.len() as u64 <= PART_BYTES && excerpt.beside.len() <= BESIDE_MAX);
+                    assert!(excerpt.bytes.len() as u64 <= PART_BYTES && excerpt.beside.len() <= SIBLINGS_MAX);
                     assert_eq!(
                         excerpt.digest(length, at),
                         Some(Digest::of(&all)),
@@ -195,32 +199,44 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_chunk_has_no_more_subtrees_beside_a_way() {
+    fn largest_chunk_stays_within_sibling_limit() {
         let length = stored_bytes(CHUNK_BYTES_MAX);
         for at in [0, length / 2, length - 1] {
-            assert!(super::way(length, at).beside.len() <= BESIDE_MAX);
+            assert!(super::merkle_path(length, at).siblings.len() <= SIBLINGS_MAX);
         }
     }
 
     #[test]
-    fn what_was_changed_or_is_of_another_place_leads_elsewhere() {
+    fn corrupted_or_misplaced_proof_does_not_yield_digest() {
         let length = 10 * PART_BYTES + 77;
         let all = bytes(length);
-        let right = Some(Digest::of(&all));
+        let expected = Some(Digest::of(&all));
         let good = excerpt(&all, 5 * PART_BYTES, 4096);
         let mut part = good.clone();
         let mut changed = part.bytes.to_vec();
         changed[77] ^= 1;
         part.bytes = changed.into();
-        assert_ne!(part.digest(length, 5 * PART_BYTES), right, "a bit of the part");
-        let mut beside = good.clone();
-        beside.beside[1].0[3] ^= 1;
-        assert_ne!(beside.digest(length, 5 * PART_BYTES), right, "a bit beside it");
-        assert_ne!(good.digest(length, 0), right, "another place");
-        assert_eq!(good.digest(PART_BYTES, 0), None, "another length");
+        assert_ne!(
+            part.digest(length, 5 * PART_BYTES),
+            expected,
+            "flipped bit in the part"
+        );
+        let mut bad_sibling = good.clone();
+        bad_sibling.beside[1].0[3] ^= 1;
+        assert_ne!(
+            bad_sibling.digest(length, 5 * PART_BYTES),
+            expected,
+            "flipped bit in a sibling digest"
+        );
+        assert_ne!(good.digest(length, 0), expected, "wrong offset");
+        assert_eq!(good.digest(PART_BYTES, 0), None, "wrong length");
         let mut short = good;
         short.beside.pop();
-        assert_eq!(short.digest(length, 5 * PART_BYTES), None, "one subtree too few");
-        assert_eq!(Excerpting::new(length, 0).finish(), None, "no bytes came");
+        assert_eq!(
+            short.digest(length, 5 * PART_BYTES),
+            None,
+            "missing sibling digest"
+        );
+        assert_eq!(ExcerptBuilder::new(length, 0).finish(), None, "no bytes received");
     }
 }

@@ -1,7 +1,7 @@
 //! Max-min fair division, for devices and vendors that use the free space of one file system.
 
-/// Returns the most that any claimant gets when `total` is divided among `claims`: small claims are met in full, and the
-/// others share the rest equally. `u64::MAX` if every claim can be met.
+/// Returns the largest share that any claimant gets when `total` is divided among `claims`. Small claims are
+/// met in full, and the others share the rest equally. Returns `u64::MAX` if every claim can be met.
 #[must_use]
 pub fn limit(total: u64, claims: impl Iterator<Item = u64>) -> u64 {
     let mut claims: Vec<u64> = claims.collect();

@@ -117,7 +117,7 @@ codes! {
     VendorPriceIncrease = "vendor_price_increase", Warning, unhealthy: false;
     /// A vendor is offline for planned maintenance, so its chunks have fewer available copies.
     VendorInMaintenance = "vendor_in_maintenance", Info, unhealthy: true;
-    /// A vendor's owner has asked to leave the cluster.
+    /// A vendor's owner has requested to leave the cluster.
     VendorLeaving = "vendor_leaving", Info, unhealthy: false;
     /// A vendor has used most of its monthly traffic, and takes no new data.
     VendorNearTrafficLimit = "vendor_near_traffic_limit", Info, unhealthy: false;
@@ -260,7 +260,7 @@ pub struct Unreadable {
 pub struct HealthReport {
     /// The most severe first.
     pub findings: Vec<Finding>,
-    /// Chunks that cannot be read now, besides those that are lost.
+    /// Chunks that cannot be read at the moment, not counting those that are lost.
     pub unreadable: Unreadable,
 }
 

@@ -1,7 +1,7 @@
-//! Names of things: newtypes for every id of the system, and nothing else.
+//! Newtypes for every identifier in the system.
 //!
-//! Ids minted by the metadata service are 64-bit numbers whose top 16 bits are the [`Epoch`] and whose low
-//! 48 bits are a replicated counter, so that an id never comes back, not even after a restore.
+//! The ids that the metadata service allocates are 64-bit numbers. The top 16 bits are the [`Epoch`] and the
+//! low 48 bits are a replicated counter, so an id is never reused, even after a restore.
 
 mod account;
 
@@ -10,39 +10,39 @@ use std::fmt;
 
 pub use account::AccountId;
 
-/// Number of low bits of an id that hold the replicated counter; the epoch lies above them.
+/// The number of low bits of an id that hold the replicated counter. The remaining bits hold the epoch.
 pub const COUNTER_BITS: u32 = 48;
 
-/// Raised by a restore or a lost-quorum recovery; the top 16 bits of every minted id.
+/// The top 16 bits of every allocated id. A restore or a lost-quorum recovery raises the epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Epoch(pub u16);
 
 impl Epoch {
-    /// The id with this epoch and `counter`, which must be below 2^48.
+    /// Returns the id with this epoch and `counter`.
     ///
     /// # Panics
-    /// When `counter` has reached 2^48: the ids of this epoch are used up.
+    /// Panics if `counter` has reached 2^48, which means that the epoch has run out of ids.
     #[must_use]
     pub fn id(self, counter: u64) -> u64 {
         assert!(counter < 1 << COUNTER_BITS, "the ids of one epoch are used up");
         (u64::from(self.0) << COUNTER_BITS) | counter
     }
 
-    /// The epoch in which `id` was minted.
+    /// Returns the epoch in which `id` was allocated.
     #[must_use]
     pub fn of(id: u64) -> Self {
         Self(u16::try_from(id >> COUNTER_BITS).unwrap_or(u16::MAX))
     }
 }
 
-/// The state of the metadata that a word comes from. After a restore or a recovery another life begins, with an epoch greater
-/// than any that a vendor has heard of; until it has one, nothing of it is obeyed. Of two lives the one founded later counts:
-/// several may begin with one backup.
+/// The incarnation of the metadata that a message comes from. A restore or a recovery starts a new
+/// incarnation. Vendors ignore its orders until its epoch is greater than any that they have seen. Several
+/// incarnations may start from the same backup, in which case the one founded last wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Life {
-    /// When it was founded, in ms since 1970 by the founder's wall clock; 0 for a cluster that was never restored.
+pub struct ClusterIncarnation {
+    /// When it was founded, in ms since the Unix epoch by the founding node's wall clock. It is 0 for a
+    /// cluster that was never restored.
     pub founded: u64,
-    /// Its epoch.
     pub epoch: Epoch,
 }
 
@@ -62,25 +62,28 @@ macro_rules! minted_ids {
 }
 
 minted_ids! {
-    /// A server that offers storage. Minted when its agent registers.
+    /// A server that offers storage. The id is allocated when its agent registers.
     VendorId, "vendor-";
-    /// A bucket. A bucket that is deleted and made again has another id.
+    /// A bucket. A bucket that is deleted and recreated gets a new id.
     BucketId, "bucket-";
     /// A person or program with access keys.
     UserId, "user-";
-    /// A gateway's replicated identity while it lives.
+    /// The replicated identity of a running gateway.
     SessionId, "session-";
-    /// A provisional FAT. "Closed" is: below the mark and not in the open list.
+    /// A provisional FAT. A lease is closed if its id is below the mark and it is not in the list of open
+    /// leases.
     LeaseId, "lease-";
-    /// Room kept for one user. Numbered among the provisional FATs, one of which it is.
+    /// Space reserved for one user. A reservation is a kind of provisional FAT, and takes its id from the
+    /// same counter.
     ReservationId, "reservation-";
     /// An immutable, reference-counted list of extents.
     ManifestId, "manifest-";
-    /// A multipart upload (its wire form adds the random part of its row).
+    /// A multipart upload. The wire form also includes the random part from its row.
     UploadId, "upload-";
 }
 
-/// A device of one vendor: counted from 0 in the order in which its agent first saw it, never reused.
+/// A device of one vendor. Devices are numbered from 0 in the order in which the agent first saw them, and
+/// numbers are never reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct DeviceId(pub u32);
@@ -91,18 +94,18 @@ impl fmt::Display for DeviceId {
     }
 }
 
-/// The stored bytes of one PUT body or one uploaded part. Named by its gateway before the first byte moves,
-/// because frames are sealed to the name: a session's `counter` never repeats.
+/// The stored bytes of one PUT body or one uploaded part. The gateway assigns the id before it sends any
+/// data, because frames are cryptographically bound to it. A session never repeats a `counter`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BlobId {
-    /// The session that stored it.
+    /// The session that stored the blob.
     pub session: SessionId,
-    /// Counts that session's blobs.
+    /// The blob's sequence number within that session.
     pub counter: u64,
 }
 
 impl BlobId {
-    /// The id as 16 bytes, big-endian: what frames are bound to.
+    /// Returns the id as 16 big-endian bytes, the form that frames are bound to.
     #[must_use]
     pub fn to_bytes(self) -> [u8; 16] {
         let mut bytes = [0; 16];
@@ -118,12 +121,13 @@ impl fmt::Display for BlobId {
     }
 }
 
-/// A contiguous part of a blob: (the lease it was first placed under, a counter within that lease).
+/// A contiguous part of a blob, identified by the lease under which it was first placed and a counter within
+/// that lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ChunkId {
     /// The lease under which the chunk was first sent.
     pub lease: LeaseId,
-    /// Counts the chunks first sent under that lease.
+    /// The chunk's sequence number among those first sent under that lease.
     pub counter: u32,
 }
 
@@ -133,13 +137,12 @@ impl fmt::Display for ChunkId {
     }
 }
 
-/// One chunk at one vendor: (chunk, the lease under which this copy was placed). A copy's name never comes
-/// back; a chunk may.
+/// One chunk on one vendor, identified by the chunk and the lease under which this copy was placed. A chunk
+/// may return to a vendor, but a copy id is never reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CopyId {
-    /// The chunk of which this is a copy.
     pub chunk: ChunkId,
-    /// The placement lease: the copy's room was taken from it.
+    /// The placement lease, from which the copy's space was taken.
     pub lease: LeaseId,
 }
 
@@ -147,7 +150,8 @@ impl CopyId {
     /// Length of [`CopyId::to_bytes`].
     pub const BYTES: usize = 20;
 
-    /// The name as 20 bytes, big-endian, placement lease first: copies of one lease sort together.
+    /// Returns the id as 20 big-endian bytes. The placement lease comes first, so that the copies of one
+    /// lease sort together.
     #[must_use]
     pub fn to_bytes(self) -> [u8; Self::BYTES] {
         let mut bytes = [0; Self::BYTES];
@@ -186,13 +190,13 @@ impl fmt::Display for CopyId {
     }
 }
 
-/// The version of an object: the log index that made it, and a random part so that it cannot be guessed.
-/// Newer versions have greater `order`.
+/// The version of an object: the log index that created it, and a random part that makes it unguessable.
+/// Newer versions have a greater `order`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct VersionId {
-    /// Log index of the command that made the version.
+    /// The log index of the command that created the version.
     pub order: u64,
-    /// Random part, minted by the gateway.
+    /// Generated by the gateway.
     pub random: u64,
 }
 
@@ -203,7 +207,7 @@ impl fmt::Display for VersionId {
 }
 
 impl VersionId {
-    /// The inverse of its `Display`; nothing else is one.
+    /// Parses the `Display` format, and rejects any other spelling.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let is_digit = |byte: &u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(byte);
@@ -216,18 +220,17 @@ impl VersionId {
     }
 }
 
-/// How clients name a version. Those stored while a bucket keeps no old versions are all named `null`: a key has
-/// at most one such version.
+/// How clients refer to a version. Versions stored while versioning is off or suspended are all named `null`,
+/// and a key has at most one such version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum VersionName {
-    /// `null`.
     Null,
-    /// Its id. Names no `null` version.
+    /// A version id. It never refers to a `null` version.
     Id(VersionId),
 }
 
 impl VersionName {
-    /// The inverse of its `Display`; nothing else is one.
+    /// Parses the `Display` format, and rejects any other spelling.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         match text {
@@ -246,7 +249,7 @@ impl fmt::Display for VersionName {
     }
 }
 
-/// Names one cluster for ever; 128 random bits minted at first start.
+/// The permanent identifier of a cluster: 128 random bits, generated at first start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClusterId(pub u128);
@@ -257,7 +260,7 @@ impl fmt::Display for ClusterId {
     }
 }
 
-/// Names a key-encryption key: the first 8 bytes of the BLAKE3 derivation documented in the gateway's
+/// Identifies a key-encryption key: the first 8 bytes of the BLAKE3 derivation documented in the gateway's
 /// encryption module.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -269,13 +272,13 @@ impl fmt::Display for KekId {
     }
 }
 
-/// BLAKE3 of some bytes.
+/// A BLAKE3 digest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Digest(pub [u8; 32]);
 
 impl Digest {
-    /// The digest of `bytes`.
+    /// Returns the digest of `bytes`.
     #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
         Self(*blake3::hash(bytes).as_bytes())
@@ -288,25 +291,24 @@ impl fmt::Display for Digest {
     }
 }
 
-/// An upload as named on the wire: its id and its random part, both of which must match.
+/// The wire form of an upload id: the id and a random part, both of which must match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UploadRef {
-    /// Which.
     pub upload: UploadId,
-    /// Its random part.
     pub random: u64,
 }
 
-/// A target: the epoch and the log index at which it was made. One that is made again under its name has another.
+/// Identifies a target by the epoch and log index at which it was created. A target that is recreated under
+/// the same name gets a new id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TargetId(pub u64);
 
-/// Names a KMS key: random bytes, written as a UUID is.
+/// Identifies a KMS key: random bytes, formatted like a UUID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KmsKeyId(pub [u8; 16]);
 
 impl KmsKeyId {
-    /// The inverse of its `Display`.
+    /// Parses the `Display` format.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let id = Self(

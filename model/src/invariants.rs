@@ -1,5 +1,5 @@
-//! What must hold after every command, of the whole table. For tests and the simulator; nothing here changes
-//! anything.
+//! Invariants of the whole table, which must hold after every command. These read-only checks are for tests
+//! and the simulator.
 
 mod fat;
 mod namespace;
@@ -9,10 +9,10 @@ use crate::namespace::identity::key_use;
 use crate::namespace::{lifecycle, tenant_limits};
 use crate::store::{Read, StoreError};
 
-/// Checks the sums of the FAT and the references of the namespace. Reads everything.
+/// Checks the totals in the FAT and the references in the namespace. Reads the whole table.
 ///
 /// # Errors
-/// When the store fails, or [`StoreError::Inconsistent`] with what does not hold.
+/// Returns [`StoreError::Inconsistent`] with the violated invariant, or the error of the store.
 pub fn check(rows: &dyn Read) -> Result<(), StoreError> {
     fat::check(rows)?;
     admin::check_invariants(rows)?;

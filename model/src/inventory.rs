@@ -4,18 +4,18 @@ use crate::codec::versioned;
 use crate::ids::{BucketId, SessionId};
 use serde::{Deserialize, Serialize};
 
-/// Names an inventory; also its row in a queue.
+/// Identifies an inventory. It also serves as the inventory's row in a queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InventoryName {
     /// The bucket that is listed.
     pub bucket: BucketId,
-    /// Id of the configuration.
+    /// The id of the inventory configuration.
     pub id: String,
 }
 
 versioned!(InventoryName);
 
-/// A gateway's hold on an inventory.
+/// A gateway's exclusive claim to generate an inventory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
     /// The gateway's session.
@@ -24,11 +24,10 @@ pub struct Claim {
     pub index: u64,
 }
 
-/// The making of one report. It loses its claim when the configuration changes, or is claimed again.
+/// One run that generates a report. The run loses its claim if the configuration changes or the inventory is
+/// claimed again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
-    /// Of which inventory.
     pub inventory: InventoryName,
-    /// Under which claim.
     pub claim: Claim,
 }

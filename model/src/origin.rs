@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 /// The request that a command comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
-    /// The client's address as one of IPv6.
+    /// The client's address in IPv6 form.
     pub address: [u8; 16],
     /// Its `x-amz-request-id`.
     pub request_id: u64,
-    /// When its command was made.
+    /// When the command was created.
     pub time: WallTime,
-    /// Whether its method is POST.
+    /// Whether the request's method is POST.
     pub is_post: bool,
-    /// Whether another store's replication sent it: what it makes is not replicated on.
+    /// Whether the request is another store's replication, whose result is not replicated further.
     pub is_replica: bool,
 }

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn hides_a_key_that_was_given_as_a_path() {
+    fn hides_key_given_as_path() {
         let key = "0f".repeat(32);
         for secret in [
             &key,

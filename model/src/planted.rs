@@ -1,31 +1,32 @@
-//! Defects that tests plant, one at a time, to see that another test finds each of them (docs/testing.md names which).
-//! Without the feature `planted-defects`, which no binary has, there are none.
+//! Defects that tests inject, one at a time, to verify that another test detects each of them
+//! (docs/internals/testing.md lists which). They exist only with the `planted-defects` feature, which no binary
+//! enables.
 
-/// What goes wrong when it is planted.
+/// A defect that can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defect {
-    /// A copy is retired before there is another in its place.
+    /// A copy is retired before its replacement exists.
     RetiredTooEarly,
-    /// A chunk gets a copy made from a damaged one.
-    MadeFromDamaged,
-    /// A copy counts though its lease is closed, and its vendor erases it.
+    /// A new copy is created from a damaged one.
+    CopiedFromDamaged,
+    /// A copy is accepted although its lease is closed, so its vendor deletes it.
     UnderClosedLease,
-    /// A chunk that was released gets a copy, which nobody will ever erase.
-    AddedToReleased,
-    /// A vendor has two copies of a chunk.
+    /// A copy is added to a garbage chunk, and is never deleted.
+    AddedToGarbage,
+    /// A vendor gets two copies of a chunk.
     TwiceAtVendor,
-    /// A copy too many goes, though it was the only one in its zone.
-    ZoneForgotten,
-    /// The last copy that can be read is given up.
-    LastGivenUp,
-    /// A vendor is given up while its maintenance was announced.
-    MaintenanceForgotten,
-    /// A chunk that lacks a copy is not queued, so that nobody makes it again.
+    /// A surplus copy is deleted although it was the only one in its zone.
+    ZoneIgnored,
+    /// A damaged copy is dropped although no other copy is readable.
+    LastCopyDropped,
+    /// A vendor is declared lost during its maintenance window.
+    MaintenanceIgnored,
+    /// An under-replicated chunk is not queued, so it is never repaired.
     NotQueued,
-    /// A damaged copy counts as good when its vendor comes back.
-    DamageForgotten,
-    /// An emptied vendor takes copies with it that a class needs at least.
-    BelowLeast,
+    /// A damaged copy counts as good when its vendor returns.
+    DamageIgnored,
+    /// A forced drain leaves a chunk with fewer copies than its class's write quorum.
+    BelowWriteQuorum,
 }
 
 #[cfg(feature = "planted-defects")]
@@ -33,14 +34,14 @@ thread_local! {
     static PLANTED: std::cell::Cell<Option<Defect>> = const { std::cell::Cell::new(None) };
 }
 
-/// Whether `defect` is planted in this thread.
+/// Whether `defect` is injected in this thread.
 #[cfg(feature = "planted-defects")]
 #[must_use]
 pub fn is_planted(defect: Defect) -> bool {
     PLANTED.get() == Some(defect)
 }
 
-/// No defect ever is.
+/// Always false without the `planted-defects` feature.
 #[cfg(not(feature = "planted-defects"))]
 #[must_use]
 #[inline(always)]
@@ -48,10 +49,10 @@ pub const fn is_planted(_: Defect) -> bool {
     false
 }
 
-/// Runs a test with `defect` planted; whether it failed, as it must.
+/// Runs `test` with `defect` injected, and returns whether it failed, as it should.
 #[cfg(feature = "planted-defects")]
 #[must_use]
-pub fn is_found(defect: Defect, test: fn()) -> bool {
+pub fn is_detected(defect: Defect, test: fn()) -> bool {
     PLANTED.set(Some(defect));
     let outcome = std::panic::catch_unwind(test);
     PLANTED.set(None);

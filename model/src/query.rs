@@ -1,4 +1,5 @@
-//! Every read of the replicated state that a gateway can request. [`answer`] evaluates one on a consistent state.
+//! Every read of the replicated state that a gateway can request. [`evaluate`] runs a query against a
+//! consistent state.
 
 mod response;
 
@@ -7,7 +8,7 @@ use crate::codec::versioned;
 use crate::fat::ADMIN_LEVEL;
 use crate::fat::move_controls::MOVE_CONTROLS_LEVEL;
 use crate::fat::reservation::RESERVATION_LEVEL;
-use crate::fat::rows::{CheckoutId, CopyPlace, PastOf};
+use crate::fat::rows::{CheckoutId, ChunkLocation, HistorySubject};
 use crate::fat::trust::TRUST_LEVEL;
 use crate::fat::what_if::{WhatIf, WhatIf1};
 use crate::ids::{BucketId, CopyId, ManifestId, ReservationId, UploadRef, UserId, VendorId, VersionName};
@@ -16,7 +17,7 @@ use crate::namespace::grants::GrantsQuery;
 use crate::namespace::identity::IdentityQuery;
 use crate::namespace::lifecycle::LifecycleQuery;
 use crate::namespace::lookup::{
-    ByteRange, ListRequest, LocateSource, PageSize, UploadsRequest, UserObjectsAfter, VersionsRequest,
+    ByteRange, ListRequest, LocateSource, PageSize, UploadsRequest, UserObjectsCursor, VersionsRequest,
 };
 use crate::namespace::objects::UNREADABLE_LEVEL;
 use crate::namespace::outbox::OutboxQuery;
@@ -28,219 +29,204 @@ use crate::rejection::{Rejection, check_level};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use response::{Answer, answer};
+pub use response::{QueryResponse, evaluate};
 
-/// A question about the replicated state, answered linearizably.
+/// A linearizable read of the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
-    /// A user by access key. Answers `Answer::AccessKey`.
+    /// A user by access key. Returns `QueryResponse::AccessKey`.
     AccessKey(String),
-    /// A bucket by name, with the documents that it is judged by. Answers `Answer::Bucket`.
+    /// A bucket by name, with the documents that requests to it are evaluated against. Returns
+    /// `QueryResponse::Bucket`.
     Bucket(String),
-    /// Buckets by name, those after `after`, at most `limit`. Answers `Answer::Buckets`.
+    /// A page of buckets, in name order. Returns `QueryResponse::Buckets`.
     Buckets {
-        /// Only names that start with this.
+        /// Only names with this prefix.
         prefix: String,
-        /// Names after this one.
+        /// Only names after this one.
         after: Option<String>,
-        /// Most to answer.
         limit: usize,
     },
-    /// The current version of a key or the one named, with the first page of where its bytes in `range` are.
-    /// Answers `Answer::Object`.
+    /// The current or the specified version of a key, with the first page of locations for the bytes in
+    /// `range`. Returns `QueryResponse::Object`.
     Object {
-        /// The bucket.
         bucket: BucketId,
-        /// The key.
         key: String,
-        /// Which version; `None`: the current one.
+        /// `None` selects the current version.
         version: Option<VersionName>,
-        /// First plaintext byte wanted and number of bytes; `None` = no bytes (HEAD). The range is cut to
-        /// the object.
+        /// The plaintext bytes to locate, clamped to the object's size. `None` locates nothing, as for HEAD.
         range: Option<(ByteRange, PageSize)>,
     },
-    /// Further locations of a version's bytes. Answers `Answer::Located`.
+    /// Further locations of a version's bytes. Returns `QueryResponse::Located`.
     Locate {
-        /// What to look in.
         source: LocateSource,
-        /// First plaintext byte (of the object, or of the blob's extent).
+        /// The first plaintext byte, relative to the object or to the blob's extent.
         offset: u64,
-        /// Number of bytes.
         bytes: u64,
     },
-    /// Keys of a bucket. Answers `Answer::List`.
+    /// The keys in a bucket. Returns `QueryResponse::List`.
     List(ListRequest),
-    /// An upload. Answers `Answer::Upload`.
+    /// A multipart upload. Returns `QueryResponse::Upload`.
     Upload {
-        /// The bucket.
         bucket: BucketId,
-        /// The key.
         key: String,
-        /// The upload.
         upload: UploadRef,
     },
-    /// Parts of an upload in order, those after `after`. Answers `Answer::Parts`.
+    /// A page of an upload's parts, in order. Returns `QueryResponse::Parts`.
     Parts {
-        /// The upload.
         upload: UploadRef,
-        /// Part numbers after this one.
+        /// Only part numbers after this one.
         after: u32,
-        /// Most to answer.
         limit: usize,
     },
-    /// All users (without secrets). Answers `Answer::Users`.
+    /// All users, without their secrets. Returns `QueryResponse::Users`.
     Users,
-    /// All access keys, with their users. Answers `Answer::AccessKeys`.
+    /// All access keys, with their users. Returns `QueryResponse::AccessKeys`.
     AccessKeys,
-    /// Open and closing leases with their rows. Answers `Answer::Leases`.
+    /// Open and closing leases with their rows. Returns `QueryResponse::Leases`.
     Leases,
-    /// All vendors with their room by device class, as far as format level 1 knows it. Answers `Answer::Vendors`.
+    /// All vendors with their space by device class, in the layout of format level 1. Returns
+    /// `QueryResponse::Vendors`.
     Vendors,
-    /// All classes. Answers `Answer::Classes`.
+    /// All classes. Returns `QueryResponse::Classes`.
     Classes,
-    /// Usage of buckets, at most `limits::LIST_PAGE_KEYS_MAX` of them. Answers `Answer::Usage`.
+    /// The usage of at most `limits::LIST_PAGE_KEYS_MAX` buckets. Returns `QueryResponse::Usage`.
     Usage(Vec<BucketId>),
-    /// The FAT of one user's objects: versions it created, by bucket and key after `after`, at most
-    /// `limit` rows looked at. Answers `Answer::UserObjects`.
+    /// A page of the FAT of one user's objects: the versions that the user created, ordered by bucket and
+    /// key. Returns `QueryResponse::UserObjects`.
     UserObjects {
-        /// Whose.
         user: UserId,
-        /// Where to go on.
-        after: Option<UserObjectsAfter>,
-        /// Most rows to look at.
+        /// Where to continue.
+        after: Option<UserObjectsCursor>,
+        /// The maximum number of rows to scan.
         limit: usize,
     },
-    /// The copies that the FAT says a vendor holds, in the order of their names. Answers `Answer::Copies`.
+    /// A page of the copies that the FAT records for a vendor, in id order. Returns `QueryResponse::Copies`.
     Copies {
-        /// The vendor.
         vendor: VendorId,
-        /// Copies after this one.
+        /// Only copies after this one.
         after: Option<CopyId>,
-        /// Most to answer.
         limit: usize,
     },
-    /// Open uploads of a bucket, by key and then by age. Answers `Answer::Uploads`.
+    /// The open uploads of a bucket, ordered by key and then by age. Returns `QueryResponse::Uploads`.
     Uploads(UploadsRequest),
-    /// A document of a bucket's settings. Answers `Answer::BucketDocument`.
+    /// A configuration document of a bucket. Returns `QueryResponse::BucketDocument`.
     BucketDocument {
-        /// The bucket.
         bucket: BucketId,
-        /// What it is about.
         kind: BucketDocumentKind,
     },
-    /// Versions and delete markers of a bucket. Answers `Answer::Versions`.
+    /// The versions and delete markers in a bucket. Returns `QueryResponse::Versions`.
     Versions(VersionsRequest),
-    /// Parts of an object in order, those after number `after`. Answers `Answer::ObjectParts`.
+    /// A page of an object's parts, in order. Returns `QueryResponse::ObjectParts`.
     ObjectParts {
-        /// What the object's version refers to.
+        /// The manifest that the object's version refers to.
         manifest: ManifestId,
-        /// Part numbers after this one.
+        /// Only part numbers after this one.
         after: u32,
-        /// Most to answer.
         limit: usize,
     },
-    /// Which of these names users have, at most `limits::LIST_PAGE_KEYS_MAX` of them. Answers `Answer::UsersNamed`.
+    /// Whether a user exists for each of at most `limits::LIST_PAGE_KEYS_MAX` names. Returns
+    /// `QueryResponse::UsersNamed`.
     UsersNamed(Vec<String>),
-    /// The last moves of chunks, at most `limits::LOCATE_PAGE_CHUNKS` of them. Answers `Answer::Moves`. From format
-    /// level 3 on.
-    Moves(Vec<CopyPlace>),
-    /// How many of a vendor's copies are the only ones that can be read now, among those behind `after`, as many as one
-    /// answer looks at. Answers `Answer::SoleCopies`. From format level 3 on.
+    /// The most recent moves of at most `limits::LOCATE_PAGE_CHUNKS` chunks. Returns `QueryResponse::Moves`.
+    /// From format level 3 on.
+    Moves(Vec<ChunkLocation>),
+    /// Counts the copies on a vendor that are currently their chunk's only readable copy. Each query scans
+    /// one page of copies. Returns `QueryResponse::SoleCopies`. From format level 3 on.
     SoleCopies {
-        /// The vendor.
         vendor: VendorId,
-        /// Copies after this one.
+        /// Only copies after this one.
         after: Option<CopyId>,
     },
-    /// An object that its user took back, with its receipts behind `after`. Answers `Answer::Checkout`. From format level 5
+    /// A checkout record, with a page of its receipts. Returns `QueryResponse::Checkout`. From format level 5
     /// on.
     Checkout {
-        /// Which release.
         id: CheckoutId,
-        /// Where to go on.
+        /// Where to continue in the receipts.
         after: Option<u64>,
     },
-    /// Reservations, those that ended lately among them. Answers `Answer::Reservations`. From format level 5 on.
+    /// Reservations, including those that ended recently. Returns `QueryResponse::Reservations`. From format
+    /// level 5 on.
     Reservations {
-        /// Of this user only.
+        /// Only this user's reservations.
         owner: Option<UserId>,
-        /// This one only.
+        /// Only this reservation.
         only: Option<ReservationId>,
     },
-    /// Accounts of vendors: the settled ones that were opened from `from` on and before `to`, and with the last of them all that
-    /// are open. Answers `Answer::Settled`. From format level 5 on.
+    /// A page of vendor ledgers: the settled periods that were opened in the range from `from` to `to`. The
+    /// last page also contains all open periods. Returns `QueryResponse::Settled`. From format level 5 on.
     Settled {
-        /// The first moment.
+        /// Inclusive.
         from: WallTime,
-        /// The moment behind the last.
+        /// Exclusive.
         to: WallTime,
-        /// Where to go on.
+        /// Where to continue.
         after: Option<Bytes>,
-        /// Most to answer.
         limit: usize,
     },
-    /// How the vendors of chunks were selected, of at most `limits::LOCATE_PAGE_CHUNKS` chunks. Answers `Answer::Selections`.
-    /// From format level 5 on.
-    Selections(Vec<CopyPlace>),
-    /// `Upload`, answered with all that its row says. Answers `Answer::WholeUpload`. From format level 5 on.
+    /// How the vendors were selected for at most `limits::LOCATE_PAGE_CHUNKS` chunks. Returns
+    /// `QueryResponse::Selections`. From format level 5 on.
+    Selections(Vec<ChunkLocation>),
+    /// Like `Upload`, but with the complete row. Returns `QueryResponse::WholeUpload`. From format level 5
+    /// on.
     WholeUpload {
-        /// The bucket.
         bucket: BucketId,
-        /// The key.
         key: String,
-        /// The upload.
         upload: UploadRef,
     },
-    /// What would be if …, without storing anything. Answers `Answer::WhatIf`. From format level 5 on.
+    /// Evaluates a what-if scenario without storing anything. Returns `QueryResponse::WhatIf`. From format
+    /// level 5 on.
     WhatIf(Box<WhatIf1>),
-    /// How vendors stand in audits. Answers `Answer::Standings`. From format level 5 on.
+    /// The audit records of vendors. Returns `QueryResponse::Standings`. From format level 5 on.
     Standings,
-    /// Versions of objects with chunks of which no copy can be read now, by bucket and key after `after`, at most `limit`
-    /// rows looked at. Answers `Answer::UserObjects`. From format level 5 on.
+    /// A page of the object versions that have a chunk with no readable copy, ordered by bucket and key.
+    /// Returns `QueryResponse::UserObjects`. From format level 5 on.
     LostObjects {
-        /// Where to go on.
-        after: Option<UserObjectsAfter>,
-        /// Most rows to look at.
+        /// Where to continue.
+        after: Option<UserObjectsCursor>,
+        /// The maximum number of rows to scan.
         limit: usize,
     },
-    /// What happened to chunks and vendors, at most `limits::PAST_ASKED_MAX` of them: of each from the event at this log index
-    /// on, or from the last one. Answers `Answer::Past`. From format level 5 on.
-    Past(Vec<(PastOf, Option<u64>)>),
-    /// All vendors with their room by device class. Answers `Answer::Rooms`. From format level 5 on.
+    /// The placement history of at most `limits::HISTORY_SUBJECTS_PER_QUERY` chunks and vendors. Each history
+    /// starts at the event with the given log index, or at the latest event. Returns `QueryResponse::Past`.
+    /// From format level 5 on.
+    Past(Vec<(HistorySubject, Option<u64>)>),
+    /// All vendors with their space by device class. Returns `QueryResponse::Rooms`. From format level 5 on.
     Rooms,
-    /// Of accounts and their users, groups, roles and policies. Answers `Answer::Identity`. From format level 6 on.
+    /// About accounts and their users, groups, roles and policies. Returns `QueryResponse::Identity`. From
+    /// format level 6 on.
     Identity(IdentityQuery),
-    /// Of owners and access control lists. Answers `Answer::Grants`. From format level 6 on.
+    /// About owners and access control lists. Returns `QueryResponse::Grants`. From format level 6 on.
     Grants(GrantsQuery),
-    /// Of keys, and how objects are encrypted. Answers `Answer::Encryption`. From format level 6 on.
+    /// About keys and object encryption. Returns `QueryResponse::Encryption`. From format level 6 on.
     Encryption(EncryptionQuery),
-    /// Of lifecycle rules. Answers `Answer::Lifecycle`. From format level 6 on.
+    /// About lifecycle rules. Returns `QueryResponse::Lifecycle`. From format level 6 on.
     Lifecycle(LifecycleQuery),
-    /// Of notifications and replication. Answers `Answer::Outbox`. From format level 6 on.
+    /// About notifications and replication. Returns `QueryResponse::Outbox`. From format level 6 on.
     Outbox(OutboxQuery),
-    /// Of access logs and inventories. Answers `Answer::Reports`. From format level 6 on.
+    /// About access logs and inventories. Returns `QueryResponse::Reports`. From format level 6 on.
     Reports(ReportsQuery),
-    /// About tenants' limits. Returns `Answer::Limits`. From format level 7 on.
+    /// About tenants' limits. Returns `QueryResponse::Limits`. From format level 7 on.
     Limits(LimitsQuery),
-    /// Returns `Answer::MoveControls`. From format level 7 on.
+    /// Returns `QueryResponse::MoveControls`. From format level 7 on.
     MoveControls,
-    /// As `LostObjects`, and also the versions with chunks whose copies are all offline. Returns
-    /// `Answer::UnreadableObjects`. From format level 7 on.
+    /// Like `LostObjects`, but also includes versions with a chunk whose copies are all offline. Returns
+    /// `QueryResponse::UnreadableObjects`. From format level 7 on.
     UnreadableObjects {
         /// Where to continue.
-        after: Option<UserObjectsAfter>,
-        /// The most rows to read.
+        after: Option<UserObjectsCursor>,
+        /// The maximum number of rows to scan.
         limit: usize,
     },
-    /// Vendors' unapproved price increases. Returns `Answer::Prices`. From format level 7 on.
+    /// Vendors' unapproved price increases. Returns `QueryResponse::Prices`. From format level 7 on.
     Prices,
     /// About assigned owners, probation and limits per owner. From format level 7 on.
     Trust(TrustQuery),
 }
 
 impl Query {
-    /// From which format level of the cluster on all its nodes know this question. 0 for those that had none to name: nodes of
-    /// the first release do not tell theirs.
+    /// Returns the cluster format level from which all nodes support this query. It is 0 for queries that
+    /// predate this check, because nodes of the first release do not report their level.
     const fn level(&self) -> u32 {
         match self {
             Self::Checkout { .. }
@@ -271,21 +257,23 @@ impl Query {
         }
     }
 
-    /// Whether a cluster at this format level can be asked.
+    /// Checks that a cluster at this format level supports the query.
     ///
     /// # Errors
-    /// `Invalid`: a node of an earlier release may answer, which would not understand it.
+    /// Returns `Rejection::Invalid` if the query could reach a node of an earlier release, which would not
+    /// understand it.
     pub fn check_level(&self, level: u32) -> Result<(), Rejection> {
         check_level(level, self.level())
     }
 
-    /// Whether it is not sent together with others. A user's policies are few rows, but may be megabytes.
+    /// Whether the query must be sent on its own rather than in a batch. A user's policies take few rows, but
+    /// may be megabytes in size.
     #[must_use]
-    pub fn goes_alone(&self) -> bool {
+    pub fn is_sent_alone(&self) -> bool {
         self.reads_many_rows() || matches!(self, Self::Identity(_))
     }
 
-    /// Whether answering it may read more than a few rows: such a question goes by itself.
+    /// Whether evaluating the query may read more than a few rows. Such a query is never batched.
     #[must_use]
     pub fn reads_many_rows(&self) -> bool {
         matches!(
@@ -320,8 +308,8 @@ impl Query {
                 | Self::Reports(_)
                 | Self::Limits(LimitsQuery::AccountUsage | LimitsQuery::ReservationLimits)
         ) || matches!(self, Self::Usage(buckets) if buckets.len() > 1)
-            || matches!(self, Self::Identity(asked) if asked.reads_many_rows())
-            || matches!(self, Self::Encryption(asked) if asked.reads_many_rows())
+            || matches!(self, Self::Identity(request) if request.reads_many_rows())
+            || matches!(self, Self::Encryption(request) if request.reads_many_rows())
     }
 }
 
@@ -330,10 +318,10 @@ versioned!(Query);
 /// Queries whose requests or responses need format level 7.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TrustQuery {
-    /// The vendors that have an assigned owner or are on probation. Returns `Answer::Trust`.
+    /// The vendors that have an assigned owner or are on probation. Returns `QueryResponse::Trust`.
     Vendors,
-    /// As `Query::WhatIf`, with the limit per owner. Returns `Answer::WhatIf`.
+    /// Like `Query::WhatIf`, with the limit per owner. Returns `QueryResponse::WhatIf`.
     WhatIf(Box<WhatIf>),
-    /// As `Query::Selections`, with the verdicts of level 7. Returns `Answer::Selections`.
-    Selections(Vec<CopyPlace>),
+    /// Like `Query::Selections`, with the verdicts of level 7. Returns `QueryResponse::Selections`.
+    Selections(Vec<ChunkLocation>),
 }

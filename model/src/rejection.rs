@@ -1,5 +1,5 @@
-//! Why a command was refused. A rejection changes nothing; the gateway turns it into the S3 error or into
-//! another try.
+//! The reasons why a command is rejected. A rejected command changes nothing. The gateway either returns the
+//! matching S3 error or retries.
 
 mod problems;
 
@@ -11,19 +11,19 @@ pub use problems::{
     LockProblem, OutboxProblem, ReportsProblem,
 };
 
-/// A replicated refusal.
+/// A replicated rejection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Rejection {
-    /// The cluster has been initialised already, or has not been yet.
+    /// The cluster is already initialised, or is not initialised yet.
     #[error("the cluster is {0}")]
     Cluster(String),
-    /// A bound or a rule on the command's own values; the caller is wrong.
+    /// The command's own values violate a limit or a rule, so the caller is at fault.
     #[error("{0}")]
     Invalid(String),
-    /// The session has ended or never was.
+    /// The session has ended or never existed.
     #[error("the session has ended")]
     SessionGone,
-    /// The sequence lies below the session's window: its outcome is forgotten.
+    /// The sequence is below the session's window, so its outcome is no longer stored.
     #[error("sequence {0} is below the session's window")]
     SequenceForgotten(u64),
     /// The sequence was resolved as abandoned.
@@ -32,156 +32,137 @@ pub enum Rejection {
     /// Too many outcomes are unacknowledged.
     #[error("the session's window is full")]
     WindowFull,
-    /// The settings under which the gateway decided have changed: look them up and decide again.
+    /// The settings that the gateway relied on have changed. It must reload them and decide again.
     #[error("settings have changed")]
     StaleSettings,
-    /// No such vendor.
     #[error("no {0}")]
     NoSuchVendor(VendorId),
     /// Another vendor has this name.
     #[error("a vendor named {0} exists already under another key")]
     VendorNameTaken(String),
-    /// No such class.
     #[error("no class named {0}")]
     NoSuchClass(String),
-    /// A vendor's free room does not reach.
+    /// A vendor has too little free space.
     #[error("{vendor} has {free} bytes free, not {asked}")]
     NoRoom {
-        /// Where.
         vendor: VendorId,
-        /// Free there, in bytes.
+        /// The vendor's free space in bytes.
         free: u64,
-        /// Asked, in bytes.
+        /// The requested space in bytes.
         asked: u64,
     },
-    /// The lease is closing, closed, or another session's.
+    /// The lease is closing or closed, or belongs to another session.
     #[error("{0} is closed")]
     LeaseClosed(LeaseId),
-    /// More would be settled than is locked.
+    /// The command would commit more space than the lease has locked.
     #[error("{lease} has not {asked} bytes left at {vendor}")]
     LeaseExceeded {
-        /// The lease.
         lease: LeaseId,
-        /// The vendor.
         vendor: VendorId,
-        /// Room asked, in bytes.
+        /// The requested space in bytes.
         asked: u64,
     },
-    /// Copies do not lie as the class says.
+    /// The placement of the copies violates the class.
     #[error("placement: {0}")]
     Placement(String),
-    /// Inlining is off, over its cap, or over its budget: store at vendors.
+    /// Inlining is off, or its size limit or budget is exceeded. The gateway must store the data on vendors.
     #[error("not inlined: {0}")]
     NotInlined(String),
-    /// The building blob is not this session's, or a slice is out of order.
+    /// The building blob belongs to another session, or a slice is out of order.
     #[error("{0}: {1}")]
     Blob(BlobId, String),
-    /// No such bucket.
     #[error("no such bucket")]
     NoSuchBucket,
-    /// The name is taken.
+    /// The bucket name is taken.
     #[error("the bucket exists")]
-    BucketExists {
-        /// Its id.
-        bucket: BucketId,
-        /// Who made it.
-        creator: UserId,
-    },
-    /// It holds objects or open uploads.
+    BucketExists { bucket: BucketId, creator: UserId },
+    /// The bucket contains objects or open uploads.
     #[error("the bucket is not empty")]
     BucketNotEmpty,
-    /// The key names no object (only where a condition asks for one).
+    /// The key has no object. This is returned only if a condition requires one.
     #[error("no such key")]
     NoSuchKey,
-    /// A condition does not hold.
+    /// A precondition does not hold.
     #[error("a precondition failed")]
     PreconditionFailed,
-    /// No such upload, or it was completed or aborted.
+    /// The upload does not exist, or was completed or aborted.
     #[error("no such upload")]
     NoSuchUpload,
-    /// A listed part is missing or another one.
+    /// A listed part is missing or does not match.
     #[error("part {0} is not as listed")]
     InvalidPart(u32),
-    /// Listed parts are not in rising order.
+    /// The listed parts are not in ascending order.
     #[error("parts are not in rising order")]
     InvalidPartOrder,
     /// A part other than the last is too small.
     #[error("part {number} has {bytes} bytes, too few for a part that is not the last")]
-    PartTooSmall {
-        /// Its number.
-        number: u32,
-        /// Its bytes.
-        bytes: u64,
-    },
-    /// Parts changed while a complete was building its manifest: start the complete again.
+    PartTooSmall { number: u32, bytes: u64 },
+    /// Parts changed while the upload's manifest was being built. The gateway must restart the completion.
     #[error("parts changed during the complete")]
     PartsChanged,
-    /// The object is greater than allowed, or not as long as the client said.
+    /// The object is too large, or its length differs from what the client declared.
     #[error("size: {0}")]
     Size(String),
-    /// A user of this name, or an access key like this, exists.
+    /// A user with this name, or this access key, already exists.
     #[error("{0} exists already")]
     UserExists(String),
-    /// No such user.
     #[error("no such user")]
     NoSuchUser,
-    /// No such access key.
     #[error("no such access key")]
     NoSuchAccessKey,
-    /// The user made `limits::BUCKETS_PER_USER` buckets already.
+    /// The user has already created `limits::BUCKETS_PER_USER` buckets.
     #[error("too many buckets")]
     TooManyBuckets,
-    /// A vendor that is not registered came without an invitation, or with one that was used or has expired.
+    /// An unregistered vendor presented no invitation, or one that was used or has expired.
     #[error("no such invitation, or it was used, or has expired")]
     NotInvited,
-    /// The vendor was shut out.
+    /// The vendor was revoked.
     #[error("{0} is revoked")]
     VendorRevoked(VendorId),
-    /// The source of a copy is not the version any more that the gateway read.
+    /// The source of a copy is no longer the version that the gateway read.
     #[error("the source of the copy has changed")]
     SourceChanged,
-    /// The key has no version of the name asked for.
+    /// The key has no version with the requested name.
     #[error("no such version")]
     NoSuchVersion,
-    /// The version named is a delete marker.
+    /// The specified version is a delete marker.
     #[error("the version is a delete marker")]
     DeleteMarker,
-    /// The bytes to be copied lie in more extents than a part or its upload may have: copy them through the gateway.
+    /// The range to copy has more extents than a part or its upload may have. The gateway must copy the data
+    /// itself.
     #[error("too many extents")]
     TooManyExtents,
-    /// The bucket would hold more than its quota.
+    /// The bucket would exceed its quota.
     #[error("the bucket's quota is used up")]
     QuotaExceeded,
-    /// Copies refer to the bytes `limits::REFERENCES_MAX` times already.
+    /// The data already has `limits::REFERENCES_MAX` references from copies.
     #[error("too many references")]
     TooManyReferences,
     /// A reservation cannot be used. From format level 5 on.
     #[error("{reservation} {problem}")]
     Reservation {
-        /// Which.
         reservation: ReservationId,
-        /// Why not.
         problem: ReservationProblem,
     },
-    /// Of object lock. From format level 6 on, as all that follow.
+    /// Rejected by object lock. This and the following variants exist from format level 6 on.
     #[error(transparent)]
     Lock(LockProblem),
-    /// Of renaming and appending.
+    /// A rename or an append was rejected.
     #[error(transparent)]
     Edit(EditProblem),
-    /// Of accounts and their users, groups, roles and policies.
+    /// A change to an account or its users, groups, roles or policies was rejected.
     #[error(transparent)]
     Identity(IdentityProblem),
-    /// Of keys, and how objects are encrypted.
+    /// An operation on keys or object encryption was rejected.
     #[error(transparent)]
     Encryption(EncryptionProblem),
-    /// Of lifecycle rules.
+    /// A change to lifecycle rules was rejected.
     #[error(transparent)]
     Lifecycle(LifecycleProblem),
-    /// Of notifications and replication.
+    /// An operation on notifications or replication was rejected.
     #[error(transparent)]
     Outbox(OutboxProblem),
-    /// Of access logs and inventories.
+    /// An operation on access logs or inventories was rejected.
     #[error(transparent)]
     Reports(ReportsProblem),
     /// A tenant's limit would be exceeded. From format level 7 on.
@@ -192,25 +173,25 @@ pub enum Rejection {
     Admin(AdminProblem),
 }
 
-/// Why a reservation cannot be used, and what to do then.
+/// Why a reservation cannot be used. Each message includes the next step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ReservationProblem {
-    /// There is none, or it ended long ago.
+    /// The reservation never existed, or ended long ago.
     #[error("is not known: it was never made, or ended more than a week ago. Make a new one")]
     Unknown,
-    /// It is another user's.
+    /// It belongs to another user.
     #[error("is another user's: name one of your own, or none")]
     Foreign,
-    /// Its time is over.
+    /// It has expired.
     #[error("has expired: make a new one, or name none")]
     Expired,
     /// It was returned.
     #[error("was returned: make a new one, or name none")]
     Returned,
-    /// It keeps room for another class.
+    /// It reserves space for another class.
     #[error("is for the storage class {0}: store with that class, or name no reservation")]
     OfClass(String),
-    /// All that it kept has been used.
+    /// All its space has been used.
     #[error("is used up: make a new one, or name none")]
     UsedUp,
     /// It is not used up, but no vendors can hold the rest. From format level 7 on.
@@ -221,7 +202,7 @@ pub enum ReservationProblem {
 }
 
 impl ReservationProblem {
-    /// The refusal of `reservation` for this reason.
+    /// Returns the rejection of `reservation` for this reason.
     #[must_use]
     pub fn of(self, reservation: ReservationId) -> Rejection {
         Rejection::Reservation {
@@ -231,10 +212,7 @@ impl ReservationProblem {
     }
 }
 
-/// What came with format level `needed` is not stored in a cluster of a lower one.
-///
-/// # Errors
-/// `Invalid`.
+/// Rejects a feature of format level `needed` in a cluster at a lower `level`, with `Rejection::Invalid`.
 pub fn check_level(level: u32, needed: u32) -> Result<(), Rejection> {
     if level >= needed {
         Ok(())

@@ -12,19 +12,19 @@ use crate::rejection::Rejection;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The answer to a command. A refusal is an answer like any other: replicated, stored, never an error of
-/// the replica.
+/// The reply to a command. A rejection is an ordinary reply: it is replicated and stored, and is never an
+/// error of the replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// Done; there is nothing to say.
+    /// The command succeeded and has no result.
     Done,
-    /// Refused, and nothing was changed.
+    /// The command was rejected and changed nothing.
     Refused(Rejection),
     /// `Resolve`: the sequence was never decided and never will be.
     Abandoned,
-    /// A bounded step was done.
+    /// One bounded step was completed.
     Progress {
-        /// Whether there is more to do.
+        /// Whether more steps are needed.
         more: bool,
     },
     /// `CheckKek`: the stored check value.
@@ -34,12 +34,7 @@ pub enum Reply {
     /// `OpenSession`.
     Session(SessionId),
     /// `Allocate`.
-    Lease {
-        /// The lease.
-        lease: LeaseId,
-        /// Its deadline.
-        deadline: ClusterTime,
-    },
+    Lease { lease: LeaseId, deadline: ClusterTime },
     /// `RenewLease`: the new deadline.
     Deadline(ClusterTime),
     /// `CreateBucket`.
@@ -48,50 +43,47 @@ pub enum Reply {
     User(UserId),
     /// `FinalizeObject`, `CompleteUpload`, `CopyObject`.
     Stored {
-        /// The new version.
         version: VersionId,
-        /// How answers name it; not at all if the bucket never kept old versions.
+        /// The version's name in responses. `None` if the bucket never had versioning enabled.
         name: Option<VersionName>,
-        /// Its entity tag (of a repeated complete: as stored first).
+        /// The entity tag. A repeated completion returns the one that was stored first.
         etag: Etag,
-        /// Its checksum.
         checksum: Option<Checksum>,
     },
     /// `DeleteObject`.
     Deleted {
-        /// Whether there was something to delete: a current version, or the one named.
+        /// Whether there was anything to delete: a current version, or the specified one.
         existed: bool,
-        /// The delete marker that was made, or the version named, there or not.
+        /// The delete marker that was created, or the specified version, whether or not it existed.
         version: Option<VersionName>,
-        /// It is a delete marker.
+        /// Whether `version` is a delete marker.
         delete_marker: bool,
     },
     /// `CreateUpload`, `CreateReservedUpload`.
     Upload(UploadRef),
-    /// `CompleteSlice`: the manifest, and the parts' (etag, checksum, bytes) in order, from which the
-    /// gateway makes those of the whole.
+    /// `CompleteSlice`: the manifest, and each part's (etag, checksum, bytes) in order. The gateway derives
+    /// the values for the whole object from them.
     Manifest {
         /// The manifest under construction.
         manifest: ManifestId,
-        /// Per part of this slice.
+        /// One entry for each part in this slice.
         parts: Vec<(Etag, Option<Checksum>, u64)>,
     },
-    /// `CompleteSlice` of an upload that is completed already: answer the client the same again.
+    /// `CompleteSlice` for an upload that is already completed. The gateway returns the same response to the
+    /// client again.
     AlreadyCompleted {
-        /// The version it became.
+        /// The version that the upload created.
         version: VersionId,
-        /// As of `Stored`.
+        /// As in `Stored`.
         name: Option<VersionName>,
-        /// Its entity tag.
         etag: Etag,
-        /// Its checksum.
         checksum: Option<Checksum>,
     },
     /// `SetObjectTags`.
     Changed {
         /// The version that was changed.
         version: VersionId,
-        /// As of `Stored`.
+        /// As in `Stored`.
         name: Option<VersionName>,
     },
     /// `Reserve`.
@@ -104,29 +96,29 @@ pub enum Reply {
 
 versioned!(Reply);
 
-/// What changes answer.
+/// The reply to a change to an account, user, group, role or policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IdentityReply {
-    /// It is done.
+    /// The change is complete.
     Done,
-    /// A part is done.
+    /// The change is partly complete, and needs further steps.
     More,
-    /// The id of what was made.
+    /// The id of the created entity.
     Made(UserId),
     /// The number of a policy's new version.
     Version(u32),
 }
 
-/// What changes answer.
+/// The reply to a command about access logs or inventories.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReportsReply {
-    /// The inventory is this session's to make.
+    /// This session has claimed the inventory and must generate it.
     Claimed {
-        /// Names the claim.
+        /// Identifies the claim.
         run: Run,
-        /// Name of the bucket to be listed.
+        /// The name of the bucket to list.
         bucket: String,
-        /// The configuration.
+        /// The inventory configuration.
         document: String,
     },
 }

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 /// Who can end a retention early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mode {
-    /// Whoever may bypass it, and says so.
+    /// A caller who has permission to bypass governance retention and explicitly requests it.
     Governance,
-    /// Nobody.
+    /// No caller can.
     Compliance,
 }

@@ -1,5 +1,18 @@
-//! The sequence windows and stored outcomes of sessions, and the cleanup after a session ends. A command of a session is
-//! decided at most once; a repeated request returns the stored reply. The session rows are in [`crate::fat::session`].
+//! At-most-once commands: the sequence windows and stored outcomes of sessions, and the cleanup after a
+//! session ends. The session rows themselves are in [`crate::fat::session`].
+//!
+//! A gateway that gets no response cannot know whether its command was applied. Each command therefore
+//! carries a sequence number, and its reply, even a rejection, is stored as that sequence's outcome. A
+//! repeated request returns the stored reply. The gateway can also resolve a sequence, which either returns
+//! the outcome or marks the sequence as abandoned, so that a delayed request can no longer take effect.
+//!
+//! A session has at most `SESSION_WINDOW` outcomes. Each renewal advances the window past the outcomes that
+//! the gateway has acknowledged, and deletes a bounded number of them. Commands below the window are
+//! rejected, because their outcomes are no longer known.
+//!
+//! When a session ends, its building blobs are abandoned and its leases are closed, in bounded steps. Its row
+//! and outcomes are retained for `OUTCOME_KEPT_MS`, so that its sequences can still be resolved, and longer
+//! if the cleanup has not finished.
 
 use crate::cluster_time::ClusterTime;
 use crate::codec::versioned;
@@ -11,42 +24,42 @@ use crate::limits::{OUTCOME_KEPT_MS, OUTCOMES_PER_RENEWAL, ROWS_PER_TICK, SESSIO
 use crate::namespace;
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::{Bound, ControlFlow};
 
-/// Leases that one abandon step closes.
+/// Leases that one cleanup step closes.
 const LEASES_PER_STEP: usize = 256;
-/// Building blobs that one abandon step gives up.
+/// Building blobs that one cleanup step abandons.
 const BLOBS_PER_STEP: usize = 256;
 
-/// What became of one sequence of a session.
+/// The outcome of one sequence of a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OutcomeRow {
-    /// Decided, with this answer; a refusal is one.
+    /// The command was decided with this reply, which may be a rejection.
     Done(Reply),
-    /// Never decided, and never will be.
+    /// The command was never decided, and never will be.
     Abandoned,
 }
 
 versioned!(OutcomeRow);
 
-/// Takes a session's sign of life, moves its window, and forgets a bounded number of acknowledged outcomes.
+/// Renews a session, advances its window, and deletes a bounded number of acknowledged outcomes.
 ///
 /// # Errors
-/// Refused when the session does not live.
+/// Rejected if the session is not live.
 pub fn renew(
     step: &mut Step<'_>,
     session: SessionId,
     acknowledged_below: u64,
     observed_index: u64,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     let mut row = live(step, session)?;
     row.renewed = row.renewed.max(step.at.cluster_time);
     row.window_start = row.window_start.max(acknowledged_below);
-    // Nobody has seen more than has been decided.
+    // A gateway cannot have observed an index beyond the one being applied.
     row.observed_index = row.observed_index.max(observed_index.min(step.at.index));
     let forgotten = Bound::Included(keys::outcome(session, row.forgotten_below));
     let window = Bound::Excluded(keys::outcome(session, row.window_start));
@@ -54,7 +67,7 @@ pub fn renew(
         start: forgotten,
         end: window,
     };
-    row.forgotten_below = match forget_outcomes(step, &range, OUTCOMES_PER_RENEWAL)? {
+    row.forgotten_below = match delete_outcomes(step, &range, OUTCOMES_PER_RENEWAL)? {
         Some(last) => last + 1,
         None => row.window_start,
     };
@@ -62,11 +75,12 @@ pub fn renew(
     Ok(Reply::Done)
 }
 
-/// One bounded step of what follows a session's end: its building blobs are released, its leases closed.
+/// Runs one bounded step of the cleanup after a session ends: queues its building blobs for garbage
+/// collection and closes its leases.
 ///
 /// # Errors
-/// Refused while the session lives.
-pub fn abandon_step(step: &mut Step<'_>, session: SessionId) -> Result<Reply, Stop> {
+/// Rejected while the session is live.
+pub fn abandon_step(step: &mut Step<'_>, session: SessionId) -> Result<Reply, TransitionError> {
     if is_live(step, session)? {
         return Err(Rejection::Invalid(format!("{session} lives")).into());
     }
@@ -81,17 +95,18 @@ pub fn abandon_step(step: &mut Step<'_>, session: SessionId) -> Result<Reply, St
     })
 }
 
-/// Decides a command of a session at most once: a sequence that was decided answers what it answered then,
-/// whether the session still lives or not. Refusals are outcomes like any other; their changes are dropped.
+/// Decides a session's command at most once. If the sequence was already decided, returns the stored reply,
+/// even if the session has ended since. A rejection is stored like any other outcome, and its changes are
+/// discarded.
 ///
 /// # Errors
-/// Refused, without an outcome, when the session does not live or the sequence is outside its window.
+/// Rejected, without storing an outcome, if the session is not live or the sequence is outside its window.
 pub fn decide_once(
     step: &mut Step<'_>,
     session: SessionId,
     sequence: u64,
-    inner: impl FnOnce(&mut Step<'_>) -> Result<Reply, Stop>,
-) -> Result<Reply, Stop> {
+    inner: impl FnOnce(&mut Step<'_>) -> Result<Reply, TransitionError>,
+) -> Result<Reply, TransitionError> {
     let Some(row) = query::session(step, session)? else {
         return Err(Rejection::SessionGone.into());
     };
@@ -103,25 +118,25 @@ pub fn decide_once(
         Some(OutcomeRow::Abandoned) => return Err(Rejection::SequenceAbandoned(sequence).into()),
         None => {}
     }
-    check_takes(&row, sequence)?;
+    check_accepts(&row, sequence)?;
     let reply = match inner(step) {
         Ok(reply) => reply,
-        Err(Stop::Rejected(rejection)) => {
+        Err(TransitionError::Rejected(rejection)) => {
             step.discard();
             Reply::Refused(rejection)
         }
-        Err(Stop::Store(error)) => return Err(error.into()),
+        Err(TransitionError::Store(error)) => return Err(error.into()),
     };
     store(step, &row, sequence, &OutcomeRow::Done(reply.clone()));
     Ok(reply)
 }
 
-/// What became of (session, sequence)? Answers the stored outcome, or sees to it that the sequence is never
-/// decided: it is recorded abandoned, which an ended session does not need.
+/// Returns the stored outcome of a sequence or, if there is none, ensures that the sequence is never decided
+/// by recording it as abandoned. An ended session needs no such record, because it accepts no commands.
 ///
 /// # Errors
-/// Refused when the session or the outcome is forgotten, or the sequence lies beyond the window.
-pub fn resolve(step: &mut Step<'_>, session: SessionId, sequence: u64) -> Result<Reply, Stop> {
+/// Rejected if the session or the outcome is no longer stored, or the sequence is beyond the window.
+pub fn resolve(step: &mut Step<'_>, session: SessionId, sequence: u64) -> Result<Reply, TransitionError> {
     let row = query::session(step, session)?.ok_or(Rejection::SessionGone)?;
     if sequence < row.window_start {
         return Err(Rejection::SequenceForgotten(sequence).into());
@@ -132,32 +147,29 @@ pub fn resolve(step: &mut Step<'_>, session: SessionId, sequence: u64) -> Result
         None => {}
     }
     if row.state == SessionState::Live {
-        check_takes(&row, sequence)?;
+        check_accepts(&row, sequence)?;
         store(step, &row, sequence, &OutcomeRow::Abandoned);
     }
     Ok(Reply::Abandoned)
 }
 
-/// What was decided of a sequence; `None` if nothing was, or it is abandoned or forgotten.
-///
-/// # Errors
-/// When the store fails.
-pub fn decided(rows: &dyn Read, session: SessionId, sequence: u64) -> Result<Option<Reply>, StoreError> {
+/// Returns the stored reply for a sequence, or `None` if it is undecided, abandoned or no longer stored.
+pub fn stored_reply(rows: &dyn Read, session: SessionId, sequence: u64) -> Result<Option<Reply>, StoreError> {
     Ok(match outcome(rows, session, sequence)? {
         Some(OutcomeRow::Done(reply)) => Some(reply),
         Some(OutcomeRow::Abandoned) | None => None,
     })
 }
 
-/// Forgets sessions that ended longer than `OUTCOME_KEPT_MS` before `now`, outcomes first, in bounded steps.
-/// One that still has building blobs or open leases is kept until they are abandoned.
-pub(crate) fn forget_ended(step: &mut Step<'_>, now: ClusterTime) -> Result<(), Stop> {
-    let past = |row: &SessionRow| match row.state {
+/// Removes sessions that ended more than `OUTCOME_KEPT_MS` before `now`, in bounded steps, starting with
+/// their outcomes. A session that still has building blobs or open leases is kept until they are cleaned up.
+pub(crate) fn prune_ended(step: &mut Step<'_>, now: ClusterTime) -> Result<(), TransitionError> {
+    let is_expired = |row: &SessionRow| match row.state {
         SessionState::Live => false,
         SessionState::Ended { at } => now.since(at) > OUTCOME_KEPT_MS,
     };
     let mut budget = ROWS_PER_TICK;
-    for row in query::sessions(step)?.into_iter().filter(past) {
+    for row in query::sessions(step)?.into_iter().filter(is_expired) {
         if budget < 2 {
             break;
         }
@@ -167,7 +179,7 @@ pub(crate) fn forget_ended(step: &mut Step<'_>, now: ClusterTime) -> Result<(), 
         }
         let range = KeyRange::prefix(&keys::session(row.session));
         let before = step.changed_rows();
-        let left = forget_outcomes(step, &range, budget)?;
+        let left = delete_outcomes(step, &range, budget)?;
         budget = budget.saturating_sub(step.changed_rows() - before);
         if left.is_none() {
             step.delete(Column::Sessions, keys::session(row.session));
@@ -176,17 +188,14 @@ pub(crate) fn forget_ended(step: &mut Step<'_>, now: ClusterTime) -> Result<(), 
     Ok(())
 }
 
-/// Whether an ended session has building blobs or open leases left to abandon.
-///
-/// # Errors
-/// When the store fails.
+/// Whether an ended session still has building blobs or open leases to clean up.
 pub fn has_work(rows: &dyn Read, session: SessionId) -> Result<bool, StoreError> {
     let leases = query::open_leases(rows, |row| row.session == session, 1)?;
     Ok(!leases.is_empty() || !namespace::blob::building_of_session(rows, session, 1)?.is_empty())
 }
 
-/// Deletes up to `limit` outcomes of `range`; answers the last sequence deleted if there may be more.
-fn forget_outcomes(step: &mut Step<'_>, range: &KeyRange, limit: usize) -> Result<Option<u64>, StoreError> {
+/// Deletes up to `limit` outcomes in `range`. Returns the last deleted sequence if more may remain.
+fn delete_outcomes(step: &mut Step<'_>, range: &KeyRange, limit: usize) -> Result<Option<u64>, StoreError> {
     let mut found = Vec::new();
     if limit > 0 && !range.is_empty() {
         step.scan(Column::Outcomes, range, Direction::Forward, &mut |key, _| {
@@ -202,17 +211,17 @@ fn forget_outcomes(step: &mut Step<'_>, range: &KeyRange, limit: usize) -> Resul
     for key in found {
         step.delete(Column::Outcomes, key);
     }
-    let not_a_key = || StoreError::Inconsistent("an outcome's key is not one".to_owned());
+    let invalid_key = || StoreError::Inconsistent("an outcome's key is not one".to_owned());
     last.map(|key| {
         keys::tail::<8>(&key)
             .map(u64::from_be_bytes)
-            .ok_or_else(not_a_key)
+            .ok_or_else(invalid_key)
     })
     .transpose()
 }
 
-/// Refuses a sequence that has no outcome yet if none may be made for it.
-fn check_takes(row: &SessionRow, sequence: u64) -> Result<(), Rejection> {
+/// Checks that the session can accept a new outcome for `sequence`.
+fn check_accepts(row: &SessionRow, sequence: u64) -> Result<(), Rejection> {
     if row.state != SessionState::Live {
         return Err(Rejection::SessionGone);
     }
@@ -226,13 +235,13 @@ fn outcome(rows: &dyn Read, session: SessionId, sequence: u64) -> Result<Option<
     rows.row(Column::Outcomes, &keys::outcome(session, sequence))
 }
 
-/// Stores an outcome, and forgets the one a whole window earlier if renewals have not come to it yet: however
-/// fast a session goes, it has no more than a window of outcomes.
+/// Stores an outcome, and deletes the one that is a full window older if renewals have not done so yet. A
+/// session therefore never has more than one window of outcomes, however fast it submits commands.
 fn store(step: &mut Step<'_>, row: &SessionRow, sequence: u64, outcome: &OutcomeRow) {
     step.put(Column::Outcomes, keys::outcome(row.session, sequence), outcome);
-    if let Some(past) = sequence.checked_sub(SESSION_WINDOW)
-        && past >= row.forgotten_below
+    if let Some(expired) = sequence.checked_sub(SESSION_WINDOW)
+        && expired >= row.forgotten_below
     {
-        step.delete(Column::Outcomes, keys::outcome(row.session, past));
+        step.delete(Column::Outcomes, keys::outcome(row.session, expired));
     }
 }

@@ -1,4 +1,4 @@
-//! The view a transition has of the tables: typed reads, and changes that it sees itself.
+//! A transition's view of the tables: typed reads, and buffered changes that its own reads can see.
 
 use crate::cluster_time::ClusterTime;
 use crate::codec::{Versioned, decode, encode_at};
@@ -11,70 +11,68 @@ use crate::store::{Change, Column, Direction, KeyRange, Overlay, Read, StoreErro
 use bytes::Bytes;
 use std::ops::ControlFlow;
 
-/// Where in the log, and when in cluster time, a command is decided.
+/// The log index and the cluster time at which a command is decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct At {
-    /// Its log index.
+pub struct LogPosition {
     pub index: u64,
-    /// Cluster time as applied before it.
+    /// The cluster time before the command is applied.
     pub cluster_time: ClusterTime,
 }
 
-/// Why a transition ended without an answer of its own.
+/// Why a transition ended without producing a reply.
 #[derive(Debug, thiserror::Error)]
-pub enum Stop {
-    /// Refused: becomes `Reply::Refused`, and none of its changes is kept.
+pub enum TransitionError {
+    /// The command was rejected. This becomes `Reply::Refused`, and all its changes are discarded.
     #[error(transparent)]
     Rejected(#[from] Rejection),
-    /// The store failed: stops the replica.
+    /// The store failed, which stops the replica.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
-/// A command being decided.
+/// The context of a command that is being decided.
 pub struct Step<'a> {
     /// Not generic, so that the state machine is compiled once, in this crate.
     rows: Overlay<&'a dyn Read>,
-    released: u32,
-    /// Where and when.
-    pub at: At,
-    /// Format level of the cluster: rows are written, and commands decided, as all its members know.
+    garbage_items: u32,
+    pub at: LogPosition,
+    /// The cluster's format level. Rows are written and commands are decided in a way that all members at
+    /// this level understand.
     pub level: u32,
-    /// The request behind the command, where notifications or replication need it.
+    /// The client request behind the command, if notifications or replication need it.
     pub(crate) origin: Option<Origin>,
 }
 
 impl<'a> Step<'a> {
-    /// Nothing changed yet, in a cluster of format `level`.
-    pub fn new(rows: &'a dyn Read, at: At, level: u32) -> Self {
+    /// Creates a step with no changes, in a cluster at format `level`.
+    pub fn new(rows: &'a dyn Read, at: LogPosition, level: u32) -> Self {
         Self {
             rows: Overlay::new(rows),
-            released: 0,
+            garbage_items: 0,
             level,
             origin: None,
             at,
         }
     }
 
-    /// Forgets every change made so far, as if the step had just begun.
+    /// Discards all changes made so far.
     pub fn discard(&mut self) {
         self.rows.clear();
-        self.released = 0;
+        self.garbage_items = 0;
     }
 
-    /// Numbers what this command releases, from 0.
-    pub fn next_release_number(&mut self) -> u32 {
-        let number = self.released;
-        self.released += 1;
+    /// Returns the next number, starting from 0, for an item that this command adds to the garbage queue.
+    pub fn next_garbage_number(&mut self) -> u32 {
+        let number = self.garbage_items;
+        self.garbage_items += 1;
         number
     }
 
-    /// Writes a row.
     pub fn put<T: Versioned>(&mut self, column: Column, key: Bytes, row: &T) {
         self.put_bytes(column, key, encode_at(row, self.level));
     }
 
-    /// Writes a row of plain bytes (index entries, inlined payloads).
+    /// Writes a row of raw bytes, such as an index entry or an inline payload.
     pub fn put_bytes(&mut self, column: Column, key: Bytes, value: Bytes) {
         self.rows.change(Change {
             column,
@@ -83,7 +81,6 @@ impl<'a> Step<'a> {
         });
     }
 
-    /// Deletes a row.
     pub fn delete(&mut self, column: Column, key: Bytes) {
         self.rows.change(Change {
             column,
@@ -92,12 +89,12 @@ impl<'a> Step<'a> {
         });
     }
 
-    /// Rows changed so far: bounded by `limits::ROWS_PER_COMMAND`.
+    /// Returns the number of rows changed so far, which is limited by `limits::ROWS_PER_COMMAND`.
     pub fn changed_rows(&self) -> usize {
         self.rows.changed_rows()
     }
 
-    /// The changes, each row once.
+    /// Returns the changes, at most one per row.
     pub fn into_changes(self) -> Vec<Change> {
         self.rows.into_changes()
     }
@@ -121,20 +118,14 @@ impl Read for Step<'_> {
 
 /// Typed reads over any [`Read`].
 pub trait ReadRows: Read {
-    /// The row at `key`, decoded.
-    ///
-    /// # Errors
-    /// When the store fails or the row does not decode.
+    /// Returns the decoded row at `key`.
     fn row<T: Versioned>(&self, column: Column, key: &[u8]) -> Result<Option<T>, StoreError> {
         self.get(column, key)?
             .map(|bytes| decode_row(column, &bytes))
             .transpose()
     }
 
-    /// Up to `limit` rows of `range` in order, as (key, row).
-    ///
-    /// # Errors
-    /// When the store fails or a row does not decode.
+    /// Returns up to `limit` rows of `range` in key order, as (key, row).
     fn rows<T: Versioned>(
         &self,
         column: Column,
@@ -160,10 +151,7 @@ pub trait ReadRows: Read {
         failed.map_or(Ok(found), Err)
     }
 
-    /// The last row of `range`, as (key, row).
-    ///
-    /// # Errors
-    /// When the store fails or the row does not decode.
+    /// Returns the last row of `range`, as (key, row).
     fn last_row<T: Versioned>(
         &self,
         column: Column,
@@ -181,9 +169,6 @@ pub trait ReadRows: Read {
 impl<R: Read + ?Sized> ReadRows for R {}
 
 /// Decodes one row of `column`.
-///
-/// # Errors
-/// When the bytes are not such a row.
 pub fn decode_row<T: Versioned>(column: Column, bytes: &[u8]) -> Result<T, StoreError> {
     decode(bytes).map_err(|source| StoreError::Decode {
         column: column.name(),
@@ -191,49 +176,49 @@ pub fn decode_row<T: Versioned>(column: Column, bytes: &[u8]) -> Result<T, Store
     })
 }
 
-impl From<LockProblem> for Stop {
+impl From<LockProblem> for TransitionError {
     fn from(problem: LockProblem) -> Self {
         Rejection::Lock(problem).into()
     }
 }
 
-impl From<EditProblem> for Stop {
+impl From<EditProblem> for TransitionError {
     fn from(problem: EditProblem) -> Self {
         Rejection::Edit(problem).into()
     }
 }
 
-impl From<IdentityProblem> for Stop {
+impl From<IdentityProblem> for TransitionError {
     fn from(problem: IdentityProblem) -> Self {
         Rejection::Identity(problem).into()
     }
 }
 
-impl From<EncryptionProblem> for Stop {
+impl From<EncryptionProblem> for TransitionError {
     fn from(problem: EncryptionProblem) -> Self {
         Rejection::Encryption(problem).into()
     }
 }
 
-impl From<LifecycleProblem> for Stop {
+impl From<LifecycleProblem> for TransitionError {
     fn from(problem: LifecycleProblem) -> Self {
         Rejection::Lifecycle(problem).into()
     }
 }
 
-impl From<OutboxProblem> for Stop {
+impl From<OutboxProblem> for TransitionError {
     fn from(problem: OutboxProblem) -> Self {
         Rejection::Outbox(problem).into()
     }
 }
 
-impl From<LimitProblem> for Stop {
+impl From<LimitProblem> for TransitionError {
     fn from(problem: LimitProblem) -> Self {
         Rejection::Limit(problem).into()
     }
 }
 
-impl From<AdminProblem> for Stop {
+impl From<AdminProblem> for TransitionError {
     fn from(problem: AdminProblem) -> Self {
         Rejection::Admin(problem).into()
     }

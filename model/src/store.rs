@@ -1,6 +1,6 @@
-//! What `decide` reads and what it answers with: columns of sorted byte rows, changes, and an overlay that
-//! shows changes over rows. [`Memory`] is the reference store; the RocksDB store in `metad` must behave the
-//! same under the same commands.
+//! The storage interface of `decide`: columns of sorted byte rows, the changes that it returns, and an
+//! overlay that applies changes on top of a store. [`Memory`] is the reference store. The RocksDB store in
+//! `metad` must behave identically for the same commands.
 
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -9,12 +9,12 @@ use std::ops::{Bound, ControlFlow};
 /// A table of the replicated state. Each is a column family in RocksDB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Column {
-    /// Single rows: cluster, settings, counters, cluster time.
+    /// Singleton rows: the cluster, settings, counters and cluster time.
     System,
     /// Vendors by id, and their ids by public key and name.
     Vendors,
-    /// Room by (vendor, device class).
-    Rooms,
+    /// Space by (vendor, device class).
+    Space,
     /// Classes by name.
     Classes,
     /// Sessions by id.
@@ -23,22 +23,22 @@ pub enum Column {
     Outcomes,
     /// Open and closing leases by id, and their rows by (lease, vendor, device class).
     Leases,
-    /// Erase orders by (vendor, release index, copy).
-    EraseOrders,
-    /// Copies by (vendor, copy): where the chunk row is.
+    /// Deletion orders by (vendor, log index of the garbage entry, copy).
+    DeletionOrders,
+    /// The position of each copy's chunk row, by (vendor, copy).
     Copies,
     /// Chunk rows by (blob, index).
     Chunks,
-    /// Blobs that have a row of their own: building, or shared.
+    /// Blobs that have their own row because they are building or shared.
     Blobs,
-    /// Released manifests and blobs by (release index, n), to be drained.
-    Releases,
+    /// The garbage queue: unreferenced manifests and blobs by (log index, n).
+    GarbageQueue,
     /// Buckets by id, ids by name, usage by id, number of buckets by creator.
     Buckets,
-    /// What LIST returns, by (bucket, key).
+    /// The rows that LIST returns, by (bucket, key).
     Live,
-    /// Versions and delete markers by (bucket, key, newest first), and where a key's `null` version is if it is not
-    /// the live one.
+    /// Versions and delete markers by (bucket, key, newest first), and a pointer to a key's `null` version if
+    /// it is not the live one.
     Versions,
     /// Manifests by id and their pages.
     Manifests,
@@ -51,20 +51,20 @@ pub enum Column {
 }
 
 impl Column {
-    /// All columns, in the order of their declaration.
+    /// All columns, in declaration order.
     pub const ALL: [Self; 19] = [
         Self::System,
         Self::Vendors,
-        Self::Rooms,
+        Self::Space,
         Self::Classes,
         Self::Sessions,
         Self::Outcomes,
         Self::Leases,
-        Self::EraseOrders,
+        Self::DeletionOrders,
         Self::Copies,
         Self::Chunks,
         Self::Blobs,
-        Self::Releases,
+        Self::GarbageQueue,
         Self::Buckets,
         Self::Live,
         Self::Versions,
@@ -74,27 +74,27 @@ impl Column {
         Self::Users,
     ];
 
-    /// Its place in [`Column::ALL`].
-    fn place(self) -> usize {
+    /// Returns the column's index in [`Column::ALL`].
+    fn index(self) -> usize {
         self as usize
     }
 
-    /// Its name on disk.
+    /// Returns the column's name on disk.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::System => "system",
             Self::Vendors => "vendors",
-            Self::Rooms => "rooms",
+            Self::Space => "rooms",
             Self::Classes => "classes",
             Self::Sessions => "sessions",
             Self::Outcomes => "outcomes",
             Self::Leases => "leases",
-            Self::EraseOrders => "erase_orders",
+            Self::DeletionOrders => "erase_orders",
             Self::Copies => "copies",
             Self::Chunks => "chunks",
             Self::Blobs => "blobs",
-            Self::Releases => "releases",
+            Self::GarbageQueue => "releases",
             Self::Buckets => "buckets",
             Self::Live => "live",
             Self::Versions => "versions",
@@ -113,7 +113,7 @@ impl Column {
             self,
             Self::System
                 | Self::Vendors
-                | Self::Rooms
+                | Self::Space
                 | Self::Classes
                 | Self::Sessions
                 | Self::Leases
@@ -134,27 +134,20 @@ const _: () = {
     }
 };
 
-/// The store could not answer. Stops the replica; never a matter of the command.
+/// A failure of the store. It stops the replica, and is never caused by the command.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// The disk or the database failed.
     #[error("cannot read {column}: {reason}")]
-    Failed {
-        /// The column.
-        column: &'static str,
-        /// What the store says.
-        reason: String,
-    },
-    /// A row is not what its column holds.
+    Failed { column: &'static str, reason: String },
+    /// A row cannot be decoded as the type that its column stores.
     #[error("cannot decode a row of {column}")]
     Decode {
-        /// The column.
         column: &'static str,
-        /// What is wrong.
         #[source]
         source: crate::codec::DecodeError,
     },
-    /// Rows contradict each other: corruption or a defect. The replica must not go on.
+    /// Rows contradict each other because of corruption or a bug. The replica must stop.
     #[error("the table contradicts itself: {0}")]
     Inconsistent(String),
 }
@@ -162,14 +155,11 @@ pub enum StoreError {
 /// A range of keys in one column.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyRange {
-    /// Where it starts.
     pub start: Bound<Bytes>,
-    /// Where it ends.
     pub end: Bound<Bytes>,
 }
 
 impl KeyRange {
-    /// All keys.
     #[must_use]
     pub fn all() -> Self {
         Self {
@@ -187,13 +177,13 @@ impl KeyRange {
         }
     }
 
-    /// The same range, from `start` on.
+    /// Returns the same range with a new start.
     #[must_use]
     pub fn from(self, start: Bound<Bytes>) -> Self {
         Self { start, end: self.end }
     }
 
-    /// Whether no key can lie in it (BTreeMap would panic on such a range).
+    /// Whether the range cannot contain any key. `BTreeMap::range` would panic on such a range.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         match (&self.start, &self.end) {
@@ -205,7 +195,7 @@ impl KeyRange {
     }
 }
 
-/// The first key behind all keys that start with `prefix`; `None` if there is no such key.
+/// Returns the first key after all keys that start with `prefix`, or `None` if there is no such key.
 #[must_use]
 pub fn after_prefix(prefix: &[u8]) -> Option<Bytes> {
     let last = prefix.iter().rposition(|&byte| byte != u8::MAX)?;
@@ -214,30 +204,24 @@ pub fn after_prefix(prefix: &[u8]) -> Option<Bytes> {
     Some(Bytes::from(key))
 }
 
-/// Which way a scan goes.
+/// The direction of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// Rising keys.
+    /// Ascending key order.
     Forward,
-    /// Falling keys.
+    /// Descending key order.
     Backward,
 }
 
-/// Called with each row of a scan; breaking ends it.
+/// Called with each row of a scan. Returning `Break` ends the scan.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
-/// Rows of one consistent state.
+/// Read access to one consistent state.
 pub trait Read {
-    /// The row at `key`.
-    ///
-    /// # Errors
-    /// When the store cannot tell.
+    /// Returns the row at `key`.
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, StoreError>;
 
     /// Visits the rows of `range` in order until `visit` breaks.
-    ///
-    /// # Errors
-    /// When the store cannot tell.
     fn scan(
         &self,
         column: Column,
@@ -263,18 +247,16 @@ impl<R: Read + ?Sized> Read for &R {
     }
 }
 
-/// One row to write, or (`value: None`) to delete.
+/// A write or a deletion of one row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The column.
     pub column: Column,
-    /// The row's key.
     pub key: Bytes,
     /// The row, or `None` to delete it.
     pub value: Option<Bytes>,
 }
 
-/// Rows of each column, at its place in [`Column::ALL`].
+/// The rows of each column, indexed as in [`Column::ALL`].
 type Rows<V> = [BTreeMap<Bytes, V>; Column::ALL.len()];
 
 /// The reference store: sorted maps in memory.
@@ -287,7 +269,7 @@ impl Memory {
     /// Applies changes in order.
     pub fn apply(&mut self, changes: impl IntoIterator<Item = Change>) {
         for Change { column, key, value } in changes {
-            let rows = &mut self.rows[column.place()];
+            let rows = &mut self.rows[column.index()];
             match value {
                 Some(value) => rows.insert(key, value),
                 None => rows.remove(&key),
@@ -298,7 +280,7 @@ impl Memory {
 
 impl Read for Memory {
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        Ok(self.rows[column.place()].get(key).cloned())
+        Ok(self.rows[column.index()].get(key).cloned())
     }
 
     fn scan(
@@ -311,7 +293,7 @@ impl Read for Memory {
         if range.is_empty() {
             return Ok(());
         }
-        let rows = &self.rows[column.place()];
+        let rows = &self.rows[column.index()];
         let mut found = rows.range::<Bytes, _>((range.start.as_ref(), range.end.as_ref()));
         loop {
             let next = match direction {
@@ -326,25 +308,24 @@ impl Read for Memory {
     }
 }
 
-/// Changes laid over a store: reads see them, and each row is handed on once, as last written.
+/// Pending changes on top of a store. Reads see the changes, and only the last change to each row is kept.
 #[derive(Debug)]
 pub struct Overlay<R> {
-    below: R,
+    base: R,
     changed: Rows<Option<Bytes>>,
 }
 
 impl<R: Read> Overlay<R> {
-    /// No changes yet over `below`.
-    pub fn new(below: R) -> Self {
+    /// Creates an overlay with no changes on top of `base`.
+    pub fn new(base: R) -> Self {
         Self {
-            below,
+            base,
             changed: Rows::default(),
         }
     }
 
-    /// Adds one change.
     pub fn change(&mut self, change: Change) {
-        self.changed[change.column.place()].insert(change.key, change.value);
+        self.changed[change.column.index()].insert(change.key, change.value);
     }
 
     /// Adds changes in order.
@@ -354,17 +335,17 @@ impl<R: Read> Overlay<R> {
         }
     }
 
-    /// Forgets all changes.
+    /// Discards all changes.
     pub fn clear(&mut self) {
         self.changed = Rows::default();
     }
 
-    /// The store below.
-    pub fn below(&self) -> &R {
-        &self.below
+    /// Returns the underlying store.
+    pub fn base(&self) -> &R {
+        &self.base
     }
 
-    /// All changes, each row once, in the order of columns and keys.
+    /// Returns all changes, at most one per row, ordered by column and key.
     pub fn into_changes(self) -> Vec<Change> {
         let mut changes = Vec::with_capacity(self.changed_rows());
         let columns = Column::ALL.into_iter().zip(self.changed);
@@ -375,7 +356,6 @@ impl<R: Read> Overlay<R> {
         changes
     }
 
-    /// Number of rows changed.
     pub fn changed_rows(&self) -> usize {
         self.changed.iter().map(BTreeMap::len).sum()
     }
@@ -383,9 +363,9 @@ impl<R: Read> Overlay<R> {
 
 impl<R: Read> Read for Overlay<R> {
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        match self.changed[column.place()].get(key) {
+        match self.changed[column.index()].get(key) {
             Some(value) => Ok(value.clone()),
-            None => self.below.get(column, key),
+            None => self.base.get(column, key),
         }
     }
 
@@ -396,9 +376,9 @@ impl<R: Read> Read for Overlay<R> {
         direction: Direction,
         visit: &mut Visit<'_>,
     ) -> Result<(), StoreError> {
-        let changed = &self.changed[column.place()];
+        let changed = &self.changed[column.index()];
         if changed.is_empty() || range.is_empty() {
-            return self.below.scan(column, range, direction, visit);
+            return self.base.scan(column, range, direction, visit);
         }
         let bounds = (range.start.as_ref(), range.end.as_ref());
         let mut above = changed.range::<Bytes, _>(bounds);
@@ -412,7 +392,7 @@ impl<R: Read> Read for Overlay<R> {
             Direction::Forward => above < below,
             Direction::Backward => above > below,
         };
-        self.below.scan(column, range, direction, &mut |key, value| {
+        self.base.scan(column, range, direction, &mut |key, value| {
             while let Some((above_key, above_value)) = next {
                 if !comes_first(above_key, key) {
                     break;
@@ -425,7 +405,7 @@ impl<R: Read> Read for Overlay<R> {
                     return ControlFlow::Break(());
                 }
             }
-            let shown = match next {
+            let flow = match next {
                 Some((above_key, above_value)) if above_key == key => {
                     next = advance();
                     match above_value {
@@ -435,8 +415,8 @@ impl<R: Read> Read for Overlay<R> {
                 }
                 _ => visit(key, value),
             };
-            ended = shown.is_break();
-            shown
+            ended = flow.is_break();
+            flow
         })?;
         while let (false, Some((key, value))) = (ended, next) {
             next = advance();

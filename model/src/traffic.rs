@@ -5,11 +5,11 @@ use serde::{Deserialize, Serialize};
 /// A vendor's traffic limits and usage. The default is a vendor without limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrafficReport {
-    /// Bytes per second that the vendor sends at most.
+    /// The maximum bytes per second that the vendor sends.
     pub upload_rate: Option<u64>,
-    /// Bytes per second that the vendor receives at most.
+    /// The maximum bytes per second that the vendor receives.
     pub download_rate: Option<u64>,
-    /// Bytes that the vendor sends and receives in a calendar month at most.
+    /// The maximum bytes that the vendor sends and receives in a calendar month.
     pub monthly_limit: Option<u64>,
     /// Bytes sent in this calendar month.
     pub sent_bytes: u64,
@@ -30,7 +30,7 @@ pub enum TrafficState {
     Normal,
     /// It takes no new data, and is the last choice for reads and as a source of repair.
     NearLimit,
-    /// It refuses client reads. The rest of its traffic is reserved for audits and urgent repair.
+    /// It rejects client reads. The rest of its traffic is reserved for audits and urgent repair.
     AtLimit,
     /// The reserve is used too. Only heartbeats, audits and proofs continue.
     Exhausted,

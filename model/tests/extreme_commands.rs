@@ -21,7 +21,7 @@ use ullage_model::decide::decide;
 use ullage_model::fat::rows::InlineRow;
 use ullage_model::ids::ClusterId;
 use ullage_model::reply::Reply;
-use ullage_model::step::At;
+use ullage_model::step::LogPosition;
 
 /// Commands of one case.
 const COMMANDS: usize = 60;
@@ -319,7 +319,7 @@ proptest! {
         for number in 0..COMMANDS {
             let Ok(command) = Command::deserialize(&mut draw) else { continue };
             drawn += 1;
-            let at = At {
+            let at = LogPosition {
                 // An index that is near its end must not be trouble either; it never goes back.
                 index: world.index + 1 + number as u64,
                 cluster_time: ullage_model::fat::query::cluster_time(&world.rows).unwrap(),

@@ -1,16 +1,17 @@
 //! Checks whether gateways can connect to a vendor at an address that it has not registered yet.
 //!
-//! A registered address that does not work attracts writes and raises an alarm, so a vendor that does not know whether it
-//! is reachable has its candidates checked first. The gateways run the same check as for registered addresses
-//! ([`super::reachability`]): the other end must present the vendor's certificate. The vendor learns only whether that
-//! succeeded, so it cannot use the gateways to find out what else listens on their network.
+//! A registered address that does not work attracts writes and raises an alarm, so a vendor that does not
+//! know whether it is reachable has its candidates checked first. The gateways run the same check as for
+//! registered addresses ([`super::reachability`]): the other end must present the vendor's certificate. The
+//! vendor learns only whether that succeeded, so it cannot use the gateways to find out what else listens on
+//! their network.
 
 use serde::{Deserialize, Serialize};
 use ullage_model::ids::VendorId;
 
-/// The most addresses in one check.
+/// The maximum number of addresses in one check.
 pub const ADDRESSES_PER_CHECK: usize = 2;
-/// The most checks that a gateway is given at once.
+/// The maximum number of checks that a gateway is given at once.
 pub const CHECKS_PER_ROUND: usize = 128;
 
 /// The IP address from which a vendor's connection reached a metadata node.
@@ -32,11 +33,8 @@ pub struct AddressCheck {
 /// Which gateways could connect to an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReachedBy {
-    /// None.
     NoGateway,
-    /// Some, but not all.
     SomeGateways,
-    /// All.
     AllGateways,
 }
 

@@ -1,15 +1,15 @@
-//! What a vendor agent and the metadata service say to each other: registration, heartbeats with commands in
-//! the replies, and the judgement of copies whose lease has closed.
+//! The messages between a vendor agent and the metadata service: registration, heartbeats whose replies carry
+//! commands, and the evaluation of copies whose lease has closed.
 
 mod level4;
 mod level5;
 
-use crate::audit::{AuditAnswer, AuditOrder};
+use crate::audit::{AuditOrder, AuditResponse};
 use crate::disks::DiskReport;
-use crate::line::LineReport;
+use crate::link::LinkReport;
 use crate::outbound::GatewayPorts;
+use crate::repair::{OffloadRequest, QuarantineUsage, ScrubState, SendOrder, SendResult, ShutdownApproval};
 use crate::scrub::{ScrubOrders, ScrubReport};
-use crate::upkeep::{Leave, Quarantined, Relief, ScrubState, SendOrder, Sent};
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::codec::{extends, follows, versioned};
@@ -17,102 +17,95 @@ use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::query::ClosedLeases;
 use ullage_model::fat::rows::DeviceReport;
 use ullage_model::health::Finding;
-use ullage_model::ids::{ChunkId, ClusterId, CopyId, Digest, Epoch, LeaseId, Life, VendorId};
+use ullage_model::ids::{ChunkId, ClusterId, ClusterIncarnation, CopyId, Digest, Epoch, LeaseId, VendorId};
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_model::traffic::TrafficReport;
 
 pub use level4::{Heartbeat4, HeartbeatReply4};
 pub use level5::{Heartbeat5, HeartbeatReply5};
 
-/// What an agent learns when it registers.
+/// The reply to an agent's registration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegisterReply {
-    /// Its id.
     pub vendor: VendorId,
-    /// The cluster. An agent whose data directory names another one stops.
+    /// An agent stops if its data directory belongs to a different cluster.
     pub cluster: ClusterId,
-    /// The epoch.
     pub epoch: Epoch,
 }
 
-/// What became of a command.
+/// The outcome of a command from the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CommandOutcome {
-    /// The close of `lease` is persisted, its copies are judged, and those not kept are erased, durably.
-    LeaseClosed {
-        /// The lease.
-        lease: LeaseId,
-    },
-    /// The copies are erased, durably (or were not there).
+    /// The vendor has persisted the close of `lease`, has had its copies evaluated, and has durably deleted
+    /// those that are not kept.
+    LeaseClosed { lease: LeaseId },
+    /// The copies are durably deleted, or did not exist.
     Erased {
-        /// The copies.
         copies: Vec<CopyId>,
-        /// Signature over [`ERASED_CONTEXT`] and `codec::encode(&ErasedList)`.
+        /// The signature over [`DELETION_CONTEXT`] and `codec::encode(&DeletedCopies)`.
         signature: Signature,
     },
 }
 
-/// What an erasure receipt's signature covers.
+/// The data that a deletion receipt's signature covers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ErasedList {
-    /// The cluster.
+pub struct DeletedCopies {
     pub cluster: ClusterId,
     /// The signer.
     pub vendor: VendorId,
-    /// The copies that are gone.
+    /// The deleted copies.
     pub copies: Vec<CopyId>,
 }
 
-/// Prefix of what an erasure receipt's signature covers.
-pub const ERASED_CONTEXT: &[u8] = b"ullage erased v1\0";
+/// The signing context that prefixes the signed data of a deletion receipt.
+pub const DELETION_CONTEXT: &[u8] = b"ullage erased v1\0";
 
-/// An agent's regular report.
+/// An agent's periodic report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
-    /// Who reports.
     pub vendor: VendorId,
-    /// Its devices now.
+    /// The current state of its devices.
     pub devices: Vec<DeviceReport>,
     /// Bytes of chunks being received or waiting to be written.
     pub in_flight_bytes: u64,
-    /// Outcomes of commands since the last answered heartbeat.
+    /// The outcomes of commands since the last acknowledged heartbeat.
     pub outcomes: Vec<CommandOutcome>,
-    /// Copies found damaged since the last answered heartbeat.
+    /// Copies found damaged since the last acknowledged heartbeat.
     pub damaged: Vec<DamagedCopy>,
-    /// Copies reported lost before that are here again, every byte of them verified, since the last answered
-    /// heartbeat.
+    /// Copies that were reported lost, but have reappeared and been fully verified since the last
+    /// acknowledged heartbeat.
     pub found: Vec<CopyId>,
-    /// Revision of the [`Directory`] that the agent has; 0 if it has none.
+    /// The revision of the agent's [`Directory`], or 0 if it has none.
     pub directory: u64,
-    /// What became of orders to send copies, since the last answered heartbeat.
-    pub sent: Vec<Sent>,
-    /// Its call for relief, for as long as it wants any.
-    pub relief: Option<Relief>,
-    /// How its scrubber gets on.
+    /// The results of send orders since the last acknowledged heartbeat.
+    pub sent: Vec<SendResult>,
+    /// Its offload request, repeated for as long as it needs one.
+    pub relief: Option<OffloadRequest>,
+    /// The progress of its scrubber.
     pub scrub: ScrubState,
-    /// The release that it is of, as `ullage --version` has it.
+    /// Its software release, as printed by `ullage --version`.
     pub release: String,
-    /// It was told to end, and asks whether it may: see [`HeartbeatReply::leave`].
+    /// The agent has received SIGTERM and requests approval to shut down: see [`HeartbeatReply::leave`].
     pub leaving: bool,
-    /// Copies of earlier epochs that it keeps and the FAT does not name.
-    pub quarantined: Quarantined,
-    /// The life of the metadata that it obeys.
-    pub life: Option<Life>,
-    /// Answers to [`HeartbeatReply::audits`], until a report that carried them was answered. `None` of vendors that know no
-    /// audits.
-    pub audits: Option<Vec<AuditAnswer>>,
-    /// The file systems below its devices. Empty before format level 7.
+    /// Copies from earlier epochs that it stores but the FAT does not list.
+    pub quarantined: QuarantineUsage,
+    /// The incarnation of the metadata that it follows.
+    pub life: Option<ClusterIncarnation>,
+    /// Responses to [`HeartbeatReply::audits`], repeated until a heartbeat that carries them is acknowledged.
+    /// `None` from vendors that do not support audits.
+    pub audits: Option<Vec<AuditResponse>>,
+    /// The file systems that its devices are on. Empty before format level 7.
     pub disks: DiskReport,
     /// Its urgent scrubs. Empty before format level 7.
     pub scrubs: ScrubReport,
     /// Its owner's traffic limits, and its usage. Empty before format level 7.
     pub traffic: TrafficReport,
-    /// Its network line, and the progress of its moves. Empty before format level 7.
-    pub line: LineReport,
+    /// The state of its network link, and the progress of its moves. Empty before format level 7.
+    pub line: LinkReport,
 }
 
 impl Heartbeat {
-    /// A heartbeat that reports nothing but `devices`.
+    /// Creates a heartbeat that reports only `devices`.
     #[must_use]
     pub fn new(vendor: VendorId, devices: Vec<DeviceReport>) -> Self {
         Self {
@@ -128,13 +121,13 @@ impl Heartbeat {
             scrub: ScrubState::default(),
             release: String::new(),
             leaving: false,
-            quarantined: Quarantined::default(),
+            quarantined: QuarantineUsage::default(),
             life: None,
             audits: None,
             disks: DiskReport::default(),
             scrubs: ScrubReport::default(),
             traffic: TrafficReport::default(),
-            line: LineReport::default(),
+            line: LinkReport::default(),
         }
     }
 }
@@ -142,44 +135,27 @@ impl Heartbeat {
 /// [`Heartbeat`] at format level 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat3 {
-    /// See [`Heartbeat::vendor`].
     pub vendor: VendorId,
-    /// See [`Heartbeat::devices`].
     pub devices: Vec<DeviceReport>,
-    /// See [`Heartbeat::in_flight_bytes`].
     pub in_flight_bytes: u64,
-    /// See [`Heartbeat::outcomes`].
     pub outcomes: Vec<CommandOutcome>,
-    /// See [`Heartbeat::damaged`].
     pub damaged: Vec<DamagedCopy>,
-    /// See [`Heartbeat::found`].
     pub found: Vec<CopyId>,
-    /// See [`Heartbeat::directory`].
     pub directory: u64,
-    /// See [`Heartbeat::sent`].
-    pub sent: Vec<Sent>,
-    /// See [`Heartbeat::relief`].
-    pub relief: Option<Relief>,
-    /// See [`Heartbeat::scrub`].
+    pub sent: Vec<SendResult>,
+    pub relief: Option<OffloadRequest>,
     pub scrub: ScrubState,
 }
 
 /// [`Heartbeat`] at format level 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat1 {
-    /// See [`Heartbeat::vendor`].
     pub vendor: VendorId,
-    /// See [`Heartbeat::devices`].
     pub devices: Vec<DeviceReport>,
-    /// See [`Heartbeat::in_flight_bytes`].
     pub in_flight_bytes: u64,
-    /// See [`Heartbeat::outcomes`].
     pub outcomes: Vec<CommandOutcome>,
-    /// See [`Heartbeat::damaged`].
     pub damaged: Vec<DamagedCopy>,
-    /// See [`Heartbeat::found`].
     pub found: Vec<CopyId>,
-    /// See [`Heartbeat::directory`].
     pub directory: u64,
 }
 
@@ -189,13 +165,13 @@ extends!(Heartbeat1 {
 follows!(Heartbeat3 after Heartbeat1, level 3);
 extends!(Heartbeat3 {
     vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, relief, scrub
-} by Heartbeat4 { release: String::new(), leaving: false, quarantined: Quarantined::default(), life: None });
+} by Heartbeat4 { release: String::new(), leaving: false, quarantined: QuarantineUsage::default(), life: None });
 follows!(Heartbeat4 after Heartbeat3, level 4);
 
-/// Where the other services are.
+/// The addresses of the other services.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Directory {
-    /// Differs when anything else here does; never 0.
+    /// Changes whenever another field does. It is never 0.
     pub revision: u64,
     /// The addresses of the vendors that this vendor may have to send chunks to, by id.
     pub vendors: Vec<(VendorId, String)>,
@@ -204,7 +180,7 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// The directory of these addresses, with its revision.
+    /// Creates a directory of these addresses and computes its revision.
     #[must_use]
     pub fn new(vendors: Vec<(VendorId, String)>, metad: Vec<String>) -> Self {
         let mut directory = Self {
@@ -219,133 +195,104 @@ impl Directory {
     }
 }
 
-/// What metad wants of the agent. Bounded by `limits::COPIES_PER_BATCH` copies in all; the rest follows.
+/// The leader's orders for the agent. A reply lists at most `limits::COPIES_PER_BATCH` copies in total, and
+/// later replies carry the rest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeartbeatReply {
-    /// The epoch: older words are refused.
+    /// Agents reject replies from an older epoch.
     pub epoch: Epoch,
-    /// The Raft term of the leader that answers.
+    /// The Raft term of the responding leader.
     pub term: u64,
-    /// Cluster time now. Agents extrapolate at most 10 s past it by their own monotonic clock.
+    /// The current cluster time. Agents extrapolate at most 10 s beyond it with their own monotonic clock.
     pub cluster_time: ClusterTime,
-    /// Keys whose grants are good.
+    /// The keys whose access tokens are valid.
     pub issuers: Vec<PublicKey>,
-    /// Vendors that were shut out: nothing is taken from them, whatever certificate they show.
+    /// Revoked vendors. The agent accepts nothing from them, whatever certificate they present.
     pub revoked: Vec<VendorId>,
-    /// Where the other services are, if the agent has told another revision.
+    /// The addresses of the other services, if the agent reported a different revision.
     pub directory: Option<Directory>,
     /// Which leases are closed.
     pub closed: ClosedLeases,
     /// Leases whose close this vendor has yet to confirm.
     pub close: Vec<LeaseId>,
-    /// Copies to erase.
+    /// Copies to delete.
     pub erase: Vec<CopyId>,
-    /// How soon to report again, in ms, if nothing happens before.
+    /// The time until the next heartbeat in ms, unless the agent has something to report sooner.
     pub interval_ms: u64,
-    /// The node that leads; 0 if it did not tell, as at format level 1. Two nodes may lead in one term, the greater
-    /// one after the lesser: openraft orders leaders by (term, node).
+    /// The leader's node id, or 0 if it is not reported, as at format level 1. Two nodes may lead in the same
+    /// term, the one with the greater id second, because openraft orders leaders by (term, node).
     pub leader: u64,
-    /// Copies to be sent to other vendors, at most `limits::SENDS_PER_REPLY`.
+    /// Copies to send to other vendors; at most `limits::SENDS_PER_REPLY`.
     pub send: Vec<SendOrder>,
-    /// Whether the vendor may end, if it asked. No answer to a question comes from nodes that do not know it.
-    pub leave: Option<Leave>,
-    /// Copies of earlier epochs than this may be erased when the metadata service says that the FAT does not name them.
+    /// Whether the vendor may shut down, if it requested approval. Nodes that do not support the request
+    /// return `None`.
+    pub leave: Option<ShutdownApproval>,
+    /// Copies from epochs before this one may be deleted once the metadata service confirms that the FAT does
+    /// not list them.
     pub quarantine_ends: Epoch,
-    /// When the life of the metadata was founded that this is a word of: see [`Life`].
+    /// When the leader's incarnation of the metadata was founded: see [`ClusterIncarnation`].
     pub founded: u64,
-    /// Copies that the vendor is to prove it has, at most `audit::ORDERS_MAX`. They come again until it has answered.
+    /// Copies that the vendor must prove it stores; at most `audit::ORDERS_MAX`. They are repeated until it
+    /// responds.
     pub audits: Vec<AuditOrder>,
-    /// Those of [`HeartbeatReply::erase`] whose erasure somebody wants to have signed: the vendor does not sign while a device that is
-    /// away has pieces of them.
+    /// The copies in [`HeartbeatReply::erase`] that need a signed deletion receipt. The vendor does not sign
+    /// while an offline device has pieces of them.
     pub receipts: Vec<CopyId>,
     /// Health findings about this vendor and its devices, for its own log.
     pub findings: Vec<Finding>,
-    /// Scrubs that the vendor is to run.
+    /// Scrubs that the vendor must run.
     pub scrubs: ScrubOrders,
     /// Where the gateways accept connections from vendors.
     pub gateways: GatewayPorts,
-    /// The chunks on their last copy that the vendor is to send or receive.
+    /// The chunks that the vendor must send or receive and that are down to their last copy.
     pub urgent: Vec<ChunkId>,
 }
 
 /// [`HeartbeatReply`] at format level 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeartbeatReply3 {
-    /// See [`HeartbeatReply::epoch`].
     pub epoch: Epoch,
-    /// See [`HeartbeatReply::term`].
     pub term: u64,
-    /// See [`HeartbeatReply::cluster_time`].
     pub cluster_time: ClusterTime,
-    /// See [`HeartbeatReply::issuers`].
     pub issuers: Vec<PublicKey>,
-    /// See [`HeartbeatReply::revoked`].
     pub revoked: Vec<VendorId>,
-    /// See [`HeartbeatReply::directory`].
     pub directory: Option<Directory>,
-    /// See [`HeartbeatReply::closed`].
     pub closed: ClosedLeases,
-    /// See [`HeartbeatReply::close`].
     pub close: Vec<LeaseId>,
-    /// See [`HeartbeatReply::erase`].
     pub erase: Vec<CopyId>,
-    /// See [`HeartbeatReply::interval_ms`].
     pub interval_ms: u64,
-    /// See [`HeartbeatReply::leader`].
     pub leader: u64,
-    /// See [`HeartbeatReply::send`].
     pub send: Vec<SendOrder>,
 }
 
 /// [`HeartbeatReply`] at format level 2.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeartbeatReply2 {
-    /// See [`HeartbeatReply::epoch`].
     pub epoch: Epoch,
-    /// See [`HeartbeatReply::term`].
     pub term: u64,
-    /// See [`HeartbeatReply::cluster_time`].
     pub cluster_time: ClusterTime,
-    /// See [`HeartbeatReply::issuers`].
     pub issuers: Vec<PublicKey>,
-    /// See [`HeartbeatReply::revoked`].
     pub revoked: Vec<VendorId>,
-    /// See [`HeartbeatReply::directory`].
     pub directory: Option<Directory>,
-    /// See [`HeartbeatReply::closed`].
     pub closed: ClosedLeases,
-    /// See [`HeartbeatReply::close`].
     pub close: Vec<LeaseId>,
-    /// See [`HeartbeatReply::erase`].
     pub erase: Vec<CopyId>,
-    /// See [`HeartbeatReply::interval_ms`].
     pub interval_ms: u64,
-    /// See [`HeartbeatReply::leader`].
     pub leader: u64,
 }
 
 /// [`HeartbeatReply`] at format level 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeartbeatReply1 {
-    /// See [`HeartbeatReply::epoch`].
     pub epoch: Epoch,
-    /// See [`HeartbeatReply::term`].
     pub term: u64,
-    /// See [`HeartbeatReply::cluster_time`].
     pub cluster_time: ClusterTime,
-    /// See [`HeartbeatReply::issuers`].
     pub issuers: Vec<PublicKey>,
-    /// See [`HeartbeatReply::revoked`].
     pub revoked: Vec<VendorId>,
-    /// See [`HeartbeatReply::directory`].
     pub directory: Option<Directory>,
-    /// See [`HeartbeatReply::closed`].
     pub closed: ClosedLeases,
-    /// See [`HeartbeatReply::close`].
     pub close: Vec<LeaseId>,
-    /// See [`HeartbeatReply::erase`].
     pub erase: Vec<CopyId>,
-    /// See [`HeartbeatReply::interval_ms`].
     pub interval_ms: u64,
 }
 
@@ -364,7 +311,7 @@ follows!(HeartbeatReply4 after HeartbeatReply3, level 4);
 
 versioned!(
     RegisterReply,
-    ErasedList,
+    DeletedCopies as "ErasedList",
     Directory,
     Heartbeat1 as "Heartbeat",
     HeartbeatReply1 as "HeartbeatReply",

@@ -1,44 +1,43 @@
-//! Audits: the leader names a copy and a place in it, and its vendor shows the stored bytes of that place.
+//! Audits: the leader specifies a copy and an offset in it, and the vendor returns the stored bytes around
+//! that offset.
 
 use serde::{Deserialize, Serialize};
 use ullage_model::digest_tree::Excerpt;
 use ullage_model::ids::CopyId;
 
-/// Most audits that a vendor is asked for at once, and most answers in one report.
+/// The maximum number of audits that a vendor is given at once, and of audit responses in one heartbeat.
 pub const ORDERS_MAX: usize = 4;
 
-/// Show the stored bytes around this one.
+/// An order to return the stored bytes around an offset in a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditOrder {
-    /// Names the audit: random, so that answers to those of earlier leaders are none to this one's.
+    /// Identifies the audit. It is random, so that a response to an earlier leader's audit cannot match one
+    /// of this leader's.
     pub nonce: u64,
-    /// The copy.
     pub copy: CopyId,
-    /// How many stored bytes it has.
+    /// The stored size of the copy.
     pub stored_bytes: u64,
-    /// Which of them.
+    /// The offset in the stored bytes.
     pub at: u64,
 }
 
-/// A vendor's answer.
+/// A vendor's response to an audit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AuditAnswer {
+pub struct AuditResponse {
     /// See [`AuditOrder::nonce`].
     pub nonce: u64,
-    /// The bytes, or why there are none.
-    pub result: Result<Excerpt, NotShown>,
+    /// The requested bytes, or the reason why the vendor cannot return them.
+    pub result: Result<Excerpt, AuditReadError>,
 }
 
-/// Why a vendor does not show what it is asked for.
+/// Why a vendor cannot return the bytes that an audit requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum NotShown {
-    /// It has no such copy.
-    #[error("the vendor has no such copy")]
+pub enum AuditReadError {
+    #[error("the vendor does not have the copy")]
     NotHere,
-    /// It has found the copy damaged.
-    #[error("the vendor has found the copy damaged")]
+    #[error("the vendor found the copy damaged")]
     Damaged,
-    /// It cannot look now: the device is away, or has yet to be read after a start.
-    #[error("the vendor cannot look now")]
+    /// The device is offline, or has not been scanned yet after a restart.
+    #[error("the vendor cannot read the copy at the moment")]
     NotNow,
 }

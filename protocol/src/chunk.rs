@@ -1,5 +1,6 @@
-//! What travels between gateway and vendor agents, and between vendor agents: chunk headers, grants,
-//! receipts, reads. Plain values and their signed forms; how they are carried is each service's business.
+//! The messages between gateways and vendor agents, and between vendor agents: chunk headers, access tokens,
+//! receipts and reads. This module defines only the values and their signed forms. Each service decides how
+//! to transport them.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -9,230 +10,229 @@ use ullage_model::limits::PIECES_MAX;
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_model::units::frames;
 
-/// What a grant allows its session to do at its vendor.
+/// The action that an access token allows its session to perform on its vendor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum GrantAction {
-    /// Store copies under `lease`, at most `bytes` of room in all.
+pub enum TokenAction {
+    /// Store copies under `lease`, using at most `bytes` of space in total.
     Write {
-        /// The provisional FAT whose room is used.
+        /// The provisional FAT whose space is used.
         lease: LeaseId,
-        /// Cap on the room of all copies stored under this lease at this vendor, in bytes.
+        /// The limit on the total space of all copies stored under this lease on this vendor, in bytes.
         bytes: u64,
-        /// The devices whose room is locked: pieces go to devices of this class only.
+        /// The device class whose space is leased. Pieces are written only to devices of this class.
         device_class: String,
     },
     /// Read any copy.
     Read,
 }
 
-/// What a metad node signs: one session, one vendor, one action, until a deadline.
+/// The part of an access token that a metadata node signs. It allows one session one action on one vendor
+/// until a deadline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GrantBody {
-    /// The cluster; a vendor of another one refuses.
+pub struct AccessTokenBody {
+    /// A vendor in a different cluster rejects the token.
     pub cluster: ClusterId,
-    /// The epoch; a vendor that knows a newer one refuses.
+    /// A vendor that knows a newer epoch rejects the token.
     pub epoch: Epoch,
-    /// Who may use it.
+    /// The session that may use the token.
     pub session: SessionId,
-    /// Whom it is made out to.
+    /// The vendor that the token is valid for.
     pub vendor: VendorId,
-    /// What it allows.
-    pub action: GrantAction,
-    /// Cluster time after which it is refused.
+    pub action: TokenAction,
+    /// The cluster time after which the token is rejected.
     pub deadline: ClusterTime,
 }
 
-/// A [`GrantBody`], encoded, with the signature of the metad node that issued it over exactly those bytes.
+/// An encoded [`AccessTokenBody`], with the issuing metadata node's signature over exactly those bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Grant {
-    /// `codec::encode(&GrantBody)`.
+pub struct AccessToken {
+    /// `codec::encode(&AccessTokenBody)`.
     pub body: Bytes,
-    /// Public half of the issuing metad's key; vendors accept keys they learned from metad only.
+    /// The public key of the issuing metadata node. Vendors accept only keys that they received from the
+    /// metadata service.
     pub issuer: PublicKey,
-    /// Over `body`, prefixed by [`GRANT_CONTEXT`].
+    /// The signature over [`ACCESS_TOKEN_CONTEXT`] followed by `body`.
     pub signature: Signature,
 }
 
-/// Prefix of what a grant's signature covers, so that no other signed message can pass for a grant.
-pub const GRANT_CONTEXT: &[u8] = b"ullage grant v1\0";
-/// Prefix of what a receipt batch's signature covers.
+/// The signing context of access tokens, which prevents any other signed message from being accepted as a
+/// token.
+pub const ACCESS_TOKEN_CONTEXT: &[u8] = b"ullage grant v1\0";
+/// The signing context of receipt batches.
 pub const RECEIPTS_CONTEXT: &[u8] = b"ullage receipts v1\0";
 
-/// One location still to be served: a vendor, the lease its copy is placed under, its grant.
+/// One remaining destination on a chunk's route.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hop {
-    /// The vendor that is to keep a copy.
+    /// The vendor that will store a copy.
     pub vendor: VendorId,
     /// The placement lease of that copy.
     pub lease: LeaseId,
-    /// Made out to that vendor, for that lease. A hop's own grant is taken off before it forwards.
-    pub grant: Grant,
+    /// The access token for that vendor and lease. A hop removes its own token before it forwards the chunk.
+    pub grant: AccessToken,
 }
 
-/// Travels in front of each chunk.
+/// The header that is sent before each chunk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChunkHeader {
-    /// Whose chunk it is: the session that sends it (vendors learn no users and no object names).
+    /// The session that sends the chunk. Vendors never learn users or object names.
     pub owner: SessionId,
-    /// The chunk.
     pub chunk: ChunkId,
-    /// The locations still to be served, the receiver first. A receiver takes its own entry off and
+    /// The remaining destinations, starting with the receiver. The receiver removes its own entry and
     /// forwards the rest.
     pub route: Vec<Hop>,
-    /// Least number of pieces per location (fewer only if the chunk has fewer frames).
+    /// The minimum number of pieces on each vendor. There are fewer only if the chunk has fewer frames.
     pub pieces: u32,
-    /// Plaintext length in bytes; `units::stored_bytes` of it follow.
+    /// The plaintext length in bytes. The header is followed by `units::stored_bytes` of this length.
     pub plaintext_bytes: u64,
     /// For tracing only.
     pub request_id: u64,
 }
 
-/// What follows a header: the stored bytes in order, then the digest of all of them, which ends the chunk.
+/// The stream that follows a header: the stored bytes in order, and then their digest, which ends the chunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ChunkPart {
     /// The next stored bytes, of any size.
     Data(Bytes),
-    /// BLAKE3 of all stored bytes; nothing follows.
+    /// The BLAKE3 digest of all stored bytes. Nothing follows it.
     End(Digest),
 }
 
-/// One piece as a device reported it durable.
+/// One piece that a device has reported as durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PieceReceipt {
-    /// The device that holds it.
     pub device: DeviceId,
-    /// First frame of the chunk in this piece.
+    /// The index in the chunk of the piece's first frame.
     pub first_frame: u32,
-    /// Frames in this piece.
     pub frames: u32,
 }
 
-/// A vendor's word that one copy is durable on its devices.
+/// A vendor's confirmation that one copy is durable on its devices.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Receipt {
-    /// The copy.
     pub copy: CopyId,
     /// BLAKE3 of the stored bytes as received.
     pub digest: Digest,
     /// Plaintext bytes of the chunk.
     pub plaintext_bytes: u64,
-    /// The pieces really cut, in order of their frames.
+    /// The pieces that were actually written, in frame order.
     pub pieces: Vec<PieceReceipt>,
 }
 
-/// Checks that `pieces` make up a chunk of `plaintext_bytes`, and that they are as many as was asked: at least `least`, or
-/// one for each frame. Answers their number.
+/// Checks that `pieces` cover a chunk of `plaintext_bytes`, and that there are at least `min_pieces` of them,
+/// or one per frame if the chunk has fewer frames. Returns the number of pieces.
 ///
 /// # Errors
-/// What is wrong, as in "the pieces …".
-pub fn check_pieces(pieces: &[PieceReceipt], plaintext_bytes: u64, least: u32) -> Result<u32, &'static str> {
+/// Returns a phrase that completes "the pieces …".
+pub fn check_pieces(
+    pieces: &[PieceReceipt],
+    plaintext_bytes: u64,
+    min_pieces: u32,
+) -> Result<u32, &'static str> {
     let frames = frames(plaintext_bytes);
     let count = u32::try_from(pieces.len()).unwrap_or(u32::MAX);
     if count > PIECES_MAX {
         return Err("are too many");
     }
-    if u64::from(count) < u64::from(least).min(frames).max(1) {
+    if u64::from(count) < u64::from(min_pieces).min(frames).max(1) {
         return Err("are too few");
     }
     let mut next = 0;
     for piece in pieces {
         if u64::from(piece.first_frame) != next || piece.frames == 0 {
-            return Err("do not follow each other");
+            return Err("are not contiguous");
         }
         next += u64::from(piece.frames);
     }
     if next != frames {
-        return Err("do not make up the chunk");
+        return Err("do not cover the chunk");
     }
     Ok(count)
 }
 
-/// What a vendor signs: the flat list of receipts of one fsync group for one session.
+/// The data that a vendor signs: the receipts of one fsync group for one session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReceiptList {
-    /// The cluster.
     pub cluster: ClusterId,
     /// The signer.
     pub vendor: VendorId,
-    /// The session whose copies these are.
+    /// The session that sent the copies.
     pub session: SessionId,
-    /// The receipts.
     pub receipts: Vec<Receipt>,
 }
 
-/// A [`ReceiptList`], encoded, with its vendor's signature over exactly those bytes. Shared by all uploads
-/// of one fsync group: clones are cheap, and a verifier may remember that it has checked one.
+/// An encoded [`ReceiptList`], with the vendor's signature over exactly those bytes. All uploads in one fsync
+/// group share it. Clones are cheap, and a verifier may cache the result of checking it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignedReceipts {
     /// `codec::encode(&ReceiptList)`.
     pub body: Bytes,
-    /// Over [`RECEIPTS_CONTEXT`] then `body`.
+    /// The signature over [`RECEIPTS_CONTEXT`] followed by `body`.
     pub signature: Signature,
 }
 
-/// Why a hop did not take a chunk, or did not deliver one.
+/// Why a vendor did not store or did not return a chunk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum ChunkRefusal {
-    /// The grant is missing, forged, of another vendor, session, epoch or cluster, or out of date.
-    #[error("grant refused: {0}")]
+pub enum ChunkRejection {
+    /// The access token is missing, forged or expired, or is for a different vendor, session, epoch or
+    /// cluster.
+    #[error("access token rejected: {0}")]
     Grant(String),
-    /// The lease is closed here.
+    /// The lease is closed on this vendor.
     #[error("{0} is closed")]
     LeaseClosed(LeaseId),
-    /// The header contradicts itself or a bound.
-    #[error("chunk header refused: {0}")]
+    /// The header is inconsistent or exceeds a limit.
+    #[error("chunk header rejected: {0}")]
     Header(String),
-    /// The bytes do not have the digest that followed them, or their number is wrong.
-    #[error("chunk bytes are not what their sender digested")]
+    /// The data does not match the digest that followed it, or has the wrong length.
+    #[error("chunk data does not match the sender's digest or length")]
     Damaged,
-    /// No device has room.
-    #[error("no device has room for {needed} bytes")]
+    /// No device has enough free space.
+    #[error("no device has {needed} bytes of free space")]
     Full {
-        /// Room asked for, in bytes.
+        /// The requested space in bytes.
         needed: u64,
     },
-    /// Fewer usable devices than pieces need, or devices failed.
+    /// There are too few usable devices for the pieces, or devices failed.
     #[error("devices failed: {0}")]
     Devices(String),
-    /// No such copy here.
-    #[error("{0} is not here")]
+    /// The vendor does not have the copy.
+    #[error("{0} was not found on this vendor")]
     NotFound(CopyId),
-    /// The copy is here but its bytes are damaged.
-    #[error("{0} is damaged here")]
+    /// The vendor has the copy, but its data is damaged.
+    #[error("{0} is damaged on this vendor")]
     CopyDamaged(CopyId),
-    /// Too much is in flight; try elsewhere or later.
+    /// Too much data is in flight. The caller should try another vendor or retry later.
     #[error("the vendor is overloaded")]
     Overloaded,
-    /// The agent is starting, stopping or not yet reconciled.
+    /// The agent is starting or stopping, or has not been reconciled yet.
     #[error("the vendor is not ready")]
     NotReady,
-    /// The sender stopped in the middle.
-    #[error("the chunk ended early")]
+    /// The sender stopped partway through the chunk.
+    #[error("the chunk transfer ended prematurely")]
     Cut,
     /// The transport failed.
-    #[error("link failed: {0}")]
+    #[error("network link failed: {0}")]
     Link(String),
 }
 
-/// What comes back up the chain for one chunk, as it arises: one outcome per hop, possibly after progress reports.
+/// A report that is streamed back along a chunk's chain. Each hop sends one outcome, possibly preceded by
+/// progress reports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HopReport {
-    /// `vendor` has signed; the batch names this chunk's copy (among others).
+    /// `vendor` has signed a batch of receipts that includes this chunk's copy.
     Stored {
-        /// The hop.
         vendor: VendorId,
-        /// Its signed receipts.
         receipts: SignedReceipts,
     },
-    /// `vendor` did not store its copy, or (for a link failure) could not be reached from `from`. Hops
-    /// behind it have not been served either unless they report themselves.
+    /// `vendor` did not store its copy or, after a link failure, could not be reached from `from`. Later hops
+    /// did not receive the chunk either, unless they send their own reports.
     Failed {
-        /// The hop that did not deliver.
+        /// The hop that failed.
         vendor: VendorId,
-        /// Who says so: a vendor, or `None` for the vendor itself.
+        /// The vendor that reports the failure, or `None` if `vendor` reports it itself.
         from: Option<VendorId>,
-        /// Why.
-        refusal: ChunkRefusal,
+        refusal: ChunkRejection,
     },
     /// `vendor` is still receiving the chunk. It sends this about once a second if more bytes have arrived, and only to callers
     /// of at least [`PROGRESS_LEVEL`]. The count is not signed and may be false.
@@ -258,63 +258,61 @@ impl HopReport {
     }
 }
 
-/// Asks a vendor for stored bytes of a copy.
+/// A request for stored bytes of a copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadRequest {
-    /// Whose read this is.
+    /// The session that is reading.
     pub session: SessionId,
-    /// A read grant made out to the vendor.
-    pub grant: Grant,
-    /// The copy.
+    /// An access token for reading from this vendor.
+    pub grant: AccessToken,
     pub copy: CopyId,
-    /// First frame wanted.
+    /// The first frame to read.
     pub first_frame: u32,
-    /// Number of frames wanted, at least 1.
+    /// The number of frames to read; at least 1.
     pub frames: u32,
     /// For tracing only.
     pub request_id: u64,
 }
 
-/// Asks an agent for its local FAT, copy by copy in the order of their names.
+/// A request for a page of an agent's local FAT, ordered by copy id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListCopiesRequest {
-    /// Copies after this one.
+    /// Only copies after this one.
     pub after: Option<CopyId>,
-    /// Most to answer, at most `limits::COPIES_PER_BATCH`.
+    /// The maximum number of copies to return; at most `limits::COPIES_PER_BATCH`.
     pub limit: usize,
 }
 
-/// A copy as its vendor's local FAT has it.
+/// A copy as recorded in its vendor's local FAT.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HeldCopy {
-    /// The copy.
+pub struct LocalFatCopy {
     pub copy: CopyId,
     /// Plaintext bytes of its chunk.
     pub plaintext_bytes: u64,
     /// The device of each piece.
     pub devices: Vec<DeviceId>,
-    /// Whether every piece is there.
+    /// Whether every piece is present.
     pub complete: bool,
 }
 
 /// A page of a local FAT.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListCopiesReply {
-    /// Copies that are not erased.
-    pub copies: Vec<HeldCopy>,
-    /// Where to go on, if there may be more.
+    /// The copies that have not been deleted.
+    pub copies: Vec<LocalFatCopy>,
+    /// Where to continue, if there may be more.
     pub next: Option<CopyId>,
-    /// The devices and their paths at the vendor.
+    /// The devices and their paths on the vendor.
     pub devices: Vec<(DeviceId, String)>,
 }
 
 ullage_model::codec::versioned!(
-    GrantBody,
-    Grant,
+    AccessTokenBody as "GrantBody",
+    AccessToken as "Grant",
     ChunkHeader,
     ReceiptList,
     SignedReceipts,
-    ChunkRefusal,
+    ChunkRejection as "ChunkRefusal",
     HopReport,
     ReadRequest,
     ListCopiesRequest,

@@ -1,4 +1,4 @@
-//! The file systems below vendors' devices, which their owners also use.
+//! The file systems that vendors' devices are on, which their owners also use.
 
 use serde::{Deserialize, Serialize};
 use ullage_model::ids::{DeviceId, VendorId};
@@ -13,10 +13,9 @@ pub struct FileSystemId {
     pub device: u64,
 }
 
-/// The file system below one device. Sizes are in bytes.
+/// The file system that one device is on. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceDisk {
-    /// The device.
     pub device: DeviceId,
     /// `None` if the vendor cannot identify it.
     pub file_system: Option<FileSystemId>,
@@ -42,7 +41,6 @@ pub struct DiskReport {
 /// The space of one device at its vendor's last heartbeat, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceSpace {
-    /// The device.
     pub device: DeviceId,
     /// What it stores plus `free`.
     pub capacity: u64,
@@ -54,7 +52,7 @@ pub struct DeviceSpace {
     pub keep_free: Option<u64>,
 }
 
-/// The space that vendors really have, as the leader knows it.
+/// The actual space of vendors, as known to the leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpaceReport {
     /// The devices of each vendor that has sent a heartbeat to this leader.

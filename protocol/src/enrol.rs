@@ -1,5 +1,6 @@
-//! How a vendor comes into the cluster: an operator's one-time join token, or the join key, which brings one; and
-//! enrolment, which turns a token (or the key of a vendor that is registered already) into a certificate.
+//! How a vendor joins the cluster. It first gets a one-time join token, either from an operator or in
+//! exchange for proof that it has the join key. Enrolment then exchanges the token, or the key of a vendor
+//! that is already registered, for a certificate.
 
 use crate::agent::RegisterReply;
 use bytes::Bytes;
@@ -8,34 +9,36 @@ use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::Digest;
 use ullage_model::signature::Signature;
 
-/// Life of an invitation when the operator names none, in ms of cluster time.
+/// The default TTL of an invitation, in ms of cluster time.
 pub const INVITE_MS_DEFAULT: u64 = 24 * 3_600_000;
-/// Life of an invitation that the join key brought, in ms of cluster time: it is used at once.
+/// The TTL of an invitation obtained with the join key, in ms of cluster time. It is short, because the
+/// vendor uses it immediately.
 pub const JOIN_MS: u64 = 60_000;
-/// Prefix of what an enrolment's signature covers.
+/// The signing context of enrolment requests.
 pub const ENROL_CONTEXT: &[u8] = b"ullage enrol v1\0";
 
-/// What an operator hands to a vendor's operator, once, as text: see [`JoinToken::to_text`].
+/// The one-time token that the cluster's operator gives to a vendor's operator, as text: see
+/// [`JoinToken::to_text`].
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
-    /// SHA-256 of the certificate of the cluster's authority: whom the vendor may trust.
+    /// The SHA-256 fingerprint of the cluster's CA certificate, which the vendor uses as its trust anchor.
     pub authority: [u8; 32],
     /// Addresses of the metadata service.
     pub metad: Vec<String>,
-    /// The secret: metad keeps its BLAKE3 digest only.
+    /// The metadata service stores only the BLAKE3 digest of this secret.
     pub secret: [u8; 32],
 }
 
-/// A vendor asks for a certificate.
+/// A vendor's request for a certificate.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EnrolRequest {
-    /// The secret of a join token; `None` when the key is registered already.
+    /// The secret of a join token, or `None` if the vendor's key is already registered.
     pub secret: Option<[u8; 32]>,
-    /// Who it is. Registered with the first enrolment.
+    /// The vendor's identity. The first enrolment registers it.
     pub register: RegisterRequest,
-    /// The TLS key to be certified, DER `SubjectPublicKeyInfo`.
+    /// The TLS key to certify, as a DER `SubjectPublicKeyInfo`.
     pub tls_key: Bytes,
-    /// By the vendor's registered key over [`ENROL_CONTEXT`], the authority's fingerprint (32 bytes) and
+    /// The signature by the vendor's registered key over [`ENROL_CONTEXT`], the CA fingerprint (32 bytes) and
     /// `tls_key`.
     pub signature: Signature,
 }
@@ -43,55 +46,56 @@ pub struct EnrolRequest {
 /// A certificate for a vendor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EnrolReply {
-    /// Who it is now.
+    /// The vendor's registration.
     pub registered: RegisterReply,
-    /// Its certificate, DER.
+    /// The vendor's certificate in DER format.
     pub certificate: Bytes,
-    /// The authority's certificate, DER.
+    /// The CA certificate in DER format.
     pub authority: Bytes,
-    /// Addresses of the metadata nodes as they are now.
+    /// The current addresses of the metadata nodes.
     pub metad: Vec<String>,
 }
 
-/// An operator invites a vendor.
+/// An operator's request to invite a vendor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InviteRequest {
-    /// How long the invitation lives, in ms of cluster time, at most `limits::INVITE_MS_MAX`.
+    /// The TTL of the invitation in ms of cluster time; at most `limits::INVITE_MS_MAX`.
     pub life_ms: u64,
 }
 
-/// The token.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InviteReply {
-    /// To be handed to the vendor's operator.
+    /// The token to give to the vendor's operator.
     pub token: JoinToken,
 }
 
-/// A vendor that holds the join key asks to be invited. Good on the connection that it goes by only.
+/// A request for an invitation from a vendor that has the join key. It is valid only on the connection that
+/// carries it.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinRequest {
-    /// `ullage_transport::join_key::JoinKey::proof_of_vendor`.
+    /// `ullage_transport::join_key::JoinKey::vendor_proof`.
     pub proof: [u8; 32],
 }
 
-/// An invitation for a vendor that holds the join key.
+/// An invitation for a vendor that has the join key.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinReply {
-    /// As an operator would hand it over; good for [`JOIN_MS`].
+    /// The same kind of token that an operator would hand out. It is valid for [`JOIN_MS`].
     pub token: JoinToken,
-    /// `ullage_transport::join_key::JoinKey::proof_of_metad` over `codec` bytes of `token`. Zeros between metadata nodes.
+    /// `ullage_transport::join_key::JoinKey::metad_proof` over the `codec` bytes of `token`. All zeros when
+    /// sent between metadata nodes.
     pub proof: [u8; 32],
 }
 
-/// Text that is no join token.
+/// The error for text that is not a valid join token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this is not a join token: copy it whole, from {TEXT_PREFIX:?} on")]
-pub struct NotAToken;
+#[error("this is not a join token: copy the whole token, including the {TEXT_PREFIX:?} prefix")]
+pub struct InvalidJoinToken;
 
 const TEXT_PREFIX: &str = "ullage-join-";
 
 impl JoinToken {
-    /// `ullage-join-` and the token in hexadecimal, followed by a checksum.
+    /// Formats the token as `ullage-join-`, followed by its encoding and a checksum in hexadecimal.
     #[must_use]
     pub fn to_text(&self) -> String {
         use std::fmt::Write;
@@ -99,33 +103,33 @@ impl JoinToken {
         let check = blake3::hash(&body);
         let mut text = TEXT_PREFIX.to_owned();
         for byte in body.iter().chain(&check.as_bytes()[..4]) {
-            // Writing to a string does not fail.
+            // Writing to a `String` cannot fail.
             let _ = write!(text, "{byte:02x}");
         }
         text
     }
 
-    /// The inverse of [`JoinToken::to_text`]; white space around it is no matter.
+    /// The inverse of [`JoinToken::to_text`]. Surrounding white space is ignored.
     ///
     /// # Errors
-    /// When it is not one, or was not copied whole.
-    pub fn from_text(text: &str) -> Result<Self, NotAToken> {
-        let digits = text.trim().strip_prefix(TEXT_PREFIX).ok_or(NotAToken)?;
+    /// Fails if the text is not a token or is incomplete.
+    pub fn from_text(text: &str) -> Result<Self, InvalidJoinToken> {
+        let digits = text.trim().strip_prefix(TEXT_PREFIX).ok_or(InvalidJoinToken)?;
         if !digits.len().is_multiple_of(2) || !digits.is_ascii() || digits.len() > 8192 {
-            return Err(NotAToken);
+            return Err(InvalidJoinToken);
         }
         let bytes = (0..digits.len())
             .step_by(2)
-            .map(|at| u8::from_str_radix(&digits[at..at + 2], 16).map_err(|_| NotAToken))
-            .collect::<Result<Vec<u8>, NotAToken>>()?;
-        let (body, check) = bytes.split_last_chunk::<4>().ok_or(NotAToken)?;
+            .map(|at| u8::from_str_radix(&digits[at..at + 2], 16).map_err(|_| InvalidJoinToken))
+            .collect::<Result<Vec<u8>, InvalidJoinToken>>()?;
+        let (body, check) = bytes.split_last_chunk::<4>().ok_or(InvalidJoinToken)?;
         if blake3::hash(body).as_bytes()[..4] != check[..] {
-            return Err(NotAToken);
+            return Err(InvalidJoinToken);
         }
-        ullage_model::codec::decode(body).map_err(|_| NotAToken)
+        ullage_model::codec::decode(body).map_err(|_| InvalidJoinToken)
     }
 
-    /// What the metadata service keeps of the secret.
+    /// Returns the digest of the secret, which is what the metadata service stores.
     #[must_use]
     pub fn digest_of(secret: &[u8; 32]) -> Digest {
         Digest::of(secret)
@@ -133,14 +137,14 @@ impl JoinToken {
 }
 
 impl EnrolRequest {
-    /// What the signature covers.
+    /// Returns the bytes that the signature covers.
     #[must_use]
-    pub fn signed_bytes(authority: &[u8; 32], tls_key: &[u8]) -> Vec<u8> {
-        [ENROL_CONTEXT, authority, tls_key].concat()
+    pub fn signed_bytes(ca_fingerprint: &[u8; 32], tls_key: &[u8]) -> Vec<u8> {
+        [ENROL_CONTEXT, ca_fingerprint, tls_key].concat()
     }
 }
 
-// Secrets stay out of logs.
+// These implementations keep secrets out of logs.
 impl std::fmt::Debug for JoinToken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("JoinToken")
@@ -190,7 +194,7 @@ mod tests {
     use super::JoinToken;
 
     #[test]
-    fn a_token_survives_its_text_and_a_damaged_one_is_refused() {
+    fn token_round_trips_and_damaged_text_is_rejected() {
         let token = JoinToken {
             authority: [1; 32],
             metad: vec!["a:9310".to_owned(), "b:9310".to_owned()],

@@ -1,11 +1,13 @@
-//! Sealing and opening of frames: AES-256-GCM under a key that belongs to one blob. No keys of others, no
-//! network.
+//! Frame encryption and decryption: AES-256-GCM with a key that belongs to one blob. This module handles no
+//! other keys and does no network I/O.
 //!
 //! A frame is up to 32 KiB of plaintext followed by its 16-byte tag. The nonce is the frame's index in its
-//! *blob* as a 96-bit big-endian number (chunk n starts at n × frames per chunk), never repeated because the key
-//! is fresh per blob and a blob is sealed once. The associated data are 25 bytes: the blob's id (16), the frame
-//! index (8, big-endian) and 1 for the blob's last frame, 0 for others. So a frame opens only as that frame of
-//! that blob, and a blob cut at a frame's end does not pass for a whole one.
+//! *blob* as a 96-bit big-endian number (chunk n starts at n × frames per chunk). A nonce is never reused,
+//! because each blob has a fresh key and is encrypted only once.
+//!
+//! The associated data is 25 bytes: the blob's id (16), the frame index (8, big-endian), and 1 for the blob's
+//! last frame or 0 for any other. A frame therefore decrypts only at its own position in its own blob, and a
+//! blob that is truncated at a frame boundary is detected.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use std::fmt;
@@ -13,57 +15,53 @@ use ullage_model::ids::BlobId;
 use ullage_model::limits::{FRAME_BYTES, FRAME_TAG_BYTES};
 use ullage_model::units::frames;
 
-/// Plaintext bytes of a whole frame.
+/// The plaintext size of a full frame.
 #[expect(clippy::cast_possible_truncation, reason = "32 KiB")]
 pub const FRAME: usize = FRAME_BYTES as usize;
-/// Bytes of a frame's tag.
+/// The size of a frame's tag.
 #[expect(clippy::cast_possible_truncation, reason = "16")]
 pub const TAG: usize = FRAME_TAG_BYTES as usize;
-/// Stored bytes of a whole frame.
+/// The stored size of a full frame.
 pub const STORED_FRAME: usize = FRAME + TAG;
 const AAD_BYTES: usize = 25;
 
-/// Why a frame did not open or could not be sealed.
+/// Why a frame could not be decrypted or encrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CryptError {
-    /// The frame is not that frame of that blob, or was changed.
-    #[error("frame {frame} of {blob} does not verify")]
+    /// The frame was modified, or belongs to a different position or blob.
+    #[error("frame {frame} of {blob} failed authentication")]
     Damaged {
-        /// The blob it should belong to.
+        /// The blob that the frame should belong to.
         blob: BlobId,
-        /// Its index in the blob.
+        /// The frame's index in the blob.
         frame: u64,
     },
-    /// The cipher refused a length it should know.
-    #[error("frame {frame} of {blob} has an impossible length")]
-    Length {
-        /// The blob.
-        blob: BlobId,
-        /// Its index.
-        frame: u64,
-    },
+    /// The frame's length is invalid for the cipher.
+    #[error("frame {frame} of {blob} has an invalid length")]
+    Length { blob: BlobId, frame: u64 },
 }
 
-/// Which frame of a blob.
+/// The position of a frame in its blob.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FrameName {
-    /// Index in the blob, from 0.
+pub struct FramePosition {
+    /// The index in the blob, counted from 0.
     pub index: u64,
-    /// Whether it is the blob's last.
+    /// Whether this is the blob's last frame.
     pub last: bool,
 }
 
-/// Frame `frame_in_chunk` of chunk `index` of a blob of `blob_bytes`, as it is named in the whole blob.
+/// Returns the position in the whole blob of frame `frame_in_chunk` of chunk `index`, for a blob of
+/// `blob_bytes`.
 #[must_use]
-pub fn frame_name(index: u32, frame_in_chunk: u64, chunk_bytes: u64, blob_bytes: u64) -> FrameName {
+pub fn frame_position(index: u32, frame_in_chunk: u64, chunk_bytes: u64, blob_bytes: u64) -> FramePosition {
     let frame = u64::from(index) * frames(chunk_bytes) + frame_in_chunk;
-    FrameName {
+    FramePosition {
         index: frame,
         last: frame + 1 == frames(blob_bytes),
     }
 }
 
-/// A blob's key at work.
+/// A blob's data key, ready to encrypt and decrypt its frames.
 pub struct BlobKey {
     blob: BlobId,
     key: LessSafeKey,
@@ -76,7 +74,6 @@ impl fmt::Debug for BlobKey {
 }
 
 impl BlobKey {
-    /// The key of `blob`.
     #[must_use]
     pub fn new(blob: BlobId, key: &[u8; KEY_BYTES]) -> Self {
         Self {
@@ -85,49 +82,49 @@ impl BlobKey {
         }
     }
 
-    /// The blob it belongs to.
     #[must_use]
     pub fn blob(&self) -> BlobId {
         self.blob
     }
 
-    /// Seals `frame` in place and answers its tag.
+    /// Encrypts `frame` in place and returns its tag.
     ///
     /// # Errors
-    /// When the frame is longer than a frame may be.
-    pub fn seal(&self, name: FrameName, frame: &mut [u8]) -> Result<[u8; TAG], CryptError> {
-        let refused = CryptError::Length {
+    /// Fails if the frame exceeds the maximum frame size.
+    pub fn seal(&self, position: FramePosition, frame: &mut [u8]) -> Result<[u8; TAG], CryptError> {
+        let invalid_length = CryptError::Length {
             blob: self.blob,
-            frame: name.index,
+            frame: position.index,
         };
         if frame.len() > FRAME {
-            return Err(refused);
+            return Err(invalid_length);
         }
-        let aad = Aad::from(self.associated_data(name));
+        let aad = Aad::from(self.associated_data(position));
         let tag = self
             .key
-            .seal_in_place_separate_tag(nonce(name.index), aad, frame)
-            .map_err(|_| refused)?;
-        tag.as_ref().try_into().map_err(|_| refused)
+            .seal_in_place_separate_tag(nonce(position.index), aad, frame)
+            .map_err(|_| invalid_length)?;
+        tag.as_ref().try_into().map_err(|_| invalid_length)
     }
 
-    /// Opens `stored` (a frame with its tag) into `plain`, which is as long as the frame without its tag.
+    /// Decrypts `stored`, a frame with its tag, into `plain`, which must have the frame's length without the
+    /// tag.
     ///
     /// # Errors
-    /// When it is not that frame of this blob. `plain` holds nothing then.
-    pub fn open(&self, name: FrameName, stored: &[u8], plain: &mut [u8]) -> Result<(), CryptError> {
+    /// Fails if the data is not that frame of this blob. `plain` then contains no plaintext.
+    pub fn open(&self, position: FramePosition, stored: &[u8], plain: &mut [u8]) -> Result<(), CryptError> {
         let damaged = CryptError::Damaged {
             blob: self.blob,
-            frame: name.index,
+            frame: position.index,
         };
         if stored.len() != plain.len() + TAG {
             return Err(damaged);
         }
         let (ciphertext, tag) = stored.split_at(plain.len());
-        let aad = Aad::from(self.associated_data(name));
+        let aad = Aad::from(self.associated_data(position));
         let opened = self
             .key
-            .open_separate_gather(nonce(name.index), aad, ciphertext, tag, plain);
+            .open_separate_gather(nonce(position.index), aad, ciphertext, tag, plain);
         if opened.is_err() {
             plain.fill(0);
             return Err(damaged);
@@ -135,11 +132,11 @@ impl BlobKey {
         Ok(())
     }
 
-    fn associated_data(&self, name: FrameName) -> [u8; AAD_BYTES] {
+    fn associated_data(&self, position: FramePosition) -> [u8; AAD_BYTES] {
         let mut bytes = [0; AAD_BYTES];
         bytes[..16].copy_from_slice(&self.blob.to_bytes());
-        bytes[16..24].copy_from_slice(&name.index.to_be_bytes());
-        bytes[24] = u8::from(name.last);
+        bytes[16..24].copy_from_slice(&position.index.to_be_bytes());
+        bytes[24] = u8::from(position.last);
         bytes
     }
 }
@@ -150,21 +147,21 @@ fn nonce(frame: u64) -> Nonce {
     Nonce::assume_unique_for_key(bytes)
 }
 
-/// Bytes of a KEK and of a data key.
+/// The size of a KEK and of a data key.
 pub const KEY_BYTES: usize = 32;
-/// An AES-256-GCM key of 32 bytes.
+/// Creates an AES-256-GCM key.
 #[must_use]
 pub fn gcm_key(key: &[u8; KEY_BYTES]) -> LessSafeKey {
     match UnboundKey::new(&AES_256_GCM, key) {
         Ok(key) => LessSafeKey::new(key),
-        // The length is right by its type, and nothing else is checked.
-        Err(_) => panic!("AES-256 refused a key of {KEY_BYTES} bytes"),
+        // The type guarantees the length, which is the only thing that is checked.
+        Err(_) => panic!("AES-256 rejected a key of {KEY_BYTES} bytes"),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{BlobKey, FrameName, TAG};
+    use super::{BlobKey, FramePosition, TAG};
     use ullage_model::ids::{BlobId, SessionId};
 
     fn key(counter: u64) -> BlobKey {
@@ -172,13 +169,13 @@ mod tests {
         BlobKey::new(BlobId { session, counter }, &[3; 32])
     }
 
-    fn name(index: u64, last: bool) -> FrameName {
-        FrameName { index, last }
+    fn name(index: u64, last: bool) -> FramePosition {
+        FramePosition { index, last }
     }
 
     fn check(
-        sealed_as: FrameName,
-        opened_as: FrameName,
+        sealed_as: FramePosition,
+        opened_as: FramePosition,
         by: &BlobKey,
         change: impl Fn(&mut Vec<u8>),
     ) -> bool {
@@ -193,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_opens_as_itself_and_as_nothing_else() {
+    fn frame_decrypts_only_at_its_own_position_in_its_own_blob() {
         let same = |_: &mut Vec<u8>| {};
         assert!(check(name(0, true), name(0, true), &key(1), same));
         assert!(
@@ -211,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn any_changed_or_missing_byte_is_noticed() {
+    fn detects_any_changed_or_missing_byte() {
         for at in 0..14 + TAG {
             assert!(
                 !check(name(4, false), name(4, false), &key(1), |stored| stored[at] ^=

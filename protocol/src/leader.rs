@@ -1,23 +1,30 @@
-//! How a client of the metadata service finds the node that answers: which address is called, what follows a
-//! call that did not bring an answer, and when to give up. Pure code: time and randomness come as arguments, the
-//! calls themselves are the caller's.
+//! Leader discovery and retries for clients of the metadata service: which address to call, what to do after
+//! a failed call, and when to stop. This is pure code. Time and randomness are passed in as arguments, and
+//! the caller makes the actual calls.
 //!
-//! Any node may be called. One that follows answers questions itself and forwards the rest, so a client works
-//! with any address; it is quickest with the leader's, which it learns from [`Addresses::learn`].
+//! Any node may be called. A follower serves queries itself and forwards everything else, so a client works
+//! with any address. The leader's address is the fastest, and the client learns it through
+//! [`MetadAddresses::learn`].
+//!
+//! After a failure, the client immediately tries the leader that the response named, or else the next
+//! address. When every address has failed, it backs off exponentially with jitter, until its timeout expires.
+//! The [`RetryPolicy`] of a route determines whether a call with an unknown outcome is retried. If any
+//! attempt may have taken effect, the final error is always `MetadError::Unknown`, so that the caller never
+//! assumes that nothing happened.
 //!
 //! ```text
-//! let mut attempts = Attempts::new(Repeat::of(path), patience_ms);
+//! let mut attempts = Attempts::new(RetryPolicy::of(path), timeout_ms);
 //! let mut next = attempts.first(&addresses);
 //! loop {
 //!     match next {
-//!         Next::Call { address, after_ms, within_ms } => {
-//!             // sleep after_ms, call address within within_ms
+//!         NextAttempt::Call { address, after_ms, within_ms } => {
+//!             // sleep for after_ms, then call address with a timeout of within_ms
 //!             next = match the result {
-//!                 an answer, or an error that is the service's word => { addresses.answered(&address); return it }
-//!                 Failure => attempts.failed(&mut addresses, &address, failure, elapsed_ms, random),
+//!                 a response or a final error => { addresses.responded(&address); return it }
+//!                 CallFailure => attempts.failed(&mut addresses, &address, failure, elapsed_ms, random),
 //!             };
 //!         }
-//!         Next::GiveUp(error) => return Err(error.into()),
+//!         NextAttempt::Fail(error) => return Err(error.into()),
 //!     }
 //! }
 //! ```
@@ -27,48 +34,49 @@ use crate::metad::MetadError;
 use crate::routes;
 use ullage_model::rejection::Rejection;
 
-/// First pause after all addresses failed, in ms; doubled with each round that fails.
-pub const PAUSE_MS: u64 = 50;
-/// Longest such pause, in ms. An election takes about a second.
-pub const PAUSE_MS_MAX: u64 = 800;
-/// How long one call of a few may take, in ms, before another address is asked.
+/// The initial backoff after all addresses have failed, in ms. It doubles with each failed round.
+pub const BACKOFF_MS: u64 = 50;
+/// The maximum backoff, in ms. An election takes about a second.
+pub const BACKOFF_MS_MAX: u64 = 800;
+/// The timeout of one attempt of a retryable call, in ms, after which another address is tried.
 pub const ATTEMPT_MS: u64 = 3_000;
-/// As [`ATTEMPT_MS`], for calls that the leader itself may keep waiting (leases are recalled, members are
-/// added): another node could not answer sooner.
+/// Like [`ATTEMPT_MS`], for calls that the leader itself may delay while it recalls leases or adds members.
+/// Another node could not respond sooner.
 pub const LONG_ATTEMPT_MS: u64 = 15_000;
-/// Addresses kept.
+/// The maximum number of addresses that a client stores.
 pub const ADDRESSES_MAX: usize = 64;
 
-/// What may be done after a call whose outcome is unknown.
+/// Whether a call may be retried when its outcome is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Repeat {
-    /// It changes nothing: it is asked again, and at last counts as not answered.
-    Question,
-    /// Doing it twice is as good as once: it is called again.
+pub enum RetryPolicy {
+    /// The call changes nothing. It is retried, and is reported as unavailable if no attempt succeeds.
+    ReadOnly,
+    /// Repeating the call is harmless, so it is retried.
     Idempotent,
-    /// As [`Repeat::Idempotent`], and may take long.
+    /// Like [`RetryPolicy::Idempotent`], but the call may take a long time.
     Slow,
-    /// Never called again: what became of it must be asked.
+    /// The call is never retried. The caller must query its outcome.
     Never,
 }
 
-impl Repeat {
-    /// What holds for the route `path` of the metadata service.
+impl RetryPolicy {
+    /// Returns the policy for the route `path` of the metadata service.
     ///
-    /// Opening a session twice ends the first; an allocation is decided once per sequence; a
-    /// vendor registers and enrols by its key; an invitation that nobody saw expires.
+    /// Some routes are safe to retry for less obvious reasons. Opening a session twice ends the first one. An
+    /// allocation is decided once per sequence. A vendor registers and enrols by its key. An invitation that
+    /// was never received expires.
     #[must_use]
     pub fn of(path: &str) -> Self {
         match path {
             routes::QUERY
             | routes::QUERY_MANY
             | routes::STATUS
-            | routes::JUDGE
+            | routes::EVALUATE_COPIES
             | routes::COMPARE
             | routes::OWN_STATUS
             | routes::OWN_EARNINGS
             | routes::OBSERVED_ADDRESS
-            | routes::UPKEEP => Self::Question,
+            | routes::REPAIR_STATUS => Self::ReadOnly,
             routes::SESSION_OPEN
             | routes::SESSION_RENEW
             | routes::SESSION_END
@@ -89,75 +97,78 @@ impl Repeat {
 
     fn attempt_ms(self) -> u64 {
         match self {
-            Self::Question | Self::Idempotent => ATTEMPT_MS,
+            Self::ReadOnly | Self::Idempotent => ATTEMPT_MS,
             Self::Slow => LONG_ATTEMPT_MS,
             Self::Never => u64::MAX,
         }
     }
 }
 
-/// Why a call brought no answer of the service.
+/// Why a call got no response from the service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
-    /// Surely not done: not connected, or somebody else is there.
+pub enum CallFailure {
+    /// Definitely not executed: the connection failed, or the peer is not a metadata node.
     NotSent(String),
-    /// An HTTP status instead of an answer, with its words.
+    /// An HTTP error status instead of a response, with its message.
     Status(u16, String),
-    /// Surely not done: [`MetadError::Unavailable`].
+    /// Definitely not executed: [`MetadError::Unavailable`].
     Unavailable(String),
-    /// Surely not done: [`MetadError::NotLeader`].
+    /// Definitely not executed: [`MetadError::NotLeader`].
     NotLeader(Option<String>),
-    /// Surely not done: [`MetadError::Overloaded`].
+    /// Definitely not executed: [`MetadError::Overloaded`].
     Overloaded,
-    /// Maybe done: the connection broke, no answer came in time, or [`MetadError::Unknown`].
+    /// Possibly executed: the connection broke, the call timed out, or the service returned
+    /// [`MetadError::Unknown`].
     Unknown(String),
 }
 
-impl Failure {
-    /// The failure that `error` is; an error that is the service's own word is given back.
+impl CallFailure {
+    /// Converts `error` to a failure of the call.
     ///
     /// # Errors
-    /// `error`, when it is an answer like any other.
+    /// Returns `error` unchanged if it is the service's final response.
     pub fn of(error: MetadError) -> Result<Self, MetadError> {
         match error {
             MetadError::Unavailable(reason) => Ok(Self::Unavailable(reason)),
             MetadError::Overloaded => Ok(Self::Overloaded),
             MetadError::Unknown(reason) => Ok(Self::Unknown(reason)),
             MetadError::NotLeader { leader } => Ok(Self::NotLeader(leader)),
-            word @ (MetadError::Refused(_) | MetadError::NoRoom(_) | MetadError::VendorsAway(_)) => Err(word),
+            response @ (MetadError::Refused(_) | MetadError::NoRoom(_) | MetadError::VendorsAway(_)) => {
+                Err(response)
+            }
         }
     }
 }
 
-/// What to do next.
+/// What the caller should do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Next {
-    /// Call this address.
+pub enum NextAttempt {
+    /// Call an address.
     Call {
-        /// Where.
         address: String,
-        /// After this pause, in ms.
+        /// The delay before the call, in ms.
         after_ms: u64,
-        /// For as long as this at most, in ms, the pause not counted.
+        /// The timeout of the call in ms, excluding the delay.
         within_ms: u64,
     },
-    /// Give up with this.
-    GiveUp(MetadError),
+    /// Stop and return this error.
+    Fail(MetadError),
 }
 
-/// The metadata nodes that a client knows. Shared by its calls.
+/// The addresses of the metadata nodes that a client knows. All its calls share them.
 #[derive(Clone, Debug)]
-pub struct Addresses {
+pub struct MetadAddresses {
     configured: Vec<String>,
-    /// Configured and learned, each once; the one to be called first is `first`.
+    /// The configured and learned addresses, without duplicates. `first` is the index of the one to call
+    /// first.
     known: Vec<String>,
     first: usize,
-    /// Addresses that failed since they answered last, or since the membership was learned.
+    /// The addresses that have failed since they last responded, or since the membership was last learned.
     failing: Vec<String>,
 }
 
-impl Addresses {
-    /// Those of the configuration; repeated ones and those beyond [`ADDRESSES_MAX`] are left out.
+impl MetadAddresses {
+    /// Starts with the configured addresses, ignoring duplicates and any beyond [`ADDRESSES_MAX`].
     #[must_use]
     pub fn new(configured: impl IntoIterator<Item = String>) -> Self {
         let mut known = Vec::new();
@@ -170,29 +181,28 @@ impl Addresses {
         }
     }
 
-    /// The address to be called first; `None` when none is known.
+    /// Returns the address to call first, or `None` if none is known.
     #[must_use]
     pub fn first(&self) -> Option<&str> {
         self.known.get(self.first).map(String::as_str)
     }
 
-    /// All known addresses.
     #[must_use]
     pub fn known(&self) -> &[String] {
         &self.known
     }
 
-    /// `address` has answered: it is called first from now on, unless another leads.
-    pub fn answered(&mut self, address: &str) {
+    /// Records that `address` responded. It is called first from now on, unless another node is the leader.
+    pub fn responded(&mut self, address: &str) {
         self.failing.retain(|failing| failing != address);
         self.prefer(address);
     }
 
-    /// A node that answered has passed the call on to `leader`: that is called first from now on, unless it was
-    /// tried from here and failed.
-    pub fn passed_on_to(&mut self, leader: &str) {
+    /// Records that a node forwarded the call to `leader`. The leader is called first from now on, unless
+    /// this client has already tried it and failed.
+    pub fn forwarded_to(&mut self, leader: &str) {
         if !self.failing.iter().any(|failing| failing == leader) {
-            self.led_to(leader);
+            self.set_leader(leader);
         }
     }
 
@@ -202,8 +212,8 @@ impl Addresses {
         }
     }
 
-    /// Takes over the membership: its addresses, its leader first. Addresses of the configuration stay known,
-    /// behind them, in case the members move back to them.
+    /// Replaces the known addresses with those of the members, and prefers the leader's. The configured
+    /// addresses are kept after them, in case the members move back to those.
     pub fn learn(&mut self, members: &MembersReply) {
         if members.members.iter().all(|member| member.address.is_empty()) {
             return;
@@ -224,15 +234,15 @@ impl Addresses {
         }
     }
 
-    /// `address` is said to lead.
-    fn led_to(&mut self, address: &str) {
+    /// Records that `address` is reported to be the leader.
+    fn set_leader(&mut self, address: &str) {
         if self.known.len() < ADDRESSES_MAX || self.known.iter().any(|known| known == address) {
             add(&mut self.known, [address.to_owned()]);
             self.prefer(address);
         }
     }
 
-    /// `address` has failed: another is called first from now on.
+    /// Records that `address` failed, so that another address is called first from now on.
     fn failed(&mut self, address: &str) {
         add(&mut self.failing, [address.to_owned()]);
         if self.first() == Some(address) {
@@ -249,137 +259,151 @@ fn add(known: &mut Vec<String>, addresses: impl IntoIterator<Item = String>) {
     }
 }
 
-/// The attempts of one call.
+/// The retry state of one call.
 #[derive(Clone, Debug)]
 pub struct Attempts {
-    repeat: Repeat,
-    patience_ms: u64,
-    /// Addresses that failed since the last pause.
+    policy: RetryPolicy,
+    timeout_ms: u64,
+    /// The addresses that have failed since the last backoff.
     tried: Vec<String>,
-    pauses: u32,
-    /// Why an attempt may have been done, if one may.
-    maybe_done: Option<String>,
+    backoffs: u32,
+    /// Set if an attempt may have taken effect, with the reason why its outcome is unknown.
+    unknown_outcome: Option<String>,
 }
 
 impl Attempts {
-    /// A call that may take `patience_ms` in all.
+    /// Starts a call with an overall timeout of `timeout_ms`.
     #[must_use]
-    pub fn new(repeat: Repeat, patience_ms: u64) -> Self {
+    pub fn new(policy: RetryPolicy, timeout_ms: u64) -> Self {
         Self {
-            repeat,
-            patience_ms,
+            policy,
+            timeout_ms,
             tried: Vec::new(),
-            pauses: 0,
-            maybe_done: None,
+            backoffs: 0,
+            unknown_outcome: None,
         }
     }
 
-    /// The first attempt.
+    /// Returns the first attempt.
     #[must_use]
-    pub fn first(&self, addresses: &Addresses) -> Next {
+    pub fn first(&self, addresses: &MetadAddresses) -> NextAttempt {
         match addresses.first() {
             Some(address) => self.call(address.to_owned(), 0, 0),
-            None => self.give_up(MetadError::Unavailable("no address is known".to_owned())),
+            None => self.fail(MetadError::Unavailable(
+                "no address of a metadata node is known".to_owned(),
+            )),
         }
     }
 
-    /// What follows after `address` failed, `elapsed_ms` after the first attempt began; `random` spreads
-    /// pauses, so that clients do not come back all at once.
+    /// Returns the next action after `address` failed, `elapsed_ms` after the first attempt started. `random`
+    /// adds jitter to the backoff, so that clients do not all retry at once.
     pub fn failed(
         &mut self,
-        addresses: &mut Addresses,
+        addresses: &mut MetadAddresses,
         address: &str,
-        failure: Failure,
+        failure: CallFailure,
         elapsed_ms: u64,
         random: u64,
-    ) -> Next {
+    ) -> NextAttempt {
         addresses.failed(address);
         self.tried.push(address.to_owned());
         let mut leader = None;
         let reason = match failure {
-            Failure::Overloaded => return self.give_up(MetadError::Overloaded),
-            Failure::Status(status, words) => match status {
-                // Another node would say the same: the request or the caller is at fault.
+            CallFailure::Overloaded => return self.fail(MetadError::Overloaded),
+            CallFailure::Status(status, message) => match status {
+                // The request or the caller is at fault, so every node would return the same error.
                 400 | 401 | 403 | 413 => {
-                    let words = format!("{address} answered {status}: {words}");
-                    return self.give_up(MetadError::Refused(Rejection::Invalid(words)));
+                    let message = format!("{address} returned HTTP {status}: {message}");
+                    return self.fail(MetadError::Refused(Rejection::Invalid(message)));
                 }
-                // Not taken: no such route (an older release), or too busy.
-                404 | 429 | 503 => format!("{address} answered {status}: {words}"),
-                // The service broke while it was at it.
+                // The request was not accepted: an older release lacks the route, or the node is too busy.
+                404 | 429 | 503 => format!("{address} returned HTTP {status}: {message}"),
+                // The service failed while it was processing the request.
                 _ => {
-                    let reason = format!("{address} answered {status}: {words}");
-                    if let Some(over) = self.unknown(&reason) {
-                        return over;
+                    let reason = format!("{address} returned HTTP {status}: {message}");
+                    if let Some(last_action) = self.record_unknown_outcome(&reason) {
+                        return last_action;
                     }
                     reason
                 }
             },
-            Failure::Unknown(reason) => {
-                if let Some(over) = self.unknown(&reason) {
-                    return over;
+            CallFailure::Unknown(reason) => {
+                if let Some(last_action) = self.record_unknown_outcome(&reason) {
+                    return last_action;
                 }
                 reason
             }
-            Failure::NotLeader(named) => {
+            CallFailure::NotLeader(named) => {
                 leader = named.filter(|named| !self.tried.contains(named));
-                format!("{address} does not lead")
+                format!("{address} is not the leader")
             }
-            Failure::NotSent(reason) | Failure::Unavailable(reason) => reason,
+            CallFailure::NotSent(reason) | CallFailure::Unavailable(reason) => reason,
         };
         if let Some(leader) = leader {
-            addresses.led_to(&leader);
-            return self.within(leader, 0, elapsed_ms, reason);
+            addresses.set_leader(&leader);
+            return self.call_or_time_out(leader, 0, elapsed_ms, reason);
         }
-        // All others of this round at once, then a pause.
+        // Try the remaining addresses of this round without delay, and then back off.
         let known = addresses.known();
         let from = known
             .iter()
             .position(|known| Some(known.as_str()) == addresses.first());
         let order = known.iter().cycle().skip(from.unwrap_or(0)).take(known.len());
         if let Some(other) = order.into_iter().find(|other| !self.tried.contains(other)) {
-            return self.within(other.clone(), 0, elapsed_ms, reason);
+            return self.call_or_time_out(other.clone(), 0, elapsed_ms, reason);
         }
         self.tried.clear();
-        let pause = PAUSE_MS
-            .saturating_mul(1 << self.pauses.min(16))
-            .min(PAUSE_MS_MAX);
-        self.pauses += 1;
+        let backoff = BACKOFF_MS
+            .saturating_mul(1 << self.backoffs.min(16))
+            .min(BACKOFF_MS_MAX);
+        self.backoffs += 1;
         let first = addresses.first().unwrap_or(address).to_owned();
-        self.within(first, pause / 2 + random % (pause / 2 + 1), elapsed_ms, reason)
+        self.call_or_time_out(
+            first,
+            backoff / 2 + random % (backoff / 2 + 1),
+            elapsed_ms,
+            reason,
+        )
     }
 
-    /// Notes that an attempt may have been done; what to do if that is the end.
-    fn unknown(&mut self, reason: &str) -> Option<Next> {
-        match self.repeat {
-            Repeat::Question => {}
-            Repeat::Idempotent | Repeat::Slow => self.maybe_done = Some(reason.to_owned()),
-            Repeat::Never => return Some(Next::GiveUp(MetadError::Unknown(reason.to_owned()))),
+    /// Records that an attempt may have taken effect. Returns the final action if the call must not be
+    /// retried.
+    fn record_unknown_outcome(&mut self, reason: &str) -> Option<NextAttempt> {
+        match self.policy {
+            RetryPolicy::ReadOnly => {}
+            RetryPolicy::Idempotent | RetryPolicy::Slow => self.unknown_outcome = Some(reason.to_owned()),
+            RetryPolicy::Never => return Some(NextAttempt::Fail(MetadError::Unknown(reason.to_owned()))),
         }
         None
     }
 
-    fn within(&self, address: String, after_ms: u64, elapsed_ms: u64, reason: String) -> Next {
-        if elapsed_ms.saturating_add(after_ms) >= self.patience_ms {
-            return self.give_up(MetadError::Unavailable(reason));
+    fn call_or_time_out(
+        &self,
+        address: String,
+        after_ms: u64,
+        elapsed_ms: u64,
+        reason: String,
+    ) -> NextAttempt {
+        if elapsed_ms.saturating_add(after_ms) >= self.timeout_ms {
+            return self.fail(MetadError::Unavailable(reason));
         }
         self.call(address, after_ms, elapsed_ms)
     }
 
-    fn call(&self, address: String, after_ms: u64, elapsed_ms: u64) -> Next {
+    fn call(&self, address: String, after_ms: u64, elapsed_ms: u64) -> NextAttempt {
         let left = self
-            .patience_ms
+            .timeout_ms
             .saturating_sub(elapsed_ms.saturating_add(after_ms));
-        Next::Call {
+        NextAttempt::Call {
             address,
             after_ms,
-            within_ms: left.min(self.repeat.attempt_ms()),
+            within_ms: left.min(self.policy.attempt_ms()),
         }
     }
 
-    /// Gives up: with `error`, unless an attempt may have been done, which is the graver word.
-    fn give_up(&self, error: MetadError) -> Next {
-        Next::GiveUp(match &self.maybe_done {
+    /// Ends the call with `error`. If an attempt may have taken effect, the unknown outcome takes precedence.
+    fn fail(&self, error: MetadError) -> NextAttempt {
+        NextAttempt::Fail(match &self.unknown_outcome {
             Some(reason) => MetadError::Unknown(reason.clone()),
             None => error,
         })

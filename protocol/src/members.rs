@@ -1,84 +1,68 @@
-//! The metadata service's own members, as operators see and change them.
+//! The membership of the metadata service, as operators view and change it.
 
 use serde::{Deserialize, Serialize};
 use ullage_model::codec::{extends, follows, versioned};
 use ullage_model::signature::PublicKey;
 
-/// What an operator asks of the membership. Each answers with the membership afterwards.
+/// An operator's membership request. The reply to each is the resulting membership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MembersRequest {
-    /// Only tell.
+    /// Lists the members without changing anything.
     List,
-    /// Make the node at `address`, which must run and be empty, a voter: as a learner first, promoted when it
-    /// has caught up. With `replaces`, that member is removed in the same change.
-    Add {
-        /// Where it listens.
-        address: String,
-        /// The member whose place it takes.
-        replaces: Option<u64>,
-    },
-    /// Remove a member. Refused when the rest would be no majority that is there.
-    Remove {
-        /// Which.
-        node: u64,
-    },
-    /// Hand the leadership to a voter that has caught up.
+    /// Adds the node at `address`, which must be running and empty. It joins as a learner, and is promoted to
+    /// a voter once it has caught up. If `replaces` is set, that member is removed in the same change.
+    Add { address: String, replaces: Option<u64> },
+    /// Removes a member. Rejected if the remaining voters that are online would not form a majority.
+    Remove { node: u64 },
+    /// Transfers leadership to a voter that has caught up.
     Transfer {
-        /// To whom; any, if not named.
+        /// The new leader. `None` allows any such voter.
         to: Option<u64>,
     },
 }
 
-/// One member.
+/// A member of the metadata service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its id.
     pub node: u64,
-    /// Where the others reach it.
+    /// The address at which the other members reach it.
     pub address: String,
-    /// Whether it votes; else it learns.
+    /// Whether it is a voter rather than a learner.
     pub voter: bool,
-    /// Whether it leads.
+    /// Whether it is the leader.
     pub leads: bool,
-    /// Last log index known to be on it; only the leader knows.
+    /// The last log index known to be replicated to it. Only the leader knows this.
     pub matched_index: Option<u64>,
-    /// ms since it was last heard of; only the leader knows.
+    /// The time since it was last seen, in ms. Only the leader knows this.
     pub silent_ms: Option<u64>,
-    /// What its grants are signed with, once it has told.
+    /// The key that signs its access tokens, once it has reported it.
     pub issuer: Option<PublicKey>,
-    /// Greatest format level that it knows, once it has told.
+    /// The highest format level that it supports, once it has reported it.
     pub format_level: Option<u32>,
-    /// Version of the release that it runs; empty if it has not told, or at format level 1.
+    /// The software release that it runs. Empty if it has not reported one, or at format level 1.
     pub release: String,
 }
 
-/// The membership.
+/// The membership of the metadata service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MembersReply {
-    /// The members by id.
+    /// The members, sorted by id.
     pub members: Vec<Member>,
-    /// Whether a change is under way (two configurations hold at once).
+    /// Whether a membership change is in progress (joint consensus).
     pub joint: bool,
-    /// Format level of the cluster; `None` if whoever answered does not tell.
+    /// The cluster's format level. `None` if the responding node does not report it.
     pub format_level: Option<u32>,
 }
 
 /// [`Member`] at format level 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member1 {
-    /// See [`Member::node`].
     pub node: u64,
-    /// See [`Member::address`].
     pub address: String,
-    /// See [`Member::voter`].
     pub voter: bool,
-    /// See [`Member::leads`].
     pub leads: bool,
-    /// See [`Member::matched_index`].
     pub matched_index: Option<u64>,
-    /// See [`Member::silent_ms`].
     pub silent_ms: Option<u64>,
-    /// See [`Member::issuer`].
     pub issuer: Option<PublicKey>,
 }
 
@@ -90,9 +74,7 @@ extends!(Member1 { node, address, voter, leads, matched_index, silent_ms, issuer
 /// [`MembersReply`] at format level 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MembersReply1 {
-    /// See [`MembersReply::members`].
     pub members: Vec<Member1>,
-    /// See [`MembersReply::joint`].
     pub joint: bool,
 }
 

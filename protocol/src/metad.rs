@@ -1,9 +1,9 @@
-//! What gateways ask the metadata service and get: sessions, provisional FATs, commands, reads. Each pair of
-//! structs is one call.
+//! The requests that gateways send to the metadata service, and their replies: sessions, provisional FATs,
+//! commands and reads. Each pair of structs is one call.
 
 mod reserve;
 
-use crate::chunk::Grant;
+use crate::chunk::AccessToken;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::ClusterTime;
@@ -13,7 +13,7 @@ use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::rows::{ClassRow, ClassRow1, ClassRow2, ClassRow3, InlineRow, LeaseRow, VendorRow};
 use ullage_model::fat::site::TrustRules;
 use ullage_model::ids::{ClusterId, Epoch, KekId, LeaseId, ReservationId, SessionId, UserId, VendorId};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 use ullage_model::signature::PublicKey;
 use ullage_model::traffic::TrafficReport;
@@ -23,63 +23,56 @@ pub use reserve::{ReserveRequest, ReserveRequest1};
 /// Opens a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenSessionRequest {
-    /// Name of the gateway, for people.
+    /// The gateway's display name.
     pub gateway: String,
-    /// The KEK it holds.
+    /// The KEK that the gateway holds.
     pub kek: KekId,
-    /// Check value of the KEK: a gateway whose value differs from the replicated one is refused.
+    /// The KEK's check value. A gateway whose value differs from the replicated one is rejected.
     pub kek_value: Bytes,
 }
 
 /// A new session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenSessionReply {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The epoch.
     pub epoch: Epoch,
-    /// The session.
     pub session: SessionId,
-    /// The replicated check value of the KEK: must equal what was sent.
+    /// The replicated check value of the KEK, which must equal the one in the request.
     pub kek_value: Bytes,
 }
 
-/// Sign of life of a session.
+/// Renews a session, to keep it alive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RenewSessionRequest {
-    /// The session.
     pub session: SessionId,
-    /// All outcomes below are known to the gateway.
+    /// The gateway has received all outcomes below this sequence.
     pub acknowledged_below: u64,
     /// See `SessionRow::observed_index`.
     pub observed_index: u64,
 }
 
-/// A vendor as gateways need to know it.
+/// The information that a gateway needs about a vendor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VendorInfo {
-    /// Its row.
     pub row: VendorRow,
-    /// A read grant for the asking session.
-    pub read_grant: Grant,
+    /// An access token that lets the requesting session read from the vendor.
+    pub read_grant: AccessToken,
 }
 
-/// What a gateway must know to go on: everything is small and replaced as a whole.
+/// The cluster state that a gateway needs. It is small, so each renewal replaces all of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RenewSessionReply {
-    /// Cluster time now.
+    /// The current cluster time.
     pub cluster_time: ClusterTime,
-    /// Log index as of which this was read.
+    /// The log index at which this state was read.
     pub index: u64,
-    /// Open leases of the session (those the gateway does not know are to be returned), with their rows.
+    /// The session's open leases. The gateway must return any that it does not know.
     pub leases: Vec<LeaseRow>,
-    /// All vendors.
     pub vendors: Vec<VendorInfo>,
-    /// All classes.
     pub classes: Vec<ClassRow>,
-    /// Inlining.
+    /// The inlining settings and usage.
     pub inline: InlineRow,
-    /// The cluster's format level; 0 if it was not told.
+    /// The cluster's format level, or 0 if it was not reported.
     pub format_level: u32,
     /// The traffic of vendors whose owners have set limits.
     pub traffic: Vec<(VendorId, TrafficReport)>,
@@ -90,19 +83,12 @@ pub struct RenewSessionReply {
 /// [`RenewSessionReply`] at format levels 5 and 6.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RenewSessionReply3 {
-    /// See [`RenewSessionReply::cluster_time`].
     pub cluster_time: ClusterTime,
-    /// See [`RenewSessionReply::index`].
     pub index: u64,
-    /// See [`RenewSessionReply::leases`].
     pub leases: Vec<LeaseRow>,
-    /// See [`RenewSessionReply::vendors`].
     pub vendors: Vec<VendorInfo>,
-    /// See [`RenewSessionReply::classes`].
     pub classes: Vec<ClassRow3>,
-    /// See [`RenewSessionReply::inline`].
     pub inline: InlineRow,
-    /// See [`RenewSessionReply::format_level`].
     pub format_level: u32,
 }
 
@@ -139,17 +125,11 @@ impl From<&RenewSessionReply> for RenewSessionReply3 {
 /// [`RenewSessionReply`] at format level 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RenewSessionReply2 {
-    /// See [`RenewSessionReply::cluster_time`].
     pub cluster_time: ClusterTime,
-    /// See [`RenewSessionReply::index`].
     pub index: u64,
-    /// See [`RenewSessionReply::leases`].
     pub leases: Vec<LeaseRow>,
-    /// See [`RenewSessionReply::vendors`].
     pub vendors: Vec<VendorInfo>,
-    /// See [`RenewSessionReply::classes`].
     pub classes: Vec<ClassRow2>,
-    /// See [`RenewSessionReply::inline`].
     pub inline: InlineRow,
 }
 
@@ -183,17 +163,11 @@ impl From<&RenewSessionReply3> for RenewSessionReply2 {
 /// [`RenewSessionReply`] at format level 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RenewSessionReply1 {
-    /// See [`RenewSessionReply::cluster_time`].
     pub cluster_time: ClusterTime,
-    /// See [`RenewSessionReply::index`].
     pub index: u64,
-    /// See [`RenewSessionReply::leases`].
     pub leases: Vec<LeaseRow>,
-    /// See [`RenewSessionReply::vendors`].
     pub vendors: Vec<VendorInfo>,
-    /// See [`RenewSessionReply::classes`].
     pub classes: Vec<ClassRow1>,
-    /// See [`RenewSessionReply::inline`].
     pub inline: InlineRow,
 }
 
@@ -204,14 +178,14 @@ impl From<RenewSessionReply1> for RenewSessionReply2 {
             index: old.index,
             leases: old.leases,
             vendors: old.vendors,
-            classes: old.classes.into_iter().map(all_copies).collect(),
+            classes: old.classes.into_iter().map(require_all_copies).collect(),
             inline: old.inline,
         }
     }
 }
 
-/// Who does not know of `least` takes no write with fewer copies.
-fn all_copies(class: ClassRow1) -> ClassRow2 {
+/// A node that does not support the write quorum (`least`) rejects writes with fewer than all copies.
+fn require_all_copies(class: ClassRow1) -> ClassRow2 {
     ClassRow2 {
         least: class.copies,
         ..ClassRow2::from(class)
@@ -231,214 +205,202 @@ impl From<&RenewSessionReply2> for RenewSessionReply1 {
     }
 }
 
-/// Asks for room.
+/// Requests a lease on space.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AllocateRequest {
-    /// The session.
     pub session: SessionId,
-    /// Sequence of the command.
+    /// The command's sequence number.
     pub sequence: u64,
-    /// Name of the class.
+    /// The name of the class.
     pub class: String,
-    /// Room wanted per vendor, in bytes: the leader gives less when there is less, but never less than
-    /// `least_bytes` per vendor.
+    /// The desired space per vendor, in bytes. The leader allocates less if space is short, but never less
+    /// than `least_bytes` per vendor.
     pub bytes: u64,
-    /// Room without which the lease is of no use, in bytes per vendor.
+    /// The minimum useful space per vendor, in bytes.
     pub least_bytes: u64,
-    /// Vendors not to be named (they just failed this gateway).
+    /// Vendors to exclude, because they have just failed for this gateway.
     pub avoid: Vec<VendorId>,
 }
 
-/// Asks for room that a reservation keeps: a call of its own, so that nobody who does not know of reservations can take it for one
-/// that asks for any room.
+/// Requests a lease on reserved space. This is a separate call, so that a node that does not support
+/// reservations cannot mistake it for an ordinary allocation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AllocateReservedRequest {
-    /// The room asked for.
+    /// The requested space.
     pub room: AllocateRequest,
-    /// The reservation that keeps it.
+    /// The reservation to take it from.
     pub reservation: ReservationId,
-    /// For whom is stored.
+    /// The user on whose behalf the data is stored.
     pub user: UserId,
 }
 
 /// One row of a provisional FAT.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProvisionalRow {
-    /// The vendor.
     pub vendor: VendorId,
-    /// The device class whose room is locked.
+    /// The device class whose space is locked.
     pub device_class: String,
-    /// Locked, in bytes.
+    /// The locked space in bytes.
     pub bytes: u64,
-    /// Write grant for the session, this vendor and this lease.
-    pub grant: Grant,
+    /// The access token that lets the session write to this vendor under this lease.
+    pub grant: AccessToken,
 }
 
 /// A provisional FAT.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProvisionalFat {
-    /// The lease.
     pub lease: LeaseId,
-    /// Name of its class.
+    /// The name of its class.
     pub class: String,
-    /// Deadline in cluster time.
+    /// In cluster time.
     pub deadline: ClusterTime,
-    /// Its rows: at least as many vendors (in as many zones) as the class wants copies.
+    /// The rows cover at least as many vendors and zones as the class requires for its copies.
     pub rows: Vec<ProvisionalRow>,
 }
 
-/// A command of a session.
+/// Submits a command within a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubmitRequest {
-    /// The session.
     pub session: SessionId,
-    /// Its sequence.
     pub sequence: u64,
-    /// The command.
     pub command: SessionCommand,
 }
 
-/// Its answer.
+/// The reply to a submitted command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubmitReply {
-    /// Log index at which it was decided (of a stored outcome: at which it was asked again).
+    /// The log index at which the command was decided. For a stored outcome, this is the index of the
+    /// repeated request.
     pub index: u64,
-    /// The answer.
     pub reply: Reply,
-    /// Address of the leader, if the node that was called passed the call on to it: who calls there next time saves
-    /// a hop.
+    /// The leader's address, if the called node forwarded the request to it. Calling that address next time
+    /// saves a hop.
     pub leader: Option<String>,
 }
 
-/// Commands of sessions that came together at a gateway: each is the `codec` bytes of a `Command::InSession`. They
-/// are proposed together, in this order, and each is decided by itself.
+/// A batch of session commands from one gateway, each as the `codec` bytes of a `Command::InSession`. They
+/// are proposed together in this order, and each is decided independently.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubmitManyRequest {
-    /// The commands, at most `limits::COMMANDS_TOGETHER`.
+    /// At most `limits::COMMANDS_PER_BATCH`.
     pub commands: Vec<Bytes>,
 }
 
-/// What one of them is answered.
+/// The result of one command in a batch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Submitted {
+pub struct SubmitResult {
     /// As in [`SubmitReply`].
     pub index: u64,
     /// The `codec` bytes of the `Reply`.
     pub reply: Bytes,
 }
 
-/// Their answers, in their order.
+/// The reply to a batch of commands.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubmitManyReply {
-    /// An answer each.
-    pub answers: Vec<Result<Submitted, MetadError>>,
+    /// One result for each command, in request order.
+    pub answers: Vec<Result<SubmitResult, MetadError>>,
     /// As in [`SubmitReply`].
     pub leader: Option<String>,
 }
 
-/// Questions that came together at a gateway, none of which [`Query::reads_many_rows`]. They see the same state.
+/// A batch of queries from one gateway, which are all evaluated against the same state.
+/// [`Query::reads_many_rows`] must be false for each.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueryManyRequest {
-    /// The questions, at most `limits::QUERIES_TOGETHER`.
+    /// At most `limits::QUERIES_PER_BATCH`.
     pub queries: Vec<Query>,
 }
 
-/// Their answers, in their order.
+/// The reply to a batch of queries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueryManyReply {
-    /// Log index as of which they were read.
+    /// The log index at which the state was read.
     pub index: u64,
-    /// An answer each.
-    pub answers: Vec<Result<Answer, MetadError>>,
+    /// One result for each query, in request order.
+    pub answers: Vec<Result<QueryResponse, MetadError>>,
 }
 
-/// Asks what became of a sequence.
+/// Requests the outcome of a sequence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResolveRequest {
-    /// The session.
     pub session: SessionId,
-    /// The sequence.
     pub sequence: u64,
 }
 
 /// Copies that a gateway found damaged or missing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportDamagedRequest {
-    /// The session.
     pub session: SessionId,
-    /// Where.
     pub vendor: VendorId,
-    /// Which.
     pub copies: Vec<DamagedCopy>,
 }
 
-/// State of the metadata service, for people.
+/// The status of the metadata service, for display.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatusReply {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The epoch.
     pub epoch: Epoch,
-    /// This node.
+    /// The responding node.
     pub node: u64,
-    /// The leader it knows.
+    /// The leader, as known to that node.
     pub leader: Option<u64>,
     /// Raft term.
     pub term: u64,
     /// Last applied log index.
     pub applied_index: u64,
-    /// Cluster time.
     pub cluster_time: ClusterTime,
     /// Live sessions.
     pub sessions: u64,
     /// Open and closing leases.
     pub leases: u64,
-    /// Erase orders not acknowledged, at most 10,000 counted.
+    /// The number of unacknowledged deletion orders, capped at 10,000.
     pub erase_backlog: u64,
-    /// Releases not drained, at most 10,000 counted.
+    /// The number of entries in the garbage queue, capped at 10,000.
     pub release_backlog: u64,
-    /// Keys whose grants are good.
+    /// The keys whose access tokens are valid.
     pub issuers: Vec<PublicKey>,
 }
 
-/// An answer that says only that it was done, or a question without words.
+/// A request without parameters, or a successful reply without data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Done;
+pub struct EmptyMessage;
 
 /// Ends a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndSessionRequest {
-    /// The session.
     pub session: SessionId,
 }
 
 /// Why a call to the metadata service failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum MetadError {
-    /// Surely not done: no leader, not ready, or refused before it was proposed. May be tried again.
-    #[error("the metadata service is not available: {0}")]
+    /// Definitely not executed: there is no leader, the node is not ready, or it rejected the call before
+    /// proposing it. The call may be retried.
+    #[error("the metadata service is unavailable: {0}")]
     Unavailable(String),
-    /// Surely not done: too much is in flight.
+    /// Definitely not executed: too many requests are in flight.
     #[error("the metadata service is overloaded")]
     Overloaded,
-    /// Maybe done: ask by `Resolve`.
+    /// Possibly executed. The caller can find out with `Resolve`.
     #[error("the outcome is unknown: {0}")]
     Unknown(String),
-    /// Surely not done, and trying again will not help.
-    #[error("refused: {0}")]
+    /// Definitely not executed, and retrying will not help.
+    #[error("rejected: {0}")]
     Refused(#[from] ullage_model::rejection::Rejection),
-    /// The cluster has no room for this, after leases were recalled.
-    #[error("no room: {0}")]
+    /// The cluster has too little space, even after recalling leases.
+    #[error("insufficient space: {0}")]
     NoRoom(String),
-    /// Surely not done: this node does not lead, and cannot pass the call on. See [`crate::leader`].
-    #[error("this metadata node does not lead")]
+    /// Definitely not executed: this node is not the leader and cannot forward the call. See
+    /// [`crate::leader`].
+    #[error("this metadata node is not the leader")]
     NotLeader {
-        /// Address of the node that does, if known.
+        /// The leader's address, if known.
         leader: Option<String>,
     },
-    /// Too few vendors are there now for the fewest copies that the class takes. Answered from format level 3 on;
-    /// before, [`MetadError::NoRoom`].
-    #[error("vendors are away: {0}")]
+    /// Too few vendors are online for the class's write quorum. Returned from format level 3 on; lower levels
+    /// return [`MetadError::NoRoom`].
+    #[error("too few vendors are online: {0}")]
     VendorsAway(String),
 }
 
@@ -461,18 +423,17 @@ versioned!(
     ReportDamagedRequest,
     StatusReply,
     MetadError,
-    Done,
+    EmptyMessage as "Done",
     EndSessionRequest,
 );
 follows!(RenewSessionReply2 after RenewSessionReply1, level 3);
 follows!(RenewSessionReply3 after RenewSessionReply2, level 5);
 follows!(RenewSessionReply after RenewSessionReply3, level 7);
 
-/// A query answered.
+/// The reply to a query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueryReply {
-    /// Log index as of which it was read.
+    /// The log index at which the state was read.
     pub index: u64,
-    /// The answer.
-    pub answer: Answer,
+    pub answer: QueryResponse,
 }

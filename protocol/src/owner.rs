@@ -1,6 +1,7 @@
-//! What a vendor's owner can ask of the metadata service, from format level 7 on.
+//! The requests that a vendor's owner can send to the metadata service, from format level 7 on.
 //!
-//! No request names a vendor: the caller's certificate does. No response contains anything about another vendor.
+//! No request names a vendor: the caller's certificate identifies it. No response contains anything about
+//! another vendor.
 
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::WallTime;
@@ -14,23 +15,20 @@ use ullage_model::traffic::TrafficReport;
 /// A vendor as the leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnStatus {
-    /// Its id.
     pub vendor: VendorId,
-    /// Its name.
     pub name: String,
     /// Its state in the FAT.
     pub state: VendorState,
-    /// What it registered. The price is the one that applies.
+    /// The values that it registered, except that the price is the one currently in effect.
     pub characteristics: Characteristics,
     /// At least one gateway has a port for outbound-only vendors.
     pub gateways_accept_vendors: bool,
-    /// Its space.
     pub space: OwnSpace,
     /// From its last heartbeat; `None` if this leader has received none.
     pub traffic: Option<TrafficReport>,
     /// Its audits since it joined.
     pub audits: Audits,
-    /// The share of the last seven days in which it was online, in parts of `units::PARTS`.
+    /// The share of the last seven days in which it was online, in parts per million.
     pub availability: Option<u32>,
     /// How many more audits it must pass, if it is on probation.
     pub probation_audits_left: Option<u64>,
@@ -77,7 +75,7 @@ pub struct DepartureRequest {
     pub leave: bool,
 }
 
-/// Requests the caller's accounts that opened at `from` or later.
+/// Requests the periods of the caller's ledger that opened at `from` or later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EarningsRequest {
     /// 0, or `EarningsPage::next`.

@@ -1,36 +1,37 @@
-//! Path probes: datagrams by which a gateway measures round trip and hops to a vendor. A reply is as long as
-//! its probe, and is sent only for a probe with a cookie that the vendor gave out over a proven connection.
+//! Path probes: datagrams with which a gateway measures the round-trip time and hop count to a vendor. A
+//! reply is the same size as its probe, and is sent only if the probe has a cookie that the vendor issued
+//! over an authenticated connection.
 
 use serde::{Deserialize, Serialize};
 
-/// Length of probe and reply in bytes.
+/// The length of a probe and of its reply, in bytes.
 pub const PROBE_BYTES: usize = 40;
-/// First bytes of both.
+/// The first bytes of every probe and reply.
 const MAGIC: [u8; 4] = *b"ULP1";
-/// How long a cookie is good at least, in ms.
+/// The minimum time for which a cookie is valid, in ms.
 pub const COOKIE_MS: u64 = 600_000;
 
-/// What a vendor gives a gateway that may probe it: a keyed digest that only the vendor can make.
+/// The cookie that a vendor issues to a gateway that may probe it: a keyed digest that only the vendor can
+/// compute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProbeCookie(pub [u8; 16]);
 
-/// A probe (`reply` false) or its reply. Layout, big-endian: magic `ULP1`, kind (1 probe, 2 reply), time to
-/// live left in the probe when it came (reply; 0 = not known), 2 zero bytes, nonce (8), cookie (16; zero in a
-/// reply), 8 zero bytes.
+/// A probe or its reply. The layout is big-endian: the magic `ULP1`, the kind (1 for a probe, 2 for a reply),
+/// the TTL that the probe had left on arrival (replies only; 0 if unknown), 2 zero bytes, the nonce (8
+/// bytes), the cookie (16 bytes; zero in a reply) and 8 zero bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Probe {
-    /// Whether this is the answer.
+    /// Whether this is a reply rather than a probe.
     pub reply: bool,
-    /// Time to live that was left in the probe.
+    /// The TTL that the probe had left on arrival.
     pub ttl_left: u8,
-    /// Chosen by the gateway, repeated by the vendor.
+    /// Chosen by the gateway and echoed by the vendor.
     pub nonce: u64,
-    /// Proof that the prober may ask.
+    /// Proves that the sender is allowed to probe.
     pub cookie: ProbeCookie,
 }
 
 impl Probe {
-    /// Its bytes.
     #[must_use]
     pub fn encode(&self) -> [u8; PROBE_BYTES] {
         let mut bytes = [0; PROBE_BYTES];
@@ -42,7 +43,7 @@ impl Probe {
         bytes
     }
 
-    /// The probe or reply in `bytes`; `None` for anything else.
+    /// Decodes a probe or a reply. Returns `None` for any other datagram.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         if bytes.len() != PROBE_BYTES || bytes[..4] != MAGIC || !(1..=2).contains(&bytes[4]) {
@@ -66,7 +67,7 @@ mod tests {
     use super::{PROBE_BYTES, Probe, ProbeCookie};
 
     #[test]
-    fn a_probe_survives_its_encoding_and_nothing_else_passes_for_one() {
+    fn probe_round_trips_and_malformed_datagrams_are_rejected() {
         let probe = Probe {
             reply: true,
             ttl_left: 61,

@@ -1,7 +1,8 @@
-//! Storage receipts on demand: a gateway names copies and a number that nobody could foresee, and their vendor reads every
-//! byte of them and signs what it has read. Who has the vendor's public key can check that without any cluster.
+//! On-demand storage receipts. A gateway sends a list of copies and an unpredictable nonce, and the vendor
+//! reads every byte of the copies and signs what it has read. The vendor's public key is enough to verify the
+//! receipt, without a cluster.
 
-use crate::chunk::{ChunkRefusal, Grant};
+use crate::chunk::{AccessToken, ChunkRejection};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::WallTime;
@@ -9,59 +10,57 @@ use ullage_model::codec::versioned;
 use ullage_model::ids::{ClusterId, CopyId, Digest, SessionId, VendorId};
 use ullage_model::signature::Signature;
 
-/// Most copies that are asked for at once.
-pub const PROVED_AT_ONCE: usize = 8;
-/// Prefix of what a storage receipt's signature covers, so that no other signed message can pass for one.
+/// The maximum number of copies in one request.
+pub const COPIES_PER_PROOF_REQUEST: usize = 8;
+/// The signing context of storage receipts, which prevents any other signed message from being accepted as
+/// one.
 pub const STORAGE_CONTEXT: &[u8] = b"ullage storage v1\0";
 
-/// Asks a vendor to read copies, and to sign that it has them.
+/// Requests that a vendor read copies and sign a receipt for them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProveRequest {
-    /// Who asks.
+    /// The requesting session.
     pub session: SessionId,
-    /// A read grant made out to the vendor.
-    pub grant: Grant,
-    /// Chosen by whoever will check the receipt: the vendor cannot have signed before it was told.
+    /// An access token for reading from this vendor.
+    pub grant: AccessToken,
+    /// Chosen by the verifier, so that the vendor cannot have signed the receipt in advance.
     pub nonce: [u8; 32],
-    /// The copies, at most [`PROVED_AT_ONCE`].
+    /// At most [`COPIES_PER_PROOF_REQUEST`].
     pub copies: Vec<CopyId>,
 }
 
-/// A copy whose bytes its vendor has just read, all of them.
+/// A copy that its vendor has just read in full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReadCopy {
-    /// The copy.
+pub struct ProvenCopy {
     pub copy: CopyId,
     /// BLAKE3 of the stored bytes.
     pub digest: Digest,
-    /// How many stored bytes that are.
+    /// The stored size of the copy.
     pub stored_bytes: u64,
 }
 
-/// What a vendor signs.
+/// The data that a vendor signs in a storage receipt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StorageList {
-    /// The cluster.
     pub cluster: ClusterId,
     /// The signer.
     pub vendor: VendorId,
     /// See [`ProveRequest::nonce`].
     pub nonce: [u8; 32],
-    /// When it had read them, by the vendor's clock.
+    /// When the vendor finished reading the copies, by its own clock.
     pub time: WallTime,
-    /// The copies.
-    pub copies: Vec<ReadCopy>,
+    pub copies: Vec<ProvenCopy>,
 }
 
-/// A vendor's answer.
+/// A vendor's reply to a [`ProveRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProveReply {
     /// `codec::encode(&StorageList)`.
     pub body: Bytes,
-    /// Over [`STORAGE_CONTEXT`] then `body`.
+    /// The signature over [`STORAGE_CONTEXT`] followed by `body`.
     pub signature: Signature,
-    /// The copies that are not in the list, and why.
-    pub missing: Vec<(CopyId, ChunkRefusal)>,
+    /// The requested copies that are not in the list, each with the reason.
+    pub missing: Vec<(CopyId, ChunkRejection)>,
 }
 
 versioned!(ProveRequest, StorageList, ProveReply);

@@ -1,87 +1,87 @@
-//! A storage proof as a document: what the cluster says of an object, and what its vendors have signed. Pure, and the same
-//! for the gateway that makes it and for whoever checks it without a cluster.
+//! The storage proof document: the cluster's description of an object, and the receipts that its vendors have
+//! signed. This is pure code, shared by the gateway that creates a proof and the verifier that checks it
+//! without a cluster.
 //!
-//! What the cluster says cannot be changed afterwards: the number that vendors sign with their receipts is a digest of it.
+//! The description cannot be altered afterwards, because the nonce that the vendors sign in their receipts is
+//! a digest of it.
 
 use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 use serde::{Deserialize, Serialize};
 use ullage_model::ids::{BlobId, Digest, SessionId};
 use ullage_model::signature::PublicKey;
 
-/// What the number that vendors sign is derived for: no other number of this kind can be the same.
+/// The BLAKE3 key derivation context of the nonce that vendors sign, which separates it from all other
+/// derived values.
 const COMMITMENT: &str = "ullage 2026-12-22 storage proof, what vendors sign for";
-/// What the digest of a data key is derived for.
+/// The BLAKE3 key derivation context of a data key's digest.
 const KEY_DIGEST: &str = "ullage 2026-12-22 storage proof, digest of a data key";
 
-/// The object.
+/// The object that a proof is about.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Object {
-    /// The cluster, 32 hexadecimal digits.
+    /// The cluster id, as 32 hexadecimal digits.
     pub cluster: String,
-    /// The bucket.
     pub bucket: String,
-    /// The key.
     pub key: String,
-    /// The version, `null` as S3 has it where the bucket keeps none.
+    /// The version id, or `null`, as in S3, if the bucket is unversioned.
     pub version: String,
     /// The entity tag, without quotes.
     pub etag: String,
-    /// Its length.
+    /// The object's size.
     pub bytes: u64,
-    /// 64 hexadecimal digits, chosen by whoever asked for the proof: it was made after that.
+    /// 64 hexadecimal digits chosen by the requester, which show that the proof was created after the
+    /// request.
     pub nonce: String,
 }
 
-/// A part of the object, for which vendors sign together.
+/// A section of the object whose copies the vendors sign for together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Page {
-    /// The vendors that are to have copies of it.
+    /// The vendors that should have copies of it.
     pub vendors: Vec<Vendor>,
-    /// Where its bytes are, in their order.
+    /// The locations of its bytes, in order.
     pub spans: Vec<Span>,
 }
 
-/// A vendor.
+/// A vendor that is listed in a page.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Vendor {
-    /// Its number.
+    /// The vendor's id.
     pub vendor: u64,
-    /// Its name.
     pub name: String,
-    /// What it signs with (Ed25519), 64 hexadecimal digits.
+    /// The vendor's Ed25519 public key, as 64 hexadecimal digits.
     pub public_key: String,
 }
 
-/// Bytes of the object that lie in one chunk.
+/// A range of the object that is stored in one chunk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Span {
-    /// First byte in the object.
+    /// The offset of the span in the object.
     pub offset: u64,
-    /// How many bytes.
+    /// The length of the span.
     pub bytes: u64,
-    /// What they were stored with: all chunks of one blob are encrypted with one key.
+    /// The blob that contains the span. All chunks of one blob are encrypted with the same key.
     pub blob: String,
     /// Plaintext bytes of the whole blob.
     pub blob_bytes: u64,
-    /// Plaintext bytes of each of its chunks but the last.
+    /// Plaintext bytes of each of the blob's chunks except the last.
     pub chunk_bytes: u64,
     /// See [`key_digest`].
     pub key_digest: String,
     /// Index of the chunk in the blob.
     pub chunk: u32,
-    /// First byte of the span in the chunk.
+    /// The offset of the span in the chunk.
     pub chunk_offset: u64,
     /// Plaintext bytes of the chunk.
     pub chunk_length: u64,
-    /// BLAKE3 of the chunk as it is stored, encrypted: 64 hexadecimal digits.
+    /// The BLAKE3 digest of the encrypted chunk as stored, as 64 hexadecimal digits.
     pub digest: String,
-    /// It is so small that it is kept in the metadata themselves, and no vendor has it.
+    /// The chunk is small enough to be stored inline in the metadata, so no vendor has it.
     pub inline: bool,
-    /// The chunk's copies.
     pub copies: Vec<Copy>,
 }
 
@@ -89,53 +89,51 @@ pub struct Span {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Copy {
-    /// Whose.
+    /// The id of the vendor that stores it.
     pub vendor: u64,
-    /// Its name, 40 hexadecimal digits.
+    /// The copy's id, as 40 hexadecimal digits.
     pub copy: String,
 }
 
-/// What a vendor has signed.
+/// A storage receipt that a vendor has signed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Receipt {
-    /// Who.
+    /// The id of the signing vendor.
     pub vendor: u64,
-    /// The bytes that the signature covers, in hexadecimal digits: `STORAGE_CONTEXT`, then an encoded `StorageList`.
+    /// The signed bytes in hexadecimal: `STORAGE_CONTEXT` followed by an encoded `StorageList`.
     pub signed: String,
-    /// The signature, 128 hexadecimal digits.
+    /// The signature, as 128 hexadecimal digits.
     pub signature: String,
 }
 
-/// A copy for which its vendor has not signed.
+/// A copy for which the vendor did not sign a receipt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Missing {
-    /// Whose.
+pub struct MissingReceipt {
+    /// The id of the vendor that should store it.
     pub vendor: u64,
-    /// Its name.
+    /// The copy's id.
     pub copy: String,
-    /// Why, in words.
+    /// A human-readable reason.
     pub why: String,
 }
 
 /// A page with its receipts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Proved {
-    /// What is proved.
+pub struct ProvenPage {
     pub page: Page,
-    /// What vendors signed.
     pub receipts: Vec<Receipt>,
-    /// What they did not.
-    pub missing: Vec<Missing>,
+    /// The copies that have no receipt.
+    pub missing: Vec<MissingReceipt>,
 }
 
 impl Page {
-    /// The number that vendors sign with their receipts for this page of `object`.
+    /// Returns the nonce that vendors sign in their receipts for this page of `object`.
     ///
     /// # Errors
-    /// Never for these types; see [`serde_json::to_vec`].
+    /// Serialization cannot fail for these types; see [`serde_json::to_vec`].
     pub fn commitment(&self, object: &Object) -> serde_json::Result<[u8; 32]> {
         Ok(blake3::derive_key(
             COMMITMENT,
@@ -144,7 +142,7 @@ impl Page {
     }
 }
 
-/// By which the data key of a blob is known without being told: 64 hexadecimal digits.
+/// Returns a digest that identifies a blob's data key without revealing it, as 64 hexadecimal digits.
 #[must_use]
 pub fn key_digest(blob: BlobId, key: &[u8; 32]) -> String {
     hex::encode(blake3::derive_key(
@@ -153,12 +151,15 @@ pub fn key_digest(blob: BlobId, key: &[u8; 32]) -> String {
     ))
 }
 
-/// The blob that a span names.
+/// Parses the blob id in a span.
 #[must_use]
-pub fn blob_of(text: &str) -> Option<BlobId> {
+pub fn parse_blob_id(text: &str) -> Option<BlobId> {
     let bytes: [u8; 16] = hex::decode(text).ok()?.try_into().ok()?;
     let number = u128::from_be_bytes(bytes);
-    #[allow(clippy::cast_possible_truncation, reason = "the two halves")]
+    #[allow(
+        clippy::cast_possible_truncation,
+        reason = "splits the number into its two halves"
+    )]
     let (session, counter) = ((number >> 64) as u64, number as u64);
     Some(BlobId {
         session: SessionId(session),
@@ -166,7 +167,7 @@ pub fn blob_of(text: &str) -> Option<BlobId> {
     })
 }
 
-/// Whether `signature` is that of `key` over `signed`.
+/// Whether `signature` is a valid signature by `key` over `signed`.
 #[must_use]
 pub fn is_signed(key: &PublicKey, signed: &[u8], signature: &[u8]) -> bool {
     UnparsedPublicKey::new(&ED25519, key.0)
@@ -174,8 +175,8 @@ pub fn is_signed(key: &PublicKey, signed: &[u8], signature: &[u8]) -> bool {
         .is_ok()
 }
 
-/// Hexadecimal digits of a digest.
+/// Formats a digest in hexadecimal.
 #[must_use]
-pub fn digits(digest: &Digest) -> String {
+pub fn digest_to_hex(digest: &Digest) -> String {
     hex::encode(digest.0)
 }

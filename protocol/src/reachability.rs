@@ -19,7 +19,6 @@ pub fn expects_connections(vendor: &VendorRow) -> bool {
 /// Consecutive checks of one vendor that failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedChecks {
-    /// The vendor.
     pub vendor: VendorId,
     /// The address that was checked.
     pub address: String,

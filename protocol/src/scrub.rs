@@ -1,18 +1,18 @@
-//! Urgent scrubs: those that found damage starts, and those that the operator requests.
+//! Urgent scrubs, which are started when damage is found or when the operator requests one.
 //!
-//! The vendor stores the state of its scrubs, so they survive its restarts and leader changes. The leader only repeats
-//! each order until the vendor's report confirms it.
+//! The vendor stores the state of its scrubs, so they survive its restarts and leader changes. The leader
+//! only repeats each order until the vendor's report confirms it.
 
 use serde::{Deserialize, Serialize};
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
 
-/// The most copies in [`ScrubOrders::damaged`]. One copy on each device is enough to start all scrubs that are needed.
+/// The maximum number of copies in [`ScrubOrders::damaged`]. One copy on each device is enough to start all
+/// scrubs that are needed.
 pub const DAMAGED_PER_ORDER: usize = 64;
 
 /// The progress or the result of the scrub of one device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceScrub {
-    /// The device.
     pub device: DeviceId,
     /// The operator requested it.
     pub requested: bool,
@@ -57,7 +57,6 @@ pub struct ScrubOrders {
 /// The operator's request to scrub all devices of a vendor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScrubRequest {
-    /// The vendor.
     pub vendor: VendorId,
 }
 

@@ -70,13 +70,13 @@ use ullage_model::codec::{Versioned, decode, encode};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::adopt::OfferedCopy;
 use ullage_model::fat::copies::AddCopy;
-use ullage_model::fat::query::ErasePermit;
+use ullage_model::fat::query::DeletionPermit;
 use ullage_model::fat::rows::{
-    BackupRow, ChunkCounts, ClassRow, ClassRow1, ClassRow2, ClusterRow, CopyPlace, CopyState, CountersRow,
-    EraseOrderRow, FoundedRow, Health, InlineRow, InviteRow1, LeaseRow, LeaseState, LeaseVendorRow,
-    Maintenance, MemberRow, MemberRow1, MoveNote, MoveReason, QuarantineRow, ReleaseItem, RoomRow, RoomRow1,
-    SessionRow, SessionState, StoredChunk, StoredChunk2, SurveyRow, Sweep, UnhealthyRow, VendorPlan,
-    VendorReleaseRow, VendorRow, VendorState,
+    BackupRow, ChunkCounts, ChunkLocation, ClassRow, ClassRow1, ClassRow2, ClusterRow, CopyState,
+    CountersRow, DeletionOrderRow, GarbageEntry, Health, IncarnationRow, InlineRow, InviteRow1, LeaseRow,
+    LeaseState, LeaseVendorRow, Maintenance, MemberRow, MemberRow1, MoveReason, MoveRecord, PlacementScanRow,
+    QuarantineRow, SessionRow, SessionState, SpaceRow, SpaceRow1, StoredChunk, StoredChunk2, UnhealthyRow,
+    VendorPlan, VendorReleaseRow, VendorRow, VendorScan, VendorState,
 };
 use ullage_model::ids::{
     BlobId, ChunkId, ClusterId, CopyId, Digest, Epoch, LeaseId, ManifestId, SessionId, UploadId, VendorId,
@@ -189,7 +189,7 @@ fn vendors_rooms_and_classes() {
     check("sample", &vendor);
     check(
         "sample",
-        &RoomRow1 {
+        &SpaceRow1 {
             capacity: 1 << 40,
             leased: 300,
             used: 5,
@@ -198,7 +198,7 @@ fn vendors_rooms_and_classes() {
     );
     check(
         "sample",
-        &RoomRow {
+        &SpaceRow {
             capacity: 1 << 40,
             leased: 300,
             used: 5,
@@ -226,7 +226,7 @@ fn vendors_rooms_and_classes() {
         }),
         silent: Some(ClusterTime(300)),
         given_up: true,
-        sweep: Some(Sweep { after: Some(COPY) }),
+        sweep: Some(VendorScan { after: Some(COPY) }),
     };
     check("full", &plan);
     check("empty", &VendorPlan::default());
@@ -234,7 +234,7 @@ fn vendors_rooms_and_classes() {
 
 #[test]
 fn how_chunks_do() {
-    let note = MoveNote {
+    let note = MoveRecord {
         at: ClusterTime(300),
         from: VendorId(1),
         to: VendorId(2),
@@ -258,7 +258,7 @@ fn how_chunks_do() {
         lost: 5,
     };
     check("sample", &counts);
-    let survey = SurveyRow {
+    let survey = PlacementScanRow {
         after: vec![7; 20],
         again: true,
     };
@@ -325,9 +325,9 @@ fn chunks_and_releases() {
     let mut row = chunk(LEASE, 3, 1 << 20, &[VendorId(1), VendorId(2)]);
     row.copies[1].state = CopyState::Damaged;
     check("sample", &row);
-    let place = CopyPlace { blob: BLOB, index: 4 };
+    let place = ChunkLocation { blob: BLOB, index: 4 };
     check("sample", &place);
-    let order = EraseOrderRow {
+    let order = DeletionOrderRow {
         room: 1 << 20,
         device_class: HDD.to_owned(),
         place,
@@ -337,7 +337,7 @@ fn chunks_and_releases() {
     let released = ClusterTime(78);
     check(
         "blob",
-        &ReleaseItem::Blob {
+        &GarbageEntry::Blob {
             blob: BLOB,
             chunks: 5,
             next: 2,
@@ -346,14 +346,14 @@ fn chunks_and_releases() {
     );
     check(
         "manifest",
-        &ReleaseItem::Manifest {
+        &GarbageEntry::Manifest {
             manifest: ManifestId(6),
             released,
         },
     );
     check(
         "upload",
-        &ReleaseItem::Upload {
+        &GarbageEntry::Upload {
             upload: UploadId(7),
             released,
         },
@@ -398,7 +398,7 @@ fn commands_of_the_fat() {
     check(
         "drain",
         &Command::DrainReleases {
-            permit: ErasePermit::ALL,
+            permit: DeletionPermit::ALL,
         },
     );
     check(
@@ -451,7 +451,7 @@ fn commands_about_who_is_in_the_cluster() {
 
 #[test]
 fn commands_of_upkeep() {
-    let place = CopyPlace { blob: BLOB, index: 7 };
+    let place = ChunkLocation { blob: BLOB, index: 7 };
     let vendor = VendorId(9);
     let add = AddCopy {
         session: SESSION,
@@ -526,7 +526,7 @@ fn backups_and_restores() {
             Command::AdoptCopies {
                 vendor: VendorId(3),
                 offered: vec![OfferedCopy {
-                    place: CopyPlace { blob: BLOB, index: 7 },
+                    place: ChunkLocation { blob: BLOB, index: 7 },
                     copy: CopyId {
                         chunk: ChunkId {
                             lease: LeaseId(8),
@@ -547,6 +547,6 @@ fn backups_and_restores() {
     }
     let time = WallTime(1_797_897_600_000);
     check("sample", &BackupRow { time });
-    check("sample", &FoundedRow { time });
+    check("sample", &IncarnationRow { time });
     check("sample", &QuarantineRow { ends: Epoch(300) });
 }

@@ -11,7 +11,7 @@
 /// ```
 ///
 /// The field's name is the TOML key, and determines the flag and the variable. The first paragraph of its comment is the help
-/// text. Further paragraphs appear only in `docs/settings.md`, so links are relative to that file. The attribute names the
+/// text. Further paragraphs appear only in `docs/reference/settings.md`, so links are relative to that file. The attribute names the
 /// [`Format`](crate::Format), followed by options, which are builder methods of [`Setting`](crate::Setting). A field without
 /// `= VALUE` has the default of its type. Fields that are not settings go into a block `internal { … }` after the struct.
 #[macro_export]

@@ -1,5 +1,6 @@
-//! Reads a table of settings. Keys and values are checked while the parser is at them, so that it can add the line and the
-//! column to an error. The messages are worded like those of serde's derive, which the command line recognizes and redacts.
+//! Deserializes a table of settings. Each key and value is validated during parsing, so that the parser can
+//! add the line and column to an error. The messages are worded like those of serde's derive, which the CLI
+//! recognizes and redacts.
 
 use crate::setting::{Declared, Setting};
 use serde::de::{DeserializeSeed, Error as _, MapAccess, Visitor};

@@ -1,4 +1,5 @@
-//! The formats that several services use. A service implements [`Format`] itself for a value that only it has.
+//! The value formats that several services share. A service implements [`Format`] itself for a type of value
+//! that only it uses.
 
 use crate::deserialize::deserialize;
 use crate::setting::{Declared, Format, Setting, Syntax};
@@ -28,17 +29,17 @@ macro_rules! formats {
 }
 
 formats! {
-    /// Any text.
+    /// Any string.
     Text = "NAME", Text, [T: DeserializeOwned] T => T::deserialize;
-    /// A list of texts.
+    /// A list of strings.
     List = "NAMES", List, [T: DeserializeOwned] T => T::deserialize;
     /// The path of a file.
     File = "FILE", Path, [T: DeserializeOwned] T => T::deserialize;
     /// The path of a directory.
     Directory = "DIR", Path, [T: DeserializeOwned] T => T::deserialize;
-    /// A whole number of 32 bits.
+    /// A 32-bit unsigned integer.
     Count = "N", U32, [T: DeserializeOwned] T => T::deserialize;
-    /// A whole number of 64 bits.
+    /// A 64-bit unsigned integer.
     Number = "NUMBER", U64, [T: DeserializeOwned] T => T::deserialize;
     /// A boolean whose flag needs a value.
     Bool = "BOOL", Bool, [T: DeserializeOwned] T => T::deserialize;
@@ -48,9 +49,9 @@ formats! {
     Size = "SIZE", Size, [T: Amount] T => units::bytes;
     /// The speed of a network link in bytes per second, such as `5Mbit/s`.
     Rate = "RATE", Rate, [T: Amount] T => units::rate;
-    /// A time that is stored in seconds.
+    /// A duration that is stored in seconds.
     Seconds = "TIME", Seconds, [T: Amount] T => units::seconds;
-    /// A time that is stored in milliseconds.
+    /// A duration that is stored in milliseconds.
     Milliseconds = "TIME", Milliseconds, [T: Amount] T => units::milliseconds;
     /// A domain name. A scheme, a port and a leading `*.` are removed.
     Domain = "DOMAIN", Text, [] Option<String> => address::deserialize_domain;

@@ -45,17 +45,15 @@ pub(crate) type Entries = BTreeMap<&'static str, String>;
 /// How the text of a flag or a variable is parsed.
 #[derive(Clone, Copy, Debug)]
 pub enum Syntax {
-    /// Any text.
+    /// Any string.
     Text,
-    /// Text that the function validates and normalizes, so that an error names the flag.
+    /// A string that the function validates and normalizes, so that an error names the flag.
     Checked(fn(&str) -> Result<String, String>),
     /// A path, which must not be empty.
     Path,
-    /// Texts separated by commas. The flag may be repeated.
+    /// Comma-separated strings. The flag may be repeated.
     List,
-    /// A whole number of 32 bits.
     U32,
-    /// A whole number of 64 bits.
     U64,
     /// `true`, `no`, `1` and the like.
     Bool,
@@ -65,9 +63,9 @@ pub enum Syntax {
     Size,
     /// Bytes per second, with an optional unit.
     Rate,
-    /// Seconds, or a time with units.
+    /// Seconds, or a duration with units.
     Seconds,
-    /// Milliseconds, or a time with units.
+    /// Milliseconds, or a duration with units.
     Milliseconds,
     /// Tables separated by semicolons, each parsed by the function. The flag may be repeated.
     Tables(fn(&str) -> Result<Entries, String>),
@@ -146,7 +144,8 @@ impl Setting {
         self
     }
 
-    /// Shows `value` as the default, without changing the field's. A size or a time is shown with a unit.
+    /// Shows `value` as the default, without changing the field's actual default. A size or a duration is
+    /// shown with a unit.
     #[must_use]
     pub fn shown_default<T: Display>(mut self, value: T) -> Self {
         self.default = Some(with_unit(value.to_string(), self.syntax));

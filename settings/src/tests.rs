@@ -1,4 +1,4 @@
-//! One declaration with most kinds of settings, used as a file, as flags and as help.
+//! Tests one declaration that has most kinds of settings, as a file, as flags and as help text.
 
 use crate::format::{Count, Directory, Milliseconds, Rate, Section, Size, Switch, TlsAddresses};
 use crate::{Declared as _, Flags};
@@ -52,7 +52,7 @@ fn command() -> Command {
 }
 
 #[test]
-fn a_file_overrides_only_the_defaults_that_it_names() {
+fn file_overrides_only_the_defaults_that_it_sets() {
     let config: Config = toml::from_str("data = 'd'\nupload_rate = '8Mbit/s'\nraft.voters = 3").unwrap();
     let expected = Config {
         data: "d".into(),

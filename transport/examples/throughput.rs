@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 use tokio_util::sync::CancellationToken;
 use ullage_transport::api::{Api, Route, StreamRequest, StreamResponse};
-use ullage_transport::authority::{Authority, ClusterSecret};
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 use ullage_transport::client::{Client, ClientLimits, Target};
 use ullage_transport::credentials::Credentials;
 use ullage_transport::identity::{Callers, Expect, Identity, Peer};
@@ -74,13 +74,13 @@ async fn main() {
     let mib: usize = std::env::args()
         .nth(1)
         .map_or(2048, |argument| argument.parse().unwrap());
-    let authority = Authority::derive(&ClusterSecret::new([7; 32])).unwrap();
+    let authority = CertificateAuthority::derive(&ClusterSecret::new([7; 32])).unwrap();
     let credentials = Credentials::issued_by(&authority, Identity::Metad(1), SystemTime::now()).unwrap();
     let listener = TokioNetwork.listen("127.0.0.1:0").await.unwrap();
     let target = Target {
         address: listener.local_address().unwrap().to_string(),
         expect: Expect::AnyMetad,
-        lane: 0,
+        channel: 0,
     };
     let stop = CancellationToken::new();
     let router = api().into_router();

@@ -1,8 +1,9 @@
-//! Observes a connection below TLS, where every packet counts, for signs of life and for its speed.
+//! Monitors the liveness and speed of a connection below the TLS layer, where every packet is visible.
 //!
-//! A ping can wait for a long time behind bulk data, so a connection is alive as long as bytes arrive or blocked writes
-//! make progress. A write that the kernel accepts at once proves nothing. The kernel of a frozen peer acknowledges data
-//! only until its receive buffer is full, which takes milliseconds on a fast network.
+//! A ping can wait for a long time behind bulk data, so a connection is considered alive as long as bytes
+//! arrive or blocked writes make progress. A write that the kernel accepts immediately proves nothing. The
+//! kernel of a frozen peer acknowledges data only until its receive buffer is full, which takes milliseconds
+//! on a fast network.
 
 use crate::drain_rate::DrainRate;
 use crate::flow_control::FRAME_BYTES;
@@ -20,20 +21,21 @@ use tokio::time::Instant;
 const SLOW_FRAME_BYTES: usize = 16 * 1024;
 /// A connection that carries this much per round trip is approaching the kernel's default limit of 4 MiB per socket.
 const WIDE_BYTES: u64 = 1024 * 1024;
-/// How long a connection counts as wide after it last carried that much.
+/// How long a connection is considered wide (see [`Activity::is_wide`]) after it last carried that much.
 const WIDE_TTL: Duration = Duration::from_secs(60);
 
-/// What was observed on one connection.
+/// Liveness and speed measurements of one connection.
 #[derive(Debug)]
 pub(crate) struct Activity {
     pub(crate) link: Arc<Link>,
     opened: Instant,
     /// The last sign of life, in microseconds after `opened`.
     alive_micros: AtomicU64,
-    /// The same without progress of writes: when bytes last arrived.
+    /// When bytes last arrived, in microseconds after `opened`. Unlike `alive_micros`, this ignores the
+    /// progress of writes.
     received_micros: AtomicU64,
     is_fast: AtomicBool,
-    /// Until when the connection counts as wide, in microseconds after `opened`.
+    /// Until when the connection is considered wide, in microseconds after `opened`.
     wide_until_micros: AtomicU64,
 }
 
@@ -73,8 +75,9 @@ impl Activity {
         }
     }
 
-    /// Whether the bandwidth-delay product is so large that it takes several sockets to fill the link. This is not a property
-    /// of the [`Link`], because a home line is much faster in one direction than in the other.
+    /// Whether the bandwidth-delay product is so large that it takes several sockets to fill the link. This
+    /// is not a property of the [`Link`], because a residential link is much faster in one direction than in
+    /// the other.
     pub(crate) fn is_wide(&self) -> bool {
         let until = self.wide_until_micros.load(Relaxed);
         until > 0 && micros(self.opened.elapsed()) < until
@@ -103,11 +106,12 @@ impl Activity {
         }
     }
 
-    /// Returns when the peer counts as dead, provided that a ping sent just now stays unanswered.
-    pub(crate) async fn unanswered(&self, keep_alive: Duration) {
+    /// Returns when the peer is considered dead, assuming that a ping sent just now gets no response.
+    pub(crate) async fn ping_timeout(&self, keep_alive: Duration) {
         let pinged = Instant::now();
         loop {
-            // Progress of a write counts for half as long as received bytes, because a frozen peer's kernel causes it too.
+            // Write progress extends the deadline half as long as received bytes do, because a frozen peer's
+            // kernel causes it too.
             let received = self.opened + Duration::from_micros(self.received_micros.load(Relaxed));
             let waiting_since = pinged.max(received + keep_alive).max(self.last_seen());
             let deadline = waiting_since + keep_alive + self.link.allowance();
@@ -118,8 +122,9 @@ impl Activity {
         }
     }
 
-    /// Returns when the peer counts as dead, on a connection that is pinged after `keep_alive` of silence.
-    pub(crate) async fn dead(&self, keep_alive: Duration) {
+    /// Returns when the peer is considered dead, on a connection that is pinged after `keep_alive` of
+    /// inactivity.
+    pub(crate) async fn wait_until_dead(&self, keep_alive: Duration) {
         loop {
             let seen = self.last_seen();
             tokio::time::sleep_until(seen + keep_alive).await;
@@ -140,7 +145,7 @@ fn micros(duration: Duration) -> u64 {
 
 /// A connection that keeps its [`Activity`] up to date.
 #[derive(Debug)]
-pub(crate) struct Observed<S> {
+pub(crate) struct ObservedStream<S> {
     stream: S,
     activity: Arc<Activity>,
     rate: DrainRate,
@@ -149,7 +154,7 @@ pub(crate) struct Observed<S> {
     counted_since: Instant,
 }
 
-impl<S> Observed<S> {
+impl<S> ObservedStream<S> {
     pub(crate) fn new(stream: S, activity: Arc<Activity>) -> Self {
         Self {
             stream,
@@ -185,7 +190,7 @@ impl<S> Observed<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Observed<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for ObservedStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -199,7 +204,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Observed<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Observed<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for ObservedStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, from: &[u8]) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(cx, from);
         self.observe_write(written)
@@ -234,20 +239,20 @@ mod tests {
     const KEEP_ALIVE: Duration = Duration::from_secs(2);
 
     #[tokio::test(start_paused = true)]
-    async fn progress_of_a_write_postpones_the_verdict_less_than_received_bytes() {
+    async fn write_progress_extends_ping_timeout_less_than_received_bytes() {
         let activity = Activity::new(Arc::default());
         tokio::time::advance(10 * KEEP_ALIVE).await;
         let started = Instant::now();
         activity.touch();
-        activity.unanswered(KEEP_ALIVE).await;
+        activity.ping_timeout(KEEP_ALIVE).await;
         assert_eq!(started.elapsed().as_secs(), 2);
         activity.record_received();
-        activity.unanswered(KEEP_ALIVE).await;
+        activity.ping_timeout(KEEP_ALIVE).await;
         assert_eq!(started.elapsed().as_secs(), 2 + 4);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_is_wide_for_a_while_after_a_burst() {
+    async fn connection_stays_wide_until_ttl_after_burst() {
         let link = Link::default();
         link.record_handshake(Duration::from_millis(100));
         let activity = Activity::new(Arc::new(link));

@@ -1,5 +1,5 @@
-//! A service's routes: a table of paths with the callers each takes, and handlers. A route that is not in the
-//! table cannot be served, and none is served to a caller that the table does not name.
+//! A service's route table: each path with its allowed callers and its handler. Only routes in the table are
+//! served, and only to the callers that the table lists.
 
 use crate::identity::{Callers, Peer};
 use crate::join_key::Binding;
@@ -17,36 +17,32 @@ use ullage_protocol::routes;
 /// One route: `POST <path>`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// Its path, e.g. `/v1/sessions/open`.
+    /// For example, `/v1/sessions/open`.
     pub path: &'static str,
-    /// Who may call it.
     pub callers: Callers,
-    /// Longest body of a unary call, in bytes; of a streaming one, unused.
+    /// The maximum body size of a unary call, in bytes. Unused for streaming calls.
     pub body_bytes: usize,
 }
 
-/// A request whose body streams.
 pub type StreamRequest = Request<Body>;
-/// A response whose body may stream.
 pub type StreamResponse = Response<Body>;
 
-/// What a call brings along beside its message.
+/// The context of a call, in addition to its message.
 #[derive(Clone, Debug)]
 pub struct Caller {
-    /// Who calls.
     pub peer: Peer,
-    /// The request's headers, as the peer sent them.
+    /// The request headers, as the peer sent them.
     pub headers: HeaderMap,
-    /// What a caller without a certificate can prove to be on this very connection by.
+    /// The TLS channel binding, with which a caller without a certificate can tie a proof to this connection.
     pub binding: Option<Binding>,
 }
 
 // Handlers are stored without their message types, so that axum's code is compiled once instead of once per route.
 type StreamHandler = dyn Fn(Peer, StreamRequest) -> BoxFuture<'static, StreamResponse> + Send + Sync;
-type UnaryHandler = dyn Fn(Caller, Bytes) -> Started + Send + Sync;
-type Started = Result<BoxFuture<'static, StreamResponse>, DecodeError>;
+type UnaryHandler = dyn Fn(Caller, Bytes) -> StartedCall + Send + Sync;
+type StartedCall = Result<BoxFuture<'static, StreamResponse>, DecodeError>;
 
-/// Routes with their handlers; becomes the router of [`crate::server::serve`].
+/// Routes and their handlers, from which the router for [`crate::server::serve`] is built.
 pub struct Api<S> {
     state: S,
     routes: Vec<Route>,
@@ -54,7 +50,6 @@ pub struct Api<S> {
 }
 
 impl<S: Clone + Send + Sync + 'static> Api<S> {
-    /// No routes yet.
     #[must_use]
     pub fn new(state: S) -> Self {
         Self {
@@ -64,12 +59,13 @@ impl<S: Clone + Send + Sync + 'static> Api<S> {
         }
     }
 
-    /// A call with one message each way. Both are `codec` bytes (`ullage_model::codec`); an error answers 409
-    /// with its `codec` bytes. A body that does not decode is answered 400, one too long 413, a caller that
-    /// the route does not name 403 (401 without a certificate): all with a line of text.
+    /// Adds a unary call: one request message and one response message, both encoded with
+    /// `ullage_model::codec`. A handler error is returned as 409 with the encoded error. Other failures
+    /// return one line of text: 400 if the body cannot be decoded, 413 if it is too large, and 403 if the
+    /// route does not allow the caller (401 without a certificate).
     ///
     /// # Panics
-    /// When the table has the path already.
+    /// If the path is already registered.
     #[must_use]
     pub fn call<Req, Resp, E, F>(self, route: Route, handler: F) -> Self
     where
@@ -83,10 +79,10 @@ impl<S: Clone + Send + Sync + 'static> Api<S> {
         })
     }
 
-    /// [`Api::call`] for a handler that looks at the request's headers too.
+    /// Like [`Api::call`], for a handler that also needs the request headers.
     ///
     /// # Panics
-    /// When the table has the path already.
+    /// If the path is already registered.
     #[must_use]
     pub fn call_with<Req, Resp, E, F>(self, route: Route, handler: F) -> Self
     where
@@ -96,19 +92,19 @@ impl<S: Clone + Send + Sync + 'static> Api<S> {
         F: Fn(S, Caller, Req) -> BoxFuture<'static, Result<Resp, E>> + Clone + Send + Sync + 'static,
     {
         let state = self.state.clone();
-        let start = move |caller: Caller, body: Bytes| -> Started {
+        let start = move |caller: Caller, body: Bytes| -> StartedCall {
             let message: Req = codec::decode(&body)?;
             let level = level_of(&caller.headers);
             let outcome = handler(state.clone(), caller, message);
-            Ok(Box::pin(async move { answer(outcome.await, level) }))
+            Ok(Box::pin(async move { unary_response(outcome.await, level) }))
         };
         self.add(route, unary(route.body_bytes, Arc::new(start)))
     }
 
-    /// A call whose bodies stream.
+    /// Adds a call with streaming request and response bodies.
     ///
     /// # Panics
-    /// When the table has the path already.
+    /// If the path is already registered.
     #[must_use]
     pub fn stream<F>(self, route: Route, handler: F) -> Self
     where
@@ -122,7 +118,7 @@ impl<S: Clone + Send + Sync + 'static> Api<S> {
     fn add(mut self, route: Route, handler: Arc<StreamHandler>) -> Self {
         assert!(
             self.routes.iter().all(|other| other.path != route.path),
-            "{} is in the table already",
+            "route {} is already registered",
             route.path
         );
         self.routes.push(route);
@@ -130,24 +126,24 @@ impl<S: Clone + Send + Sync + 'static> Api<S> {
         self
     }
 
-    /// The routes, for the test that walks them.
+    /// Returns the routes, for the test that checks each of them.
     #[must_use]
     pub fn routes(&self) -> &[Route] {
         &self.routes
     }
 
-    /// The router. Requests carry [`Peer`] as an extension, put there by the server.
+    /// Returns the router. It expects the server to attach [`Peer`] to each request as an extension.
     pub fn into_router(self) -> axum::Router {
         self.router
     }
 }
 
-/// Passes the requests of the callers that `route` admits to `handler`, and rejects the others.
+/// Passes requests from the callers that `route` allows to `handler`, and rejects all others.
 fn guarded(route: Route, handler: Arc<StreamHandler>) -> MethodRouter {
     post(move |request: Request<Body>| {
         let handler = Arc::clone(&handler);
         async move {
-            // Only the server says who calls; without its word, nobody has proven anything.
+            // Only the server authenticates callers. A request without its extension is anonymous.
             let peer = request.extensions().get::<Peer>().copied();
             let peer = peer.unwrap_or(Peer::Anonymous);
             if route.callers.admit(&peer) {
@@ -155,9 +151,9 @@ fn guarded(route: Route, handler: Arc<StreamHandler>) -> MethodRouter {
             }
             let status = match peer {
                 Peer::Anonymous => StatusCode::UNAUTHORIZED,
-                Peer::Known(_) => StatusCode::FORBIDDEN,
+                Peer::Authenticated(_) => StatusCode::FORBIDDEN,
             };
-            text(status, &format!("{} is not for {peer}", route.path))
+            text_response(status, &format!("access to {} is denied for {peer}", route.path))
         }
     })
 }
@@ -170,7 +166,7 @@ fn unary(limit: usize, start: Arc<UnaryHandler>) -> Arc<StreamHandler> {
             let (parts, body) = request.into_parts();
             let body = match read_body(body, limit).await {
                 Ok(body) => body,
-                Err(refused) => return *refused,
+                Err(rejection) => return *rejection,
             };
             let caller = Caller {
                 peer,
@@ -186,59 +182,59 @@ fn unary(limit: usize, start: Arc<UnaryHandler>) -> Arc<StreamHandler> {
     Arc::new(handle)
 }
 
-/// The answer to a unary call: 200 or 409 with `codec` bytes that a caller who knows format `level` can read.
+/// Builds the response to a unary call: 200 or 409, encoded for a caller that supports format `level`.
 #[must_use]
-pub fn answer<Resp: Versioned, E: Versioned>(outcome: Result<Resp, E>, level: u32) -> StreamResponse {
+pub fn unary_response<Resp: Versioned, E: Versioned>(outcome: Result<Resp, E>, level: u32) -> StreamResponse {
     match outcome {
-        Ok(answer) => encoded(StatusCode::OK, codec::encode_at(&answer, level)),
-        Err(error) => refusal(&error, level),
+        Ok(unary_response) => encoded_response(StatusCode::OK, codec::encode_at(&unary_response, level)),
+        Err(error) => error_response(&error, level),
     }
 }
 
-/// Greatest format level that the sender of `headers` knows.
+/// Returns the highest format level that the sender of `headers` supports.
 #[must_use]
 pub fn level_of(headers: &HeaderMap) -> u32 {
-    let told = headers
+    let header = headers
         .get(routes::FORMAT_LEVEL)
-        .and_then(|told| told.to_str().ok());
-    told.and_then(|told| told.parse().ok()).unwrap_or(1)
+        .and_then(|header| header.to_str().ok());
+    header.and_then(|header| header.parse().ok()).unwrap_or(1)
 }
 
-/// A service's own error: 409 with `codec` bytes that a caller who knows format `level` can read.
+/// Builds a 409 response with an application error, encoded for a caller that supports format `level`.
 #[must_use]
-pub fn refusal<E: Versioned>(error: &E, level: u32) -> StreamResponse {
-    encoded(StatusCode::CONFLICT, codec::encode_at(error, level))
+pub fn error_response<E: Versioned>(error: &E, level: u32) -> StreamResponse {
+    encoded_response(StatusCode::CONFLICT, codec::encode_at(error, level))
 }
 
-/// An answer of `codec` bytes, e.g. those that another node answered to a call forwarded to it.
+/// Builds a response from already encoded bytes, such as another node's response to a forwarded call.
 #[must_use]
-pub fn encoded(status: StatusCode, bytes: Bytes) -> StreamResponse {
-    with(status, "application/octet-stream", Body::from(bytes))
+pub fn encoded_response(status: StatusCode, bytes: Bytes) -> StreamResponse {
+    build_response(status, "application/octet-stream", Body::from(bytes))
 }
 
-/// An answer that is a line of text.
+/// Builds a response that consists of one line of text.
 #[must_use]
-pub fn text(status: StatusCode, line: &str) -> StreamResponse {
-    with(
+pub fn text_response(status: StatusCode, message: &str) -> StreamResponse {
+    build_response(
         status,
         "text/plain; charset=utf-8",
-        Body::from(format!("{line}\n")),
+        Body::from(format!("{message}\n")),
     )
 }
 
-/// An answer whose body streams; an error in it resets the stream.
-pub fn streamed<S>(body: S) -> StreamResponse
+/// Builds a response with a streaming body. An error in the body resets the stream.
+pub fn streaming_response<S>(body: S) -> StreamResponse
 where
     S: futures::Stream<Item = std::io::Result<Bytes>> + Send + 'static,
 {
-    with(
+    build_response(
         StatusCode::OK,
         "application/octet-stream",
         Body::from_stream(body),
     )
 }
 
-fn with(status: StatusCode, kind: &'static str, body: Body) -> StreamResponse {
+fn build_response(status: StatusCode, kind: &'static str, body: Body) -> StreamResponse {
     let mut response = Response::new(body);
     *response.status_mut() = status;
     let headers = response.headers_mut();
@@ -247,34 +243,37 @@ fn with(status: StatusCode, kind: &'static str, body: Body) -> StreamResponse {
     response
 }
 
-/// The one message that `body` is, of at most `limit` bytes.
+/// Reads and decodes a body that consists of one message of at most `limit` bytes.
 ///
 /// # Errors
-/// The response that says what is wrong with it: 413, 400.
-pub async fn message_of<T: Versioned>(body: Body, limit: usize) -> Result<T, Box<StreamResponse>> {
+/// The response to send instead: 413 or 400.
+pub async fn read_message<T: Versioned>(body: Body, limit: usize) -> Result<T, Box<StreamResponse>> {
     let bytes = read_body(body, limit).await?;
     codec::decode(&bytes).map_err(|error| Box::new(undecodable(&error)))
 }
 
 fn undecodable(error: &DecodeError) -> StreamResponse {
-    text(StatusCode::BAD_REQUEST, &error.to_string())
+    text_response(StatusCode::BAD_REQUEST, &error.to_string())
 }
 
 async fn read_body(body: Body, limit: usize) -> Result<Bytes, Box<StreamResponse>> {
-    let refused = |status, line: &str| Err(Box::new(text(status, line)));
+    let reject = |status, message: &str| Err(Box::new(text_response(status, message)));
     let too_long = || {
-        refused(
+        reject(
             StatusCode::PAYLOAD_TOO_LARGE,
-            &format!("the body is longer than {limit} bytes"),
+            &format!("the request body is larger than the limit of {limit} bytes"),
         )
     };
-    // A body that says beforehand that it is too long is not read at all.
+    // A body whose declared length exceeds the limit is not read at all.
     if body.size_hint().lower() > limit as u64 {
         return too_long();
     }
     match Limited::new(body, limit).collect().await {
         Ok(collected) => Ok(collected.to_bytes()),
         Err(error) if error.is::<LengthLimitError>() => too_long(),
-        Err(error) => refused(StatusCode::BAD_REQUEST, &format!("the body broke off: {error}")),
+        Err(error) => reject(
+            StatusCode::BAD_REQUEST,
+            &format!("cannot read the request body: {error}"),
+        ),
     }
 }

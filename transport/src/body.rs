@@ -1,5 +1,5 @@
-//! Bodies without empty frames: a peer that receives too many of them on a connection takes it for an attack and
-//! closes it.
+//! Bodies without empty frames. A peer that receives too many empty frames on a connection treats them as an
+//! attack and closes it.
 
 use crate::activity::Activity;
 use bytes::Bytes;
@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-/// `body`'s next frame that carries something.
+/// Polls for the next frame of `body`, skipping empty data frames.
 pub(crate) fn poll_not_empty<B>(
     mut body: Pin<&mut B>,
     cx: &mut Context<'_>,
@@ -24,10 +24,10 @@ where
     }
 }
 
-/// A response's body, in frames of the size that suits its connection.
+/// A response body that is split into frames of a size suited to its connection.
 pub(crate) struct ResponseBody {
     body: axum::body::Body,
-    /// What is left of the last frame of `body`.
+    /// The unsent remainder of the last frame of `body`.
     rest: Bytes,
     activity: Arc<Activity>,
 }

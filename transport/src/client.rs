@@ -1,7 +1,7 @@
-//! Calls other services: pooled HTTP/2 connections under mutual TLS.
+//! The client for calls to other services, over pooled HTTP/2 connections with mutual TLS.
 
 mod body;
-mod bound;
+mod channel_binding;
 mod links;
 mod pool;
 mod primed;
@@ -22,7 +22,7 @@ use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
 use http_body::Body;
 use http_body_util::{BodyExt, Full, Limited};
-use pool::{Hold, Pool, refused_untouched};
+use pool::{Pool, StreamSlot, was_not_processed};
 use std::convert::Infallible;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -32,60 +32,49 @@ use tokio::sync::oneshot;
 use ullage_model::codec::{self, FORMAT_LEVEL, Versioned};
 use ullage_protocol::routes;
 
-pub use body::Answer;
+pub use body::IncomingBody;
 
-/// Where a call goes and whom it must find there.
+/// The destination of a call, and the identity expected there.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Target {
     /// `host:port`.
     pub address: String,
-    /// Whom the certificate there must name.
+    /// The identity that the server's certificate must have.
     pub expect: Expect,
-    /// Calls of different lanes never share a connection, so that bulk does not delay what is urgent.
-    pub lane: u8,
+    /// Calls on different channels never share a connection, so that bulk transfers do not delay urgent
+    /// calls.
+    pub channel: u8,
 }
 
-/// Why a call has no answer.
+/// The reason why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError<E> {
-    /// Surely not done: no connection, or the other end is not who it should be.
-    #[error("{address} is not reached: {reason}")]
-    NotSent {
-        /// Where.
-        address: String,
-        /// Why.
-        reason: String,
-    },
-    /// Maybe done: the connection broke, or no answer came in time.
-    #[error("{address} has not answered: {reason}")]
-    Unknown {
-        /// Where.
-        address: String,
-        /// Why.
-        reason: String,
-    },
-    /// Answered with a status that is no answer of the call (401, 403, 404, 413, 503 …): not done.
-    #[error("{address} answered {status}: {text}")]
+    /// The call was definitely not executed: there was no connection, or the server has the wrong identity.
+    #[error("cannot reach {address}: {reason}")]
+    NotSent { address: String, reason: String },
+    /// The call may have been executed: the connection broke, or the response timed out.
+    #[error("no response from {address}: {reason}")]
+    Unknown { address: String, reason: String },
+    /// The server returned an HTTP error (401, 403, 404, 413, 503 …) and did not execute the call.
+    #[error("{address} returned HTTP {status}: {text}")]
     Status {
-        /// Where.
         address: String,
-        /// HTTP status.
         status: u16,
-        /// Its words, at most 1 KiB.
+        /// The response body, truncated to 1 KiB.
         text: String,
     },
-    /// The service's own error.
+    /// An application error returned by the service.
     #[error("{0:?}")]
     Application(E),
 }
 
 impl<E> CallError<E> {
-    /// The same with `change` made to the service's own error.
+    /// Applies `change` to an application error, and leaves other errors unchanged.
     pub fn map<F>(self, change: impl FnOnce(E) -> F) -> CallError<F> {
         self.and_then(|error| CallError::Application(change(error)))
     }
 
-    /// The same, or what `change` makes of the service's own error.
+    /// Replaces an application error with the result of `change`, and leaves other errors unchanged.
     pub fn and_then<F>(self, change: impl FnOnce(E) -> CallError<F>) -> CallError<F> {
         match self {
             Self::Application(error) => change(error),
@@ -103,31 +92,34 @@ impl<E> CallError<E> {
         }
     }
 
-    /// Whether the call may have been done without anybody knowing.
+    /// Whether the server may have executed the call despite the error.
     #[must_use]
-    pub fn maybe_done(&self) -> bool {
+    pub fn may_have_executed(&self) -> bool {
         matches!(self, Self::Unknown { .. })
     }
 }
 
-/// Bounds of a client. Times and sizes are those for a local network; [`crate::link`] scales them for other links.
+/// Client limits. Timeouts and sizes apply to a local network; [`crate::link`] scales them for other links.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientLimits {
-    /// How long connecting, handshakes included, may take.
+    /// The timeout for connecting, including handshakes.
     pub connect: Duration,
-    /// A connection idle for so long is closed.
+    /// A connection is closed after being idle for this long.
     pub idle: Duration,
-    /// The interval of pings on a connection with calls under way. The connection is dead when a ping has been
-    /// unanswered for this long, no write has made progress for as long, and nothing has arrived for twice as long.
+    /// The ping interval on a connection with calls in flight. The connection is dead when a ping has had no
+    /// response for this long, no write has made progress for as long, and nothing has arrived for twice as
+    /// long.
     pub keep_alive: Duration,
-    /// Longest answer of a unary call, in bytes.
-    pub answer_bytes: usize,
-    /// Most connections per target, unless the link needs more to be filled. The second is made when the first is busy,
-    /// or, if the target is distant, when it is full.
+    /// The maximum response size of a unary call, in bytes.
+    pub response_bytes: usize,
+    /// The maximum number of connections per target, unless more are needed to fill the link. The second is
+    /// opened when the first is busy or, if the target is distant, when it is full.
     pub connections_per_target: usize,
-    /// Most streams of a connection at a time; more calls wait. At most `ServerLimits::streams`.
+    /// The maximum number of concurrent streams per connection; further calls wait. Must not exceed
+    /// `ServerLimits::streams`.
     pub streams_per_connection: u32,
-    /// Bytes a stream may have on the way unread; a connection may have as many for each of its streams.
+    /// The flow control window of a stream, in bytes. The connection window allows this much for each of its
+    /// streams.
     pub stream_window_bytes: u32,
 }
 
@@ -137,7 +129,7 @@ impl Default for ClientLimits {
             connect: Duration::from_secs(3),
             idle: Duration::from_secs(60),
             keep_alive: Duration::from_secs(2),
-            answer_bytes: 64 * 1024 * 1024,
+            response_bytes: 64 * 1024 * 1024,
             connections_per_target: 2,
             streams_per_connection: STREAMS,
             stream_window_bytes: STREAM_WINDOW_BYTES,
@@ -145,7 +137,7 @@ impl Default for ClientLimits {
     }
 }
 
-/// A request body that streams; an error in it resets the stream.
+/// A streaming request body. An error in it resets the stream.
 pub type StreamBody = http_body_util::combinators::UnsyncBoxBody<Bytes, std::io::Error>;
 
 /// Calls other services. Clones share connections.
@@ -155,13 +147,14 @@ pub struct Client {
     extends_deadlines: bool,
 }
 
-/// How often a call that was surely not done is tried on another connection before its caller hears of it.
-const TRIES: usize = 3;
-/// Most bytes of a refusal's text.
-const TEXT_BYTES: usize = 1024;
+/// How many attempts a call gets, as long as it was definitely not executed, before the error is returned to
+/// the caller.
+const ATTEMPTS_MAX: usize = 3;
+/// The maximum length of an error response's text, in bytes.
+const ERROR_TEXT_BYTES_MAX: usize = 1024;
 
 impl Client {
-    /// A client that proves itself with `credentials`.
+    /// Creates a client that authenticates with `credentials`.
     #[must_use]
     pub fn new(network: Arc<dyn Network>, credentials: Credentials, limits: ClientLimits) -> Self {
         Self {
@@ -170,31 +163,29 @@ impl Client {
         }
     }
 
-    /// A client on the same connections that extends the deadline of each call by what the link to its target needs
-    /// ([`crate::link`]). Deadlines on a local network stay as they are.
+    /// Returns a client on the same connections that extends each call's deadline by the allowance of the
+    /// link to its target ([`crate::link`]). Deadlines on a local network are unchanged.
     #[must_use]
     pub fn for_slow_links(mut self) -> Self {
         self.extends_deadlines = true;
         self
     }
 
-    /// What should be added to a timeout for `target` because of the link to it; zero on a local network.
+    /// Returns the time to add to a timeout for `target` because of the link to it. It is zero on a local
+    /// network.
     #[must_use]
     pub fn allowance(&self, target: &Target) -> Duration {
         self.allowance_for(target, 0)
     }
 
-    /// [`Client::allowance`] for a request of `bytes`.
+    /// Like [`Client::allowance`], for a request of `bytes`.
     #[must_use]
     pub fn allowance_for(&self, target: &Target, bytes: usize) -> Duration {
-        self.pool.links.of(target).allowance_for(bytes)
+        self.pool.links.get_or_create(target).allowance_for(bytes)
     }
 
-    /// One message there, one back, within `deadline` (connecting included). The counterpart of
+    /// Makes a unary call within `deadline`, which includes connecting. This is the counterpart of
     /// [`crate::api::Api::call`].
-    ///
-    /// # Errors
-    /// See [`CallError`].
     pub async fn call<Req, Resp, E>(
         &self,
         target: &Target,
@@ -211,10 +202,7 @@ impl Client {
             .await
     }
 
-    /// [`Client::call`] with headers.
-    ///
-    /// # Errors
-    /// See [`CallError`].
+    /// Like [`Client::call`], with request headers.
     pub async fn call_with<Req, Resp, E>(
         &self,
         target: &Target,
@@ -234,17 +222,21 @@ impl Client {
             1 => 1,
             _ => self.pool.level(target).unwrap_or(FORMAT_LEVEL),
         };
-        let answer = loop {
+        let result = loop {
             let bytes = codec::encode_at(request, level);
             let headers = headers.clone();
             match self.call_bytes(target, path, headers, bytes, deadline).await {
                 Err(CallError::Status { status: 400, .. }) if level > 1 => {
-                    level = self.pool.level(target).filter(|told| *told < level).unwrap_or(1);
+                    level = self
+                        .pool
+                        .level(target)
+                        .filter(|reported| *reported < level)
+                        .unwrap_or(1);
                 }
-                answer => break answer,
+                result => break result,
             }
         };
-        match answer {
+        match result {
             Ok(bytes) => codec::decode(&bytes).map_err(|error| failure(target, true, error.to_string())),
             Err(error) => Err(error.and_then(|bytes| match codec::decode(&bytes) {
                 Ok(error) => CallError::Application(error),
@@ -253,24 +245,21 @@ impl Client {
         }
     }
 
-    /// The format level in which `target` can be written to: 1 as long as it has not told a greater one. For
-    /// messages that begin a stream; [`Client::call`] sees to it by itself.
+    /// Returns the format level to use for messages to `target`: 1 until it has reported a higher one. This
+    /// is for messages that start a stream; [`Client::call`] negotiates the level automatically.
     #[must_use]
     pub fn level(&self, target: &Target) -> u32 {
         self.pool.level(target).unwrap_or(1)
     }
 
-    /// Has the next call to `target` connect anew: for whoever wants to know who is there now, because a name may have come
-    /// to mean another machine.
+    /// Forces the next call to `target` to open a new connection. Use this to find out which server is at the
+    /// address now, because a host name may have moved to another machine.
     pub fn forget(&self, target: &Target) {
         self.pool.forget(target);
     }
 
-    /// [`Client::call`] of a message that is encoded already, such as one that is forwarded; so are the answer
-    /// and the service's own error.
-    ///
-    /// # Errors
-    /// See [`CallError`].
+    /// Like [`Client::call`], for an already encoded message, such as a forwarded one. The response and any
+    /// application error are also returned encoded.
     pub fn call_bytes<'a>(
         &'a self,
         target: &'a Target,
@@ -280,38 +269,42 @@ impl Client {
         deadline: Duration,
     ) -> BoxFuture<'a, Result<Bytes, CallError<Bytes>>> {
         Box::pin(async move {
-            // Whether the other end may have got it.
-            let handed_over = AtomicBool::new(false);
-            let exchange = pin!(self.exchange(target, path, &headers, &request, &handed_over));
-            let answered = self.within(target, request.len(), deadline, exchange).await;
-            answered.unwrap_or_else(|waited| {
-                let reason = format!("no answer to {path} within {waited:?}");
-                Err(failure(target, handed_over.load(Relaxed), reason))
+            // Whether the server may have received the request.
+            let was_sent = AtomicBool::new(false);
+            let exchange = pin!(self.exchange(target, path, &headers, &request, &was_sent));
+            let result = self
+                .with_deadline(target, request.len(), deadline, exchange)
+                .await;
+            result.unwrap_or_else(|waited| {
+                let reason = format!("request to {path} timed out after {waited:?}");
+                Err(failure(target, was_sent.load(Relaxed), reason))
             })
         })
     }
 
-    /// Runs the call of a request of `bytes` until its deadline. The error is the time that it was given.
-    async fn within<F: Future>(
+    /// Runs `call`, whose request is `bytes` long, until its deadline. On timeout, returns the total time
+    /// that was allowed.
+    async fn with_deadline<F: Future>(
         &self,
         target: &Target,
         bytes: usize,
         deadline: Duration,
         mut call: Pin<&mut F>,
     ) -> Result<F::Output, Duration> {
-        let mut given = Duration::ZERO;
+        let mut allowed = Duration::ZERO;
         let mut needed = deadline;
-        // The link is looked up only when the deadline has passed, and may have become slower by the next one.
+        // The link is looked up only once the deadline has passed, and may have slowed further by the
+        // extended deadline.
         loop {
-            if let Ok(output) = tokio::time::timeout(needed - given, call.as_mut()).await {
+            if let Ok(output) = tokio::time::timeout(needed - allowed, call.as_mut()).await {
                 return Ok(output);
             }
-            given = needed;
+            allowed = needed;
             if self.extends_deadlines {
                 needed = deadline.saturating_add(self.allowance_for(target, bytes));
             }
-            if needed <= given {
-                return Err(given);
+            if needed <= allowed {
+                return Err(allowed);
             }
         }
     }
@@ -322,55 +315,62 @@ impl Client {
         path: &str,
         headers: &HeaderMap,
         request: &Bytes,
-        handed_over: &AtomicBool,
+        was_sent: &AtomicBool,
     ) -> Result<Bytes, CallError<Bytes>> {
-        let mut tries = 0;
-        let (response, hold) = loop {
-            tries += 1;
-            handed_over.store(false, Relaxed);
-            let hold = self.pool.hold(target).await;
-            let hold = hold.map_err(|reason| failure(target, false, reason))?;
-            let mut head = head_of(target, path, headers.clone())?;
+        let mut attempts = 0;
+        let (response, slot) = loop {
+            attempts += 1;
+            was_sent.store(false, Relaxed);
+            let slot = self.pool.acquire_slot(target).await;
+            let slot = slot.map_err(|reason| failure(target, false, reason))?;
+            let mut head = request_head(target, path, headers.clone())?;
             head.headers_mut().insert(CONTENT_LENGTH, request.len().into());
-            let error = match hold.open(head, !request.is_empty()).await {
+            let error = match slot.open(head, !request.is_empty()).await {
                 Ok((response, stream)) => {
-                    handed_over.store(true, Relaxed);
-                    match answered(response, stream, request.clone(), &hold).await {
-                        Ok(response) => break (response, hold),
-                        Err(error) if refused_untouched(&error) => error,
+                    was_sent.store(true, Relaxed);
+                    match send_and_await_response(response, stream, request.clone(), &slot).await {
+                        Ok(response) => break (response, slot),
+                        Err(error) if was_not_processed(&error) => error,
                         Err(error) => return Err(failure(target, true, error.to_string())),
                     }
                 }
                 Err(error) => error,
             };
-            if tries == TRIES {
+            if attempts == ATTEMPTS_MAX {
                 return Err(failure(target, false, error.to_string()));
             }
         };
         let status = response.status();
-        hold.learn(level_of(response.headers()));
-        let body = Answer::new(response.into_body(), hold, None);
+        slot.record_level(level_of(response.headers()));
+        let body = IncomingBody::new(response.into_body(), slot, None);
         if status != StatusCode::OK && status != StatusCode::CONFLICT {
             return Err(CallError::Status {
                 address: target.address.clone(),
                 status: status.as_u16(),
-                text: text_of(body).await,
+                text: read_error_text(body).await,
             });
         }
-        let answer = Limited::new(body, self.pool.limits.answer_bytes)
+        let response_body = Limited::new(body, self.pool.limits.response_bytes)
             .collect()
             .await
-            .map_err(|error| failure(target, true, format!("the answer to {path} broke off: {error}")))?
+            .map_err(|error| {
+                failure(
+                    target,
+                    true,
+                    format!("cannot read the response to {path}: {error}"),
+                )
+            })?
             .to_bytes();
         match status {
-            StatusCode::OK => Ok(answer),
-            _ => Err(CallError::Application(answer)),
+            StatusCode::OK => Ok(response_body),
+            _ => Err(CallError::Application(response_body)),
         }
     }
 
-    /// `POST path` with a body that streams; answers as soon as the response's head is there, whatever its
-    /// status. Dropping the response's body, or the future, resets the stream. The only bounds in time are
-    /// those of connecting and of a dead peer ([`ClientLimits::keep_alive`]): others are the caller's.
+    /// Sends `POST path` with a streaming body, and returns as soon as the response headers arrive, whatever
+    /// the status. Dropping the response body or the future resets the stream. The only timeouts are those
+    /// for connecting and for detecting a dead peer ([`ClientLimits::keep_alive`]); the caller must apply any
+    /// others.
     ///
     /// # Errors
     /// `NotSent` or `Unknown`.
@@ -380,7 +380,7 @@ impl Client {
         path: &'a str,
         headers: HeaderMap,
         body: StreamBody,
-    ) -> BoxFuture<'a, Result<Response<Answer>, CallError<Infallible>>> {
+    ) -> BoxFuture<'a, Result<Response<IncomingBody>, CallError<Infallible>>> {
         Box::pin(self.open_stream(target, path, headers, body))
     }
 
@@ -390,48 +390,50 @@ impl Client {
         path: &str,
         headers: HeaderMap,
         body: StreamBody,
-    ) -> Result<Response<Answer>, CallError<Infallible>> {
-        let mut tries = 0;
-        let (response, stream, hold) = loop {
-            tries += 1;
-            let hold = self.pool.hold(target).await;
-            let hold = hold.map_err(|reason| failure(target, false, reason))?;
-            let mut head = head_of(target, path, headers.clone())?;
+    ) -> Result<Response<IncomingBody>, CallError<Infallible>> {
+        let mut attempts = 0;
+        let (response, stream, slot) = loop {
+            attempts += 1;
+            let slot = self.pool.acquire_slot(target).await;
+            let slot = slot.map_err(|reason| failure(target, false, reason))?;
+            let mut head = request_head(target, path, headers.clone())?;
             if let Some(bytes) = body.size_hint().exact() {
                 head.headers_mut().insert(CONTENT_LENGTH, bytes.into());
             }
-            match hold.open(head, !body.is_end_stream()).await {
-                Ok((response, stream)) => break (response, stream, hold),
-                Err(error) if tries == TRIES => return Err(failure(target, false, error.to_string())),
+            match slot.open(head, !body.is_end_stream()).await {
+                Ok((response, stream)) => break (response, stream, slot),
+                Err(error) if attempts == ATTEMPTS_MAX => {
+                    return Err(failure(target, false, error.to_string()));
+                }
                 Err(_) => {}
             }
         };
         let (alive, dropped) = oneshot::channel();
         if !body.is_end_stream() {
-            body::send_while(body, stream, hold.activity(), dropped);
+            body::send_while(body, stream, slot.activity(), dropped);
         }
         match response.await {
             Ok(response) => {
-                hold.learn(level_of(response.headers()));
-                Ok(response.map(|stream| Answer::new(stream, hold, Some(alive))))
+                slot.record_level(level_of(response.headers()));
+                Ok(response.map(|stream| IncomingBody::new(stream, slot, Some(alive))))
             }
-            Err(error) => Err(failure(target, !refused_untouched(&error), error.to_string())),
+            Err(error) => Err(failure(target, !was_not_processed(&error), error.to_string())),
         }
     }
 }
 
-/// The head of the response to a request whose body is `body`.
-async fn answered(
+/// Sends the request `body` and waits for the response headers.
+async fn send_and_await_response(
     response: ResponseFuture,
     mut stream: SendStream<Bytes>,
     body: Bytes,
-    hold: &Hold,
+    slot: &StreamSlot,
 ) -> Result<Response<RecvStream>, h2::Error> {
     if body.is_empty() {
         return response.await;
     }
     let body = Full::new(body).map_err(|never| match never {}).boxed_unsync();
-    let (mut response, activity) = (pin!(response), hold.activity());
+    let (mut response, activity) = (pin!(response), slot.activity());
     tokio::select! {
         biased;
         response = response.as_mut() => return response,
@@ -440,23 +442,23 @@ async fn answered(
     response.await
 }
 
-/// `NotSent` or `Unknown`.
-fn failure<E>(target: &Target, maybe_done: bool, reason: String) -> CallError<E> {
+/// Builds an `Unknown` error if the call may have been executed, and `NotSent` otherwise.
+fn failure<E>(target: &Target, may_have_executed: bool, reason: String) -> CallError<E> {
     let address = target.address.clone();
-    if maybe_done {
+    if may_have_executed {
         CallError::Unknown { address, reason }
     } else {
         CallError::NotSent { address, reason }
     }
 }
 
-fn head_of<E>(target: &Target, path: &str, headers: HeaderMap) -> Result<Request<()>, CallError<E>> {
+fn request_head<E>(target: &Target, path: &str, headers: HeaderMap) -> Result<Request<()>, CallError<E>> {
     let uri = Uri::builder()
         .scheme("https")
         .authority(target.address.as_str())
         .path_and_query(path)
         .build()
-        .map_err(|error| failure(target, false, format!("no address or path: {error}")))?;
+        .map_err(|error| failure(target, false, format!("invalid address or path: {error}")))?;
     let mut head = Request::new(());
     *head.method_mut() = Method::POST;
     *head.uri_mut() = uri;
@@ -467,14 +469,14 @@ fn head_of<E>(target: &Target, path: &str, headers: HeaderMap) -> Result<Request
     Ok(head)
 }
 
-/// The first line or so of a refusal.
-async fn text_of(mut body: Answer) -> String {
+/// Reads the beginning of an error response's text.
+async fn read_error_text(mut body: IncomingBody) -> String {
     let mut bytes = Vec::new();
-    while bytes.len() < TEXT_BYTES
+    while bytes.len() < ERROR_TEXT_BYTES_MAX
         && let Some(Ok(frame)) = body.frame().await
     {
         if let Some(data) = frame.data_ref() {
-            bytes.extend_from_slice(&data[..data.len().min(TEXT_BYTES - bytes.len())]);
+            bytes.extend_from_slice(&data[..data.len().min(ERROR_TEXT_BYTES_MAX - bytes.len())]);
         }
     }
     String::from_utf8_lossy(&bytes).trim().to_owned()

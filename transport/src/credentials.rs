@@ -1,6 +1,6 @@
-//! What a service proves itself with, replaced while it runs.
+//! A service's TLS credentials, which are renewed while it runs.
 
-use crate::authority::{Authority, Fingerprint, TrustError, unusable};
+use crate::certificate_authority::{CertificateAuthority, Fingerprint, TrustError, unusable};
 use crate::identity::{Identity, of_certificate};
 use crate::tls;
 use aws_lc_rs::rand::SystemRandom;
@@ -13,22 +13,22 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
-/// How long a certificate lives; renewed at half of it. Clocks may be days apart.
-pub const LIFE: Duration = Duration::from_secs(14 * 24 * 3600);
-/// How often the wall clock is looked at for a renewal: it may jump.
-const LOOK: Duration = Duration::from_secs(3600);
-/// How long after a failed renewal the next one is tried.
-const RETRY: Duration = Duration::from_secs(60);
+/// The validity period of a certificate. It is renewed halfway through, so clocks may differ by days.
+pub const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(14 * 24 * 3600);
+/// How often the wall clock is checked for a due renewal, because it may jump.
+const POLL_INTERVAL: Duration = Duration::from_secs(3600);
+/// The delay before a failed renewal is retried.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
-/// DER of everything that comes before an Ed25519 key in its `SubjectPublicKeyInfo` (RFC 8410, section 4).
+/// The DER bytes that precede an Ed25519 key in its `SubjectPublicKeyInfo` (RFC 8410, section 4).
 const SPKI_PREFIX: [u8; 12] = [
     0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00,
 ];
 
-/// An Ed25519 public key to be certified.
-pub(crate) struct PublicHalf(pub(crate) [u8; 32]);
+/// An Ed25519 public key for which a certificate is to be issued.
+pub(crate) struct Ed25519PublicKey(pub(crate) [u8; 32]);
 
-impl PublicHalf {
+impl Ed25519PublicKey {
     pub(crate) fn from_spki(spki: &[u8]) -> Result<Self, TrustError> {
         let key = spki
             .strip_prefix(&SPKI_PREFIX)
@@ -38,19 +38,17 @@ impl PublicHalf {
     }
 }
 
-/// Where the wall clock is read; the simulator has its own.
+/// The source of wall-clock time. The simulator supplies its own.
 pub type WallClock = Arc<dyn Fn() -> SystemTime + Send + Sync>;
 
-/// A certificate and the authority's certificate, DER.
+/// A leaf certificate and the CA certificate, both DER-encoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chain {
-    /// The certificate.
     pub leaf: Vec<u8>,
-    /// The authority's.
-    pub authority: Vec<u8>,
+    pub ca: Vec<u8>,
 }
 
-/// A TLS key pair (Ed25519) on its way to a certificate.
+/// An Ed25519 key pair for TLS, for which a certificate can be requested.
 #[derive(Clone)]
 pub struct TlsKey {
     pkcs8: Zeroizing<Vec<u8>>,
@@ -58,33 +56,24 @@ pub struct TlsKey {
 }
 
 impl TlsKey {
-    /// A fresh key.
-    ///
-    /// # Errors
-    /// When the generator fails.
+    /// Generates a random key.
     pub fn generate() -> Result<Self, TrustError> {
         let document = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new())
-            .map_err(|error| unusable("a new TLS key", error))?;
+            .map_err(|error| unusable("cannot generate a TLS key", error))?;
         Self::from_pkcs8(document.as_ref())
     }
 
-    /// The key whose secret is `seed`, for callers that have their own source of randomness.
-    ///
-    /// # Errors
-    /// When the key cannot be encoded.
+    /// Creates the key whose secret is `seed`, for callers that have their own source of randomness.
     pub fn from_seed(seed: &[u8; 32]) -> Result<Self, TrustError> {
-        let what = "a new TLS key";
+        let what = "cannot generate a TLS key";
         let pair = Ed25519KeyPair::from_seed_unchecked(seed).map_err(|error| unusable(what, error))?;
         let document = pair.to_pkcs8().map_err(|error| unusable(what, error))?;
         Self::from_pkcs8(document.as_ref())
     }
 
-    /// The key that [`TlsKey::to_pkcs8`] wrote.
-    ///
-    /// # Errors
-    /// When the bytes are no such key.
+    /// Parses the output of [`TlsKey::to_pkcs8`].
     pub fn from_pkcs8(bytes: &[u8]) -> Result<Self, TrustError> {
-        let what = "the TLS key";
+        let what = "invalid TLS key";
         let pair = Ed25519KeyPair::from_pkcs8(bytes).map_err(|error| unusable(what, error))?;
         let public =
             <[u8; 32]>::try_from(pair.public_key().as_ref()).map_err(|error| unusable(what, error))?;
@@ -94,20 +83,20 @@ impl TlsKey {
         })
     }
 
-    /// The key pair, DER (PKCS #8, RFC 5958), to be kept where only its owner can read it.
+    /// Returns the key pair as DER (PKCS #8, RFC 5958). It must be stored where only its owner can read it.
     #[must_use]
     pub fn to_pkcs8(&self) -> Zeroizing<Vec<u8>> {
         self.pkcs8.clone()
     }
 
-    /// Its public half, DER `SubjectPublicKeyInfo`: what goes into an enrolment request.
+    /// Returns the public key as a DER `SubjectPublicKeyInfo`, for an enrolment request.
     #[must_use]
     pub fn spki(&self) -> Vec<u8> {
         [SPKI_PREFIX.as_slice(), &self.public].concat()
     }
 }
 
-// The private half stays out of logs.
+// Keeps the private key out of logs.
 impl fmt::Debug for TlsKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TlsKey")
@@ -116,18 +105,18 @@ impl fmt::Debug for TlsKey {
     }
 }
 
-/// What a service proves itself with, and whom it trusts. Clones share: a renewal reaches all connections made
-/// afterwards.
+/// A service's certificate and key, and the CA that it trusts. Clones share state, so a renewal applies to
+/// all connections opened afterwards.
 #[derive(Clone)]
 pub struct Credentials {
-    current: Arc<Mutex<Arc<Current>>>,
-    /// By which certificates are valid or not; the system's, if not set.
+    current: Arc<Mutex<Arc<CredentialsSnapshot>>>,
+    /// The clock against which certificate validity is checked. `None` means the system clock.
     wall: Option<WallClock>,
 }
 
-/// One state of credentials.
+/// A snapshot of the credentials, replaced as a whole on renewal.
 #[derive(Clone)]
-pub(crate) struct Current {
+pub(crate) struct CredentialsSnapshot {
     pub(crate) identity: Option<Identity>,
     renew_at: SystemTime,
     valid_until: Option<SystemTime>,
@@ -137,25 +126,30 @@ pub(crate) struct Current {
 }
 
 impl Credentials {
-    /// Credentials that a holder of the cluster secret issues for itself.
-    ///
-    /// # Errors
-    /// When they cannot be made.
-    pub fn issued_by(authority: &Authority, identity: Identity, now: SystemTime) -> Result<Self, TrustError> {
+    /// Issues credentials locally, for a holder of the cluster secret.
+    pub fn issued_by(
+        authority: &CertificateAuthority,
+        identity: Identity,
+        now: SystemTime,
+    ) -> Result<Self, TrustError> {
         let key = TlsKey::generate()?;
         let chain = authority.issue(identity, &key.spki(), now)?;
         Self::enrolled(key, &chain, authority.fingerprint())
     }
 
-    /// Credentials of a vendor: the chain answered to its enrolment, checked against the pinned fingerprint.
-    /// Whether it is valid now is not looked at: see [`Credentials::renew_at`].
+    /// Builds a vendor's credentials from the chain in its enrolment response, which is verified against the
+    /// pinned fingerprint. This does not check that the certificate is currently valid: see
+    /// [`Credentials::renew_at`].
     ///
     /// # Errors
-    /// When chain, key and fingerprint do not belong together.
+    /// If the chain, the key and the fingerprint do not match.
     pub fn enrolled(key: TlsKey, chain: &Chain, authority: Fingerprint) -> Result<Self, TrustError> {
-        let what = "the certificate";
-        if Fingerprint::of(&chain.authority) != authority {
-            return Err(unusable("the authority", "it is not the one that is pinned"));
+        let what = "invalid certificate";
+        if Fingerprint::of(&chain.ca) != authority {
+            return Err(unusable(
+                "the CA certificate",
+                "it does not match the pinned fingerprint",
+            ));
         }
         let identity = of_certificate(&chain.leaf)?;
         let (from, until) = validity(&chain.leaf, &key)?;
@@ -165,7 +159,7 @@ impl Credentials {
                 .map_err(|error| unusable(what, error))?
                 / 2;
         tls::verify_chain(chain, middle)?;
-        Ok(Self::of(Current {
+        Ok(Self::from_snapshot(CredentialsSnapshot {
             identity: Some(identity),
             renew_at: middle,
             valid_until: Some(until),
@@ -174,25 +168,21 @@ impl Credentials {
         }))
     }
 
-    /// No identity of its own, for a vendor that enrols: the other side must belong to the pinned authority.
-    ///
-    /// # Errors
-    /// When TLS cannot be set up.
+    /// Creates credentials without an identity, for a vendor that is enrolling. The server's certificate must
+    /// be issued by the pinned CA.
     pub fn anonymous(authority: Fingerprint) -> Result<Self, TrustError> {
         Self::without_identity(Some(authority))
     }
 
-    /// Neither an identity nor an authority: anybody may be at the other side. Only for calls whose answer proves itself,
-    /// as one does by the [join key](crate::join_key).
-    ///
-    /// # Errors
-    /// When TLS cannot be set up.
-    pub fn trusting_nobody() -> Result<Self, TrustError> {
+    /// Creates credentials with neither an identity nor a pinned CA, so the server is not authenticated. Use
+    /// them only for calls whose response is authenticated in another way, such as by the [join
+    /// key](crate::join_key).
+    pub fn without_server_verification() -> Result<Self, TrustError> {
         Self::without_identity(None)
     }
 
     fn without_identity(authority: Option<Fingerprint>) -> Result<Self, TrustError> {
-        Ok(Self::of(Current {
+        Ok(Self::from_snapshot(CredentialsSnapshot {
             identity: None,
             renew_at: UNIX_EPOCH,
             valid_until: None,
@@ -201,8 +191,8 @@ impl Credentials {
         }))
     }
 
-    /// The same credentials, which from now on judge certificates by `wall` instead of the system's clock. To
-    /// be called before they are cloned.
+    /// Makes these credentials check certificate validity against `wall` instead of the system clock. Call
+    /// this before cloning them.
     #[must_use]
     pub fn with_wall_clock(mut self, wall: WallClock) -> Self {
         self.wall = Some(wall);
@@ -210,41 +200,41 @@ impl Credentials {
         self
     }
 
-    /// Puts `newer` in the place of these, in all clones.
+    /// Replaces these credentials with `newer`, in all clones.
     pub fn replace(&self, newer: &Self) {
         let newer = match &self.wall {
-            Some(wall) => Arc::new(newer.current().judged_by(wall)),
+            Some(wall) => Arc::new(newer.current().with_clock(wall)),
             None => newer.current(),
         };
         *self.current.lock().unwrap_or_else(PoisonError::into_inner) = newer;
     }
 
-    /// Whose they are.
     #[must_use]
     pub fn identity(&self) -> Option<Identity> {
         self.current().identity
     }
 
-    /// When they should be renewed: half of their life; long ago, if they have no certificate.
+    /// Returns when renewal is due: halfway through the certificate's lifetime, or long ago if there is no
+    /// certificate.
     #[must_use]
     pub fn renew_at(&self) -> SystemTime {
         self.current().renew_at
     }
 
-    /// When the certificate ends; `None` without one.
+    /// Returns when the certificate expires, or `None` if there is none.
     #[must_use]
     pub fn valid_until(&self) -> Option<SystemTime> {
         self.current().valid_until
     }
 
-    pub(crate) fn current(&self) -> Arc<Current> {
+    pub(crate) fn current(&self) -> Arc<CredentialsSnapshot> {
         self.current
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
     }
 
-    fn of(current: Current) -> Self {
+    fn from_snapshot(current: CredentialsSnapshot) -> Self {
         Self {
             current: Arc::new(Mutex::new(Arc::new(current))),
             wall: None,
@@ -252,13 +242,13 @@ impl Credentials {
     }
 }
 
-impl Current {
-    fn judged_by(&self, wall: &WallClock) -> Self {
+impl CredentialsSnapshot {
+    fn with_clock(&self, wall: &WallClock) -> Self {
         let mut client = rustls::ClientConfig::clone(&self.client);
-        client.time_provider = tls::judged_by(wall);
+        client.time_provider = tls::time_provider(wall);
         let server = self.server.as_ref().map(|server| {
             let mut server = rustls::ServerConfig::clone(server);
-            server.time_provider = tls::judged_by(wall);
+            server.time_provider = tls::time_provider(wall);
             Arc::new(server)
         });
         Self {
@@ -269,7 +259,7 @@ impl Current {
     }
 }
 
-// Keys stay out of logs.
+// Keeps the keys out of logs.
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let current = self.current();
@@ -280,36 +270,35 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// From when until when the certificate `leaf`, which must be over `key`, is valid.
+/// Returns the start and end of the validity period of `leaf`, which must have been issued for `key`.
 fn validity(leaf: &[u8], key: &TlsKey) -> Result<(SystemTime, SystemTime), TrustError> {
-    let what = "the certificate";
+    let what = "invalid certificate";
     let (_, certificate) =
         x509_parser::parse_x509_certificate(leaf).map_err(|error| unusable(what, error))?;
     if certificate.public_key().raw != key.spki() {
-        return Err(unusable(what, "it is over another key"));
+        return Err(unusable(what, "it was issued for a different key"));
     }
     let at = |time: x509_parser::time::ASN1Time| {
         u64::try_from(time.timestamp())
             .ok()
             .and_then(|seconds| UNIX_EPOCH.checked_add(Duration::from_secs(seconds)))
-            .ok_or_else(|| unusable(what, "its validity is before 1970"))
+            .ok_or_else(|| unusable(what, "its validity period starts or ends before 1970"))
     };
     let validity = certificate.validity();
     Ok((at(validity.not_before)?, at(validity.not_after)?))
 }
 
-/// What a renewal comes to.
-pub type Renewed = Result<Credentials, Box<dyn Error + Send + Sync>>;
+pub type RenewalResult = Result<Credentials, Box<dyn Error + Send + Sync>>;
 
-/// Keeps `credentials` fresh until `stop`: whenever they are at half of their life, `renew` is asked for newer
-/// ones, again and again until it succeeds.
+/// Renews `credentials` until `stop`. Whenever they reach half of their lifetime, `renew` is called, and
+/// retried until it succeeds.
 pub async fn keep_renewed<F>(credentials: Credentials, wall: WallClock, stop: CancellationToken, mut renew: F)
 where
-    F: FnMut() -> BoxFuture<'static, Renewed> + Send,
+    F: FnMut() -> BoxFuture<'static, RenewalResult> + Send,
 {
     loop {
         let wait = match credentials.renew_at().duration_since(wall()) {
-            Ok(left) if !left.is_zero() => left.min(LOOK),
+            Ok(left) if !left.is_zero() => left.min(POLL_INTERVAL),
             _ => {
                 let renewed = tokio::select! {
                     () = stop.cancelled() => return,
@@ -320,9 +309,9 @@ where
                         credentials.replace(&newer);
                         tracing::info!(renew_at = ?credentials.renew_at(), "renewed the certificate");
                     }
-                    Err(error) => tracing::warn!(%error, "cannot renew the certificate yet"),
+                    Err(error) => tracing::warn!(%error, "cannot renew the certificate; retrying"),
                 }
-                RETRY
+                RETRY_INTERVAL
             }
         };
         tokio::select! {
@@ -332,19 +321,19 @@ where
     }
 }
 
-/// [`keep_renewed`] for a holder of the cluster secret, which issues for itself.
+/// Like [`keep_renewed`], for a holder of the cluster secret, which issues its own certificates.
 pub async fn keep_issued(
     credentials: Credentials,
-    authority: Arc<Authority>,
+    authority: Arc<CertificateAuthority>,
     wall: WallClock,
     stop: CancellationToken,
 ) {
     let Some(identity) = credentials.identity() else {
-        tracing::error!("credentials without an identity are not renewed");
+        tracing::error!("cannot renew credentials that have no identity");
         return;
     };
     let now = wall.clone();
-    let renew = move || -> BoxFuture<'static, Renewed> {
+    let renew = move || -> BoxFuture<'static, RenewalResult> {
         let issued = Credentials::issued_by(&authority, identity, now());
         Box::pin(async move { issued.map_err(Into::into) })
     };
@@ -355,8 +344,8 @@ pub async fn keep_issued(
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use super::{Credentials, LIFE, keep_issued, keep_renewed};
-    use crate::authority::{Authority, ClusterSecret};
+    use super::{CERTIFICATE_LIFETIME, Credentials, keep_issued, keep_renewed};
+    use crate::certificate_authority::{CertificateAuthority, ClusterSecret};
     use crate::identity::Identity;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -365,27 +354,27 @@ mod tests {
 
     const START: Duration = Duration::from_secs(1_800_000_000);
 
-    fn authority() -> Arc<Authority> {
-        Arc::new(Authority::derive(&ClusterSecret::new([7; 32])).unwrap())
+    fn authority() -> Arc<CertificateAuthority> {
+        Arc::new(CertificateAuthority::derive(&ClusterSecret::new([7; 32])).unwrap())
     }
 
-    /// A wall clock that goes with tokio's.
+    /// Returns a wall clock that advances with tokio's clock.
     fn wall() -> super::WallClock {
         let started = tokio::time::Instant::now();
         Arc::new(move || UNIX_EPOCH + START + started.elapsed())
     }
 
-    fn issued(authority: &Authority, now: SystemTime) -> Credentials {
+    fn issued(authority: &CertificateAuthority, now: SystemTime) -> Credentials {
         Credentials::issued_by(authority, Identity::Gateway(1), now).unwrap()
     }
 
     #[tokio::test(start_paused = true)]
-    async fn certificates_are_renewed_at_half_of_their_life_for_ever() {
+    async fn certificates_are_renewed_repeatedly_at_half_of_their_lifetime() {
         let (authority, wall, stop) = (authority(), wall(), CancellationToken::new());
         let credentials = issued(&authority, wall());
         assert_eq!(
             credentials.renew_at(),
-            wall() - Duration::from_secs(24 * 3600) + LIFE / 2
+            wall() - Duration::from_secs(24 * 3600) + CERTIFICATE_LIFETIME / 2
         );
         let keeper = tokio::spawn(keep_issued(
             credentials.clone(),
@@ -394,10 +383,10 @@ mod tests {
             stop.clone(),
         ));
         for _ in 0..60 {
-            tokio::time::sleep(LIFE / 14).await;
+            tokio::time::sleep(CERTIFICATE_LIFETIME / 14).await;
             assert!(
                 credentials.renew_at() > wall() - Duration::from_secs(3700),
-                "renewed in time"
+                "the certificate was not renewed in time"
             );
         }
         stop.cancel();
@@ -405,12 +394,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_renewal_that_fails_is_tried_again() {
+    async fn failed_renewal_is_retried() {
         let (authority, wall, stop) = (authority(), wall(), CancellationToken::new());
         let credentials = issued(&authority, wall());
         let tries = Arc::new(AtomicUsize::new(0));
         let (counted, now, first) = (tries.clone(), wall.clone(), credentials.renew_at());
-        let renew = move || -> futures::future::BoxFuture<'static, super::Renewed> {
+        let renew = move || -> futures::future::BoxFuture<'static, super::RenewalResult> {
             let tried = counted.fetch_add(1, SeqCst);
             let newer = issued(&authority, now());
             Box::pin(async move {
@@ -422,7 +411,7 @@ mod tests {
             })
         };
         let keeper = tokio::spawn(keep_renewed(credentials.clone(), wall, stop.clone(), renew));
-        tokio::time::sleep(LIFE / 2 + Duration::from_secs(3600)).await;
+        tokio::time::sleep(CERTIFICATE_LIFETIME / 2 + Duration::from_secs(3600)).await;
         assert!(credentials.renew_at() > first);
         assert_eq!(tries.load(SeqCst), 4);
         stop.cancel();

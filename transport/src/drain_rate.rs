@@ -1,9 +1,9 @@
 //! Classifies a connection as slow or fast by how quickly it accepts writes.
 //!
-//! Large frames and buffers save system calls on a fast network. On a slow line they take seconds to drain: the receiver
-//! sees no progress, pings wait behind them, and a cancelled stream has already queued bytes that nobody wants. So a
-//! connection starts with small ones and switches when it proves to be fast. The two thresholds are far enough apart that
-//! a steady rate does not switch back and forth.
+//! Large frames and buffers save system calls on a fast network. On a slow link they take seconds to drain:
+//! the receiver sees no progress, pings wait behind them, and a cancelled stream has already queued bytes
+//! that are not needed. So a connection starts with small ones and switches when it proves to be fast. The
+//! two thresholds are far enough apart that a steady rate does not switch back and forth.
 
 use std::time::Duration;
 use tokio::time::Instant;
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_is_slow_until_it_proves_fast_and_again_when_it_blocks() {
+    async fn connection_starts_slow_becomes_fast_and_is_slow_again_after_blocking() {
         let mut rate = DrainRate::default();
         assert!(!rate.wrote(100));
         write(&mut rate, 100, 13).await;
@@ -70,7 +70,7 @@ mod tests {
         write(&mut rate, 40, 1).await;
         assert!(rate.is_fast());
         write(&mut rate, 1, 100).await;
-        assert!(rate.is_fast(), "a short wait changes nothing");
+        assert!(rate.is_fast(), "a short block must not make the connection slow");
         write(&mut rate, 1, 300).await;
         assert!(!rate.is_fast());
     }

@@ -1,4 +1,5 @@
-//! Until when certificates are valid, as a metric. A service may show several: each with a use of its own.
+//! Exports certificate expiry times as a metric. A service may have several certificates, each with its own
+//! `use` label.
 
 use crate::credentials::Credentials;
 use prometheus::core::{Collector, Desc};
@@ -6,59 +7,62 @@ use prometheus::proto::MetricFamily;
 use prometheus::{IntGauge, Opts, Registry};
 use std::time::UNIX_EPOCH;
 
-/// The label `use` of the certificate that a service shows to the others of its cluster.
+/// The `use` label of the certificate that a service presents to other services of its cluster.
 pub const CLUSTER: &str = "cluster";
 
-/// Tells when a certificate ends, in seconds since 1970; `None` while there is none.
-pub type Ends = Box<dyn Fn() -> Option<i64> + Send + Sync>;
+/// Returns a certificate's expiry time in seconds since the Unix epoch, or `None` while there is no
+/// certificate.
+pub type ExpiryFn = Box<dyn Fn() -> Option<i64> + Send + Sync>;
 
-/// Asks on each scrape: a certificate is replaced while it is in use.
-struct Expiry {
+/// Reads the expiry time on each scrape, because certificates are replaced at run time.
+struct ExpiryCollector {
     gauge: IntGauge,
-    ends: Ends,
+    expires_at: ExpiryFn,
 }
 
-/// Shows in `registry`, as `ullage_<service>_certificate_expiry_timestamp_seconds`, when the certificate for `used_for`
-/// ends.
+/// Registers the expiry time of the certificate for `used_for` as
+/// `ullage_<service>_certificate_expiry_timestamp_seconds`.
 ///
 /// # Errors
-/// When that is shown already.
-pub fn show(registry: &Registry, service: &str, used_for: &str, ends: Ends) -> prometheus::Result<()> {
+/// If it is already registered.
+pub fn register_expiry(
+    registry: &Registry,
+    service: &str,
+    used_for: &str,
+    expires_at: ExpiryFn,
+) -> prometheus::Result<()> {
     let options = Opts::new(
         format!("ullage_{service}_certificate_expiry_timestamp_seconds"),
-        "When the certificate in use ends, in seconds since 1970, by what it is used for.",
+        "Expiry time of the certificate in use, in seconds since the Unix epoch, by purpose.",
     );
     let gauge = IntGauge::with_opts(options.const_label("use", used_for))?;
-    registry.register(Box::new(Expiry { gauge, ends }))
+    registry.register(Box::new(ExpiryCollector { gauge, expires_at }))
 }
 
-/// [`show`], for what a service proves itself with in its cluster.
-///
-/// # Errors
-/// When that is shown already.
-pub fn show_credentials(
+/// Like [`register_expiry`], for a service's cluster credentials.
+pub fn register_credentials_expiry(
     registry: &Registry,
     service: &str,
     credentials: &Credentials,
 ) -> prometheus::Result<()> {
     let credentials = credentials.clone();
-    let ends = move || {
-        let ends = credentials.valid_until()?.duration_since(UNIX_EPOCH).ok()?;
-        i64::try_from(ends.as_secs()).ok()
+    let expires_at = move || {
+        let expires_at = credentials.valid_until()?.duration_since(UNIX_EPOCH).ok()?;
+        i64::try_from(expires_at.as_secs()).ok()
     };
-    show(registry, service, CLUSTER, Box::new(ends))
+    register_expiry(registry, service, CLUSTER, Box::new(expires_at))
 }
 
-impl Collector for Expiry {
+impl Collector for ExpiryCollector {
     fn desc(&self) -> Vec<&Desc> {
         self.gauge.desc()
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
-        let Some(ends) = (self.ends)() else {
+        let Some(expires_at) = (self.expires_at)() else {
             return Vec::new();
         };
-        self.gauge.set(ends);
+        self.gauge.set(expires_at);
         self.gauge.collect()
     }
 }
@@ -67,37 +71,37 @@ impl Collector for Expiry {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use super::{show, show_credentials};
-    use crate::authority::{Authority, ClusterSecret};
-    use crate::credentials::{Credentials, LIFE};
+    use super::{register_credentials_expiry, register_expiry};
+    use crate::certificate_authority::{CertificateAuthority, ClusterSecret};
+    use crate::credentials::{CERTIFICATE_LIFETIME, Credentials};
     use crate::identity::Identity;
     use prometheus::{Registry, TextEncoder};
     use std::time::{Duration, UNIX_EPOCH};
 
     #[test]
-    fn each_certificate_is_shown_as_it_is_now() {
+    fn exports_current_expiry_of_each_certificate() {
         const START: u64 = 1_800_000_000;
-        let authority = Authority::derive(&ClusterSecret::new([7; 32])).unwrap();
+        let authority = CertificateAuthority::derive(&ClusterSecret::new([7; 32])).unwrap();
         let issued = |after: u64| {
             let now = UNIX_EPOCH + Duration::from_secs(START + after);
             Credentials::issued_by(&authority, Identity::Gateway(1), now).unwrap()
         };
         let (registry, credentials) = (Registry::new(), issued(0));
-        show_credentials(&registry, "gateway", &credentials).unwrap();
-        show(&registry, "gateway", "s3", Box::new(|| Some(17))).unwrap();
-        show(&registry, "gateway", "none", Box::new(|| None)).unwrap();
+        register_credentials_expiry(&registry, "gateway", &credentials).unwrap();
+        register_expiry(&registry, "gateway", "s3", Box::new(|| Some(17))).unwrap();
+        register_expiry(&registry, "gateway", "none", Box::new(|| None)).unwrap();
         let page = || TextEncoder::new().encode_to_string(&registry.gather()).unwrap();
         let name = "ullage_gateway_certificate_expiry_timestamp_seconds";
         let day = 24 * 3600;
-        let ends = START - day + LIFE.as_secs();
+        let expires_at = START - day + CERTIFICATE_LIFETIME.as_secs();
         let (first, other) = (
-            format!("{name}{{use=\"cluster\"}} {ends}\n"),
+            format!("{name}{{use=\"cluster\"}} {expires_at}\n"),
             format!("{name}{{use=\"s3\"}} 17\n"),
         );
         assert!(page().contains(&first) && page().contains(&other), "{}", page());
         assert!(!page().contains("none"));
         credentials.replace(&issued(day));
-        let renewed = format!("{name}{{use=\"cluster\"}} {}\n", ends + day);
+        let renewed = format!("{name}{{use=\"cluster\"}} {}\n", expires_at + day);
         assert!(page().contains(&renewed), "{}", page());
     }
 }

@@ -1,5 +1,5 @@
-//! Messages within a streamed body: each is its length (4 bytes, big-endian) and that many bytes. Plain bytes
-//! may follow the last one.
+//! Length-prefixed messages within a streaming body. Each consists of its length (4 bytes, big-endian) and
+//! that many bytes. Unframed bytes may follow the last message.
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures::StreamExt;
@@ -7,39 +7,36 @@ use futures::stream::{self, BoxStream};
 use http_body::Body;
 use http_body_util::BodyExt;
 
-/// Bytes in front of each message.
+/// The size of the length prefix.
 const LENGTH_BYTES: usize = 4;
 
-/// Why a stream of messages ended early.
+/// The reason why a stream of messages ended early.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
-    /// The connection failed, or ended within a message.
-    #[error("the connection broke: {0}")]
+    /// The connection failed, or ended in the middle of a message.
+    #[error("connection interrupted: {0}")]
     Broken(String),
-    /// A message is longer than the receiver takes.
-    #[error("a message of {bytes} bytes is longer than {limit}")]
-    TooLong {
-        /// Its length.
-        bytes: usize,
-        /// The bound.
-        limit: usize,
-    },
+    /// A message exceeds the receiver's size limit.
+    #[error("a message of {bytes} bytes exceeds the limit of {limit} bytes")]
+    TooLong { bytes: usize, limit: usize },
 }
 
-/// A message as it goes out.
+/// Returns `message` with its length prefix.
 ///
 /// # Panics
-/// When it is 4 GiB long or longer: no message comes near.
+/// If it is 4 GiB or longer. No real message comes close.
 #[must_use]
 pub fn framed(message: &[u8]) -> Bytes {
-    let length = u32::try_from(message.len()).unwrap_or_else(|_| panic!("a message of 4 GiB or more"));
+    let length =
+        u32::try_from(message.len()).unwrap_or_else(|_| panic!("cannot frame a message of 4 GiB or more"));
     let mut bytes = BytesMut::with_capacity(LENGTH_BYTES + message.len());
     bytes.extend_from_slice(&length.to_be_bytes());
     bytes.extend_from_slice(message);
     bytes.freeze()
 }
 
-/// The messages in `body`, each at most `limit` bytes. Ends with the body; an error is the last item.
+/// Returns a stream of the messages in `body`, each of at most `limit` bytes. It ends with the body, or after
+/// the first error.
 pub fn messages<B>(body: B, limit: usize) -> BoxStream<'static, Result<Bytes, FrameError>>
 where
     B: Body<Data = Bytes> + Send + Unpin + 'static,
@@ -56,11 +53,11 @@ where
     .boxed()
 }
 
-/// Reads messages, and the bytes after them, from a body.
+/// Reads messages, and any unframed bytes after them, from a body.
 #[derive(Debug)]
 pub struct FrameReader<B> {
     body: B,
-    /// Came, but not given out yet.
+    /// Bytes that were received but not yet returned.
     rest: Bytes,
 }
 
@@ -69,7 +66,6 @@ where
     B: Body<Data = Bytes> + Unpin,
     B::Error: std::fmt::Display,
 {
-    /// A reader at the beginning of `body`.
     pub fn new(body: B) -> Self {
         Self {
             body,
@@ -77,10 +73,11 @@ where
         }
     }
 
-    /// The next message, of at most `limit` bytes; `None` at the end of the body.
+    /// Reads the next message, of at most `limit` bytes. Returns `None` at the end of the body.
     ///
     /// # Errors
-    /// When the body fails or ends within a message, or the message is too long. Nothing may be read after.
+    /// If the body fails or ends in the middle of a message, or the message is too long. The reader must not
+    /// be used afterwards.
     pub async fn message(&mut self, limit: usize) -> Result<Option<Bytes>, FrameError> {
         if self.rest.is_empty() {
             match self.data().await? {
@@ -88,18 +85,15 @@ where
                 None => return Ok(None),
             }
         }
-        let mut length = self.exactly(LENGTH_BYTES).await?;
+        let mut length = self.read_exact(LENGTH_BYTES).await?;
         let bytes = length.get_u32() as usize;
         if bytes > limit {
             return Err(FrameError::TooLong { bytes, limit });
         }
-        self.exactly(bytes).await.map(Some)
+        self.read_exact(bytes).await.map(Some)
     }
 
-    /// The next bytes, as many as came together, never none; `None` at the end of the body.
-    ///
-    /// # Errors
-    /// When the body fails.
+    /// Returns the next non-empty run of bytes as it arrived, or `None` at the end of the body.
     pub async fn data(&mut self) -> Result<Option<Bytes>, FrameError> {
         if !self.rest.is_empty() {
             return Ok(Some(std::mem::take(&mut self.rest)));
@@ -115,20 +109,20 @@ where
         Ok(None)
     }
 
-    /// The next `count` bytes.
+    /// Reads exactly `count` bytes.
     ///
     /// # Errors
-    /// When the body fails or ends before.
-    pub async fn exactly(&mut self, count: usize) -> Result<Bytes, FrameError> {
+    /// If the body fails or ends early.
+    pub async fn read_exact(&mut self, count: usize) -> Result<Bytes, FrameError> {
         if self.rest.len() >= count {
             return Ok(self.rest.split_to(count));
         }
-        // Grows with what comes, not with what was announced.
+        // The buffer grows with the bytes received, not with the announced length.
         let mut bytes = BytesMut::from(std::mem::take(&mut self.rest));
         while bytes.len() < count {
             let Some(mut data) = self.data().await? else {
                 return Err(FrameError::Broken(format!(
-                    "the body ended {} bytes short",
+                    "the body ended {} bytes too early",
                     count - bytes.len()
                 )));
             };

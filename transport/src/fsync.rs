@@ -5,12 +5,12 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-/// Syncs the entries of the directory at `path`. An empty path, which is the parent of a bare file name, means the
-/// working directory.
+/// Syncs the entries of the directory at `path`. An empty path, which is the parent of a bare file name,
+/// means the working directory.
 ///
 /// # Errors
-/// When the directory cannot be opened or synced. Some network file systems return [`io::ErrorKind::InvalidInput`]
-/// because they do not support the call.
+/// If the directory cannot be opened or synced. Some network file systems return
+/// [`io::ErrorKind::InvalidInput`] because they do not support the call.
 pub fn directory(path: &Path) -> io::Result<()> {
     let path = if path.as_os_str().is_empty() {
         Path::new(".")
@@ -35,12 +35,12 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn a_bare_file_name_syncs_the_working_directory() {
+    fn bare_file_name_syncs_working_directory() {
         parent_of(Path::new("file")).unwrap();
     }
 
     #[test]
-    fn reports_a_missing_directory() {
+    fn reports_missing_directory() {
         let root = tempfile::tempdir().unwrap();
         let missing = root.path().join("missing");
         parent_of(&missing).unwrap();

@@ -1,27 +1,27 @@
-//! Bounds the number of handshakes in progress. When the bound is reached, the source address with the most handshakes
-//! loses its oldest one. So a host that opens connections and sends nothing displaces only its own.
+//! Limits the number of handshakes in progress. At the limit, the source address with the most handshakes
+//! loses its oldest one. A host that opens connections and sends nothing therefore evicts only its own.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Mutex, PoisonError};
 use tokio_util::sync::CancellationToken;
 
-/// At most so many handshakes at a time.
+/// Tracks the handshakes in progress and enforces the limit.
 #[derive(Debug)]
 pub(crate) struct Handshakes {
-    most: usize,
-    under_way: Mutex<UnderWay>,
+    limit: usize,
+    active: Mutex<ActiveHandshakes>,
 }
 
 #[derive(Debug, Default)]
-struct UnderWay {
-    begun: u64,
+struct ActiveHandshakes {
+    next_number: u64,
     count: usize,
-    /// By source, then by number, which is oldest first. No source is empty.
+    /// Keyed by source, then by sequence number (oldest first). Sources without handshakes are removed.
     sources: BTreeMap<IpAddr, BTreeMap<u64, CancellationToken>>,
 }
 
-impl UnderWay {
+impl ActiveHandshakes {
     fn remove(&mut self, source: IpAddr, number: u64) -> Option<CancellationToken> {
         let of_source = self.sources.get_mut(&source)?;
         let removed = of_source.remove(&number)?;
@@ -51,25 +51,25 @@ fn source_of(address: IpAddr) -> IpAddr {
 }
 
 impl Handshakes {
-    /// None yet, at most `most` (at least one).
-    pub(crate) fn new(most: usize) -> Self {
+    /// `limit` is raised to 1 if it is 0.
+    pub(crate) fn new(limit: usize) -> Self {
         Self {
-            most: most.max(1),
-            under_way: Mutex::default(),
+            limit: limit.max(1),
+            active: Mutex::default(),
         }
     }
 
-    /// Adds a handshake with `from`, and cancels another one if there are too many.
+    /// Registers a handshake with `from`, and evicts another one if there are too many.
     pub(crate) fn begin(&self, from: IpAddr) -> Handshake<'_> {
-        let mut under_way = self.under_way.lock().unwrap_or_else(PoisonError::into_inner);
-        let (source, number) = (source_of(from), under_way.begun);
-        under_way.begun += 1;
-        under_way.count += 1;
-        let give_way = CancellationToken::new();
-        let of_source = under_way.sources.entry(source).or_default();
-        of_source.insert(number, give_way.clone());
-        if under_way.count > self.most
-            && let Some(evicted) = under_way.evict()
+        let mut active = self.active.lock().unwrap_or_else(PoisonError::into_inner);
+        let (source, number) = (source_of(from), active.next_number);
+        active.next_number += 1;
+        active.count += 1;
+        let eviction = CancellationToken::new();
+        let of_source = active.sources.entry(source).or_default();
+        of_source.insert(number, eviction.clone());
+        if active.count > self.limit
+            && let Some(evicted) = active.evict()
         {
             evicted.cancel();
         }
@@ -77,30 +77,30 @@ impl Handshakes {
             all: self,
             source,
             number,
-            give_way,
+            eviction,
         }
     }
 }
 
-/// A handshake under way, until dropped.
+/// A handshake that counts as in progress until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Handshake<'a> {
     all: &'a Handshakes,
     source: IpAddr,
     number: u64,
-    give_way: CancellationToken,
+    eviction: CancellationToken,
 }
 
 impl Handshake<'_> {
-    /// Ends when this handshake is to give way.
-    pub(crate) async fn gives_way(&self) {
-        self.give_way.cancelled().await;
+    /// Returns when this handshake has been evicted.
+    pub(crate) async fn evicted(&self) {
+        self.eviction.cancelled().await;
     }
 }
 
 impl Drop for Handshake<'_> {
     fn drop(&mut self) {
-        let mut under_way = self.all.under_way.lock().unwrap_or_else(PoisonError::into_inner);
-        under_way.remove(self.source, self.number);
+        let mut active = self.all.active.lock().unwrap_or_else(PoisonError::into_inner);
+        active.remove(self.source, self.number);
     }
 }

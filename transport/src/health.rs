@@ -1,5 +1,5 @@
-//! Health and metrics over plain HTTP, for a service's operators and their monitoring: the only routes that nobody
-//! has to prove anything for. They say nothing of what is stored.
+//! Health checks and metrics over plain HTTP, for operators and monitoring. These are the only routes that
+//! need no authentication. They reveal nothing about the stored data.
 
 use crate::network::Listener;
 use axum::Router;
@@ -17,37 +17,37 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-/// Whether a service need not be restarted.
+/// The liveness check. It fails if the service needs a restart.
 pub const LIVE: &str = "/health/live";
-/// Whether a service does its work.
+/// The readiness check. It succeeds while the service can do its work.
 pub const READY: &str = "/health/ready";
-/// A service's figures, in Prometheus' text format.
+/// Metrics in the Prometheus text format.
 pub const METRICS: &str = "/metrics";
-/// The routes here, all of them.
+/// All routes that this module serves.
 pub const PUBLIC_ROUTES: [&str; 3] = [LIVE, READY, METRICS];
 
-/// Connections at a time.
+/// The maximum number of concurrent connections.
 const CONNECTIONS: usize = 64;
-/// How long a request's head may take to come.
-const HEAD_WITHIN: Duration = Duration::from_secs(10);
-/// Longest life of a connection.
-const CONNECTION_LIFE: Duration = Duration::from_secs(300);
-/// How long to wait after the operating system refused to accept a connection.
+/// The timeout for receiving the request headers.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
+const CONNECTION_LIFETIME_MAX: Duration = Duration::from_secs(300);
+/// The delay after `accept` fails.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Says that something holds, or in words why not.
-type Question = Arc<dyn Fn() -> Result<(), &'static str> + Send + Sync>;
+/// Returns `Ok` if the check passes, and the reason otherwise.
+type HealthCheck = Arc<dyn Fn() -> Result<(), &'static str> + Send + Sync>;
 
-/// How a service does.
+/// A service's health checks and metrics.
 #[derive(Clone)]
 pub struct Health {
-    live: Question,
-    ready: Question,
+    live: HealthCheck,
+    ready: HealthCheck,
     registry: Registry,
 }
 
 impl Health {
-    /// Answers of a service that is always live, is ready while `ready` says so, and keeps its figures in `registry`.
+    /// Creates the endpoints for a service that is always live, is ready while `ready` returns `Ok`, and has
+    /// its metrics in `registry`.
     #[must_use]
     pub fn new(
         registry: Registry,
@@ -60,9 +60,12 @@ impl Health {
         }
     }
 
-    /// The same, live only while `live` says so.
+    /// Makes liveness depend on `live`.
     #[must_use]
-    pub fn living(mut self, live: impl Fn() -> Result<(), &'static str> + Send + Sync + 'static) -> Self {
+    pub fn with_liveness(
+        mut self,
+        live: impl Fn() -> Result<(), &'static str> + Send + Sync + 'static,
+    ) -> Self {
         self.live = Arc::new(live);
         self
     }
@@ -74,9 +77,12 @@ impl Health {
             registry,
         } = self;
         Router::new()
-            .route(LIVE, get(move || async move { says("live\n", live()) }))
-            .route(READY, get(move || async move { says("ready\n", ready()) }))
-            .route(METRICS, get(move || async move { figures(&registry) }))
+            .route(LIVE, get(move || async move { check_response("live\n", live()) }))
+            .route(
+                READY,
+                get(move || async move { check_response("ready\n", ready()) }),
+            )
+            .route(METRICS, get(move || async move { metrics_response(&registry) }))
     }
 }
 
@@ -86,18 +92,18 @@ impl fmt::Debug for Health {
     }
 }
 
-fn says(yes: &'static str, answer: Result<(), &'static str>) -> Response {
-    match answer {
-        Ok(()) => (StatusCode::OK, yes).into_response(),
+fn check_response(ok_text: &'static str, result: Result<(), &'static str>) -> Response {
+    match result {
+        Ok(()) => (StatusCode::OK, ok_text).into_response(),
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     }
 }
 
-fn figures(registry: &Registry) -> Response {
+fn metrics_response(registry: &Registry) -> Response {
     match TextEncoder::new().encode_to_string(&registry.gather()) {
         Ok(text) => ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response(),
         Err(error) => {
-            tracing::error!(%error, "cannot write the metrics");
+            tracing::error!(%error, "cannot encode the metrics");
             StatusCode::INTERNAL_SERVER_ERROR.into_response()
         }
     }
@@ -112,7 +118,7 @@ async fn accept_connections(mut listener: Box<dyn Listener>, health: Health, sto
     let router = health.router();
     let connections = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
-        let Ok(room) = Arc::clone(&connections).acquire_owned().await else {
+        let Ok(permit) = Arc::clone(&connections).acquire_owned().await else {
             return;
         };
         let accepted = tokio::select! {
@@ -133,15 +139,15 @@ async fn accept_connections(mut listener: Box<dyn Listener>, health: Health, sto
         tokio::spawn(async move {
             let connection = http1::Builder::new()
                 .timer(TokioTimer::new())
-                .header_read_timeout(HEAD_WITHIN)
+                .header_read_timeout(HEADER_TIMEOUT)
                 .serve_connection(TokioIo::new(stream), service);
             tokio::select! {
                 biased;
                 () = stop.cancelled() => {}
-                // How a scrape ends is the scraper's business.
-                _ = tokio::time::timeout(CONNECTION_LIFE, connection) => {}
+                // Errors and timeouts are left to the scraper to report.
+                _ = tokio::time::timeout(CONNECTION_LIFETIME_MAX, connection) => {}
             }
-            drop(room);
+            drop(permit);
         });
     }
 }

@@ -1,23 +1,23 @@
-//! Who a service is, as its certificate says it.
+//! Service identities, as stated in certificates.
 
-use crate::authority::{TrustError, unusable};
+use crate::certificate_authority::{TrustError, unusable};
 use std::fmt;
 use std::str::FromStr;
 use ullage_model::ids::VendorId;
 
-/// Who stands at the other end. A certificate carries it as its only subject alternative name, a URI:
+/// The identity of a peer. A certificate carries it as its only subject alternative name, a URI:
 /// `ullage:metad/<16 hex digits>`, `ullage:gateway/<16 hex digits>` or `ullage:vendor/<16 hex digits>`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Identity {
-    /// A metadata node, by the id minted with its data directory.
+    /// A metadata node, identified by the ID that was generated with its data directory.
     Metad(u64),
-    /// A gateway, by a random number of its process.
+    /// A gateway, identified by a random number chosen per process.
     Gateway(u64),
     /// A registered vendor.
     Vendor(VendorId),
 }
 
-/// Whom a client insists on meeting.
+/// The server identity that a client requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Expect {
     /// Any metadata node of the cluster.
@@ -28,45 +28,42 @@ pub enum Expect {
     Exactly(Identity),
 }
 
-/// Who makes a call.
+/// The authenticated origin of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Peer {
-    /// No certificate was shown.
+    /// The caller presented no certificate.
     Anonymous,
-    /// Proven by a certificate of this cluster.
-    Known(Identity),
+    /// Authenticated by a certificate from this cluster's CA.
+    Authenticated(Identity),
 }
 
-/// Which callers a route takes.
+/// The kinds of callers that a route allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Callers(u8);
 
 impl Callers {
-    /// Nobody: what a path that is in no table answers.
-    pub const NOBODY: Self = Self(0);
-    /// Metadata nodes.
+    /// No callers. This applies to paths that are not in a route table.
+    pub const NONE: Self = Self(0);
     pub const METAD: Self = Self(1);
-    /// Gateways.
     pub const GATEWAY: Self = Self(2);
-    /// Vendors.
     pub const VENDOR: Self = Self(4);
-    /// Anybody, without a certificate too: the short public list.
+    /// All callers, including those without a certificate. Only a few public routes use this.
     pub const ANYONE: Self = Self(8);
 
-    /// These callers and `others`.
+    /// Returns the union of these callers and `others`.
     #[must_use]
     pub const fn and(self, others: Self) -> Self {
         Self(self.0 | others.0)
     }
 
-    /// Whether `peer` is one of them.
+    /// Whether `peer` is allowed.
     #[must_use]
     pub const fn admit(self, peer: &Peer) -> bool {
         let kind = match peer {
             Peer::Anonymous => 0,
-            Peer::Known(Identity::Metad(_)) => 1,
-            Peer::Known(Identity::Gateway(_)) => 2,
-            Peer::Known(Identity::Vendor(_)) => 4,
+            Peer::Authenticated(Identity::Metad(_)) => 1,
+            Peer::Authenticated(Identity::Gateway(_)) => 2,
+            Peer::Authenticated(Identity::Vendor(_)) => 4,
         };
         self.0 & (kind | 8) != 0
     }
@@ -82,16 +79,15 @@ impl fmt::Display for Identity {
     }
 }
 
-/// Text that is no identity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no identity")]
-pub struct NotAnIdentity(String);
+#[error("{0:?} is not a valid service identity")]
+pub struct InvalidIdentity(String);
 
 impl FromStr for Identity {
-    type Err = NotAnIdentity;
+    type Err = InvalidIdentity;
 
-    /// The inverse of `Display`, and nothing else: 16 lower-case digits, no more, no less.
-    fn from_str(text: &str) -> Result<Self, NotAnIdentity> {
+    /// Accepts exactly the output of `Display`, which has 16 lower-case hex digits.
+    fn from_str(text: &str) -> Result<Self, InvalidIdentity> {
         let parse = || {
             let (kind, digits) = text.strip_prefix("ullage:")?.split_once('/')?;
             let number = u64::from_str_radix(digits, 16).ok()?;
@@ -103,12 +99,12 @@ impl FromStr for Identity {
             };
             (identity.to_string() == text).then_some(identity)
         };
-        parse().ok_or_else(|| NotAnIdentity(text.chars().take(64).collect()))
+        parse().ok_or_else(|| InvalidIdentity(text.chars().take(64).collect()))
     }
 }
 
 impl Expect {
-    /// Whether `identity` is whom the client insists on.
+    /// Whether `identity` meets this requirement.
     #[must_use]
     pub fn admits(&self, identity: Identity) -> bool {
         match self {
@@ -130,12 +126,12 @@ impl fmt::Display for Expect {
 }
 
 impl Peer {
-    /// Who it is, if it has proven that.
+    /// Returns the peer's identity if it is authenticated.
     #[must_use]
     pub const fn identity(&self) -> Option<Identity> {
         match self {
             Self::Anonymous => None,
-            Self::Known(identity) => Some(*identity),
+            Self::Authenticated(identity) => Some(*identity),
         }
     }
 }
@@ -144,27 +140,30 @@ impl fmt::Display for Peer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Anonymous => f.write_str("a caller without a certificate"),
-            Self::Known(identity) => identity.fmt(f),
+            Self::Authenticated(identity) => identity.fmt(f),
         }
     }
 }
 
-/// Whom the certificate `der` names. Its signature is not checked here.
+/// Extracts the identity from the certificate `der`, without verifying its signature.
 pub(crate) fn of_certificate(der: &[u8]) -> Result<Identity, TrustError> {
     use x509_parser::extensions::GeneralName;
-    let what = "a certificate";
+    let what = "invalid certificate";
     let (rest, certificate) =
         x509_parser::parse_x509_certificate(der).map_err(|error| unusable(what, error))?;
     if !rest.is_empty() {
-        return Err(unusable(what, "bytes are left over"));
+        return Err(unusable(what, "it has trailing bytes"));
     }
     let names = certificate
         .subject_alternative_name()
         .map_err(|error| unusable(what, error))?
-        .ok_or_else(|| unusable(what, "it names nobody"))?;
+        .ok_or_else(|| unusable(what, "it has no subject alternative name"))?;
     match names.value.general_names.as_slice() {
         [GeneralName::URI(uri)] => uri.parse().map_err(|error| unusable(what, error)),
-        _ => Err(unusable(what, "it must name one URI and nothing else")),
+        _ => Err(unusable(
+            what,
+            "its subject alternative name must be exactly one URI",
+        )),
     }
 }
 
@@ -182,7 +181,7 @@ mod tests {
     ];
 
     #[test]
-    fn an_identity_survives_its_text_and_nothing_else_passes_for_one() {
+    fn identity_round_trips_and_rejects_malformed_text() {
         for identity in ALL {
             assert_eq!(identity.to_string().parse::<Identity>().unwrap(), identity);
         }
@@ -203,8 +202,8 @@ mod tests {
     }
 
     #[test]
-    fn routes_admit_whom_they_name_and_clients_meet_whom_they_expect() {
-        let peers = ALL.map(Peer::Known);
+    fn callers_and_expect_match_only_listed_identities() {
+        let peers = ALL.map(Peer::Authenticated);
         let admitted = |callers: Callers| peers.map(|peer| callers.admit(&peer));
         assert_eq!(admitted(Callers::METAD), [true, false, false]);
         assert_eq!(
@@ -213,8 +212,8 @@ mod tests {
         );
         assert_eq!(admitted(Callers::ANYONE), [true; 3]);
         assert!(Callers::ANYONE.admit(&Peer::Anonymous));
-        assert_eq!(admitted(Callers::NOBODY), [false; 3]);
-        assert!(!Callers::NOBODY.admit(&Peer::Anonymous));
+        assert_eq!(admitted(Callers::NONE), [false; 3]);
+        assert!(!Callers::NONE.admit(&Peer::Anonymous));
         let services = Callers::METAD.and(Callers::GATEWAY).and(Callers::VENDOR);
         assert!(!services.admit(&Peer::Anonymous));
         assert_eq!(

@@ -1,8 +1,9 @@
-//! The join key: by it a vendor that knows nothing of a cluster and a metadata node prove themselves to each other. Each
-//! sends an HMAC over what only the two ends of their TLS connection know. So a proof is good on that connection alone:
-//! who relays between two connections has nothing to show on either, and one that was overheard is worth nothing.
+//! The join key, with which a metadata node and a vendor that knows nothing about the cluster authenticate
+//! each other. Each sends an HMAC over keying material that only the two ends of their TLS connection know. A
+//! proof is therefore valid only on that connection: a man in the middle who relays between two connections
+//! has no valid proof for either, and an intercepted proof is useless.
 
-use crate::authority::{Authority, ClusterSecret, TrustError, unusable};
+use crate::certificate_authority::{CertificateAuthority, ClusterSecret, TrustError, unusable};
 use crate::secret_file;
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
 use rustls::ConnectionCommon;
@@ -10,32 +11,32 @@ use std::fmt;
 use std::path::Path;
 use zeroize::Zeroizing;
 
-/// Label of the keying material (RFC 9266, 4.1).
+/// The exporter label for the keying material (RFC 9266, 4.1).
 const EXPORTER: &[u8] = b"EXPORTER-Channel-Binding";
-/// What a vendor's proof begins with.
+/// The domain separation prefix of a vendor's proof.
 const VENDOR: &[u8] = b"ullage join vendor v1\0";
-/// What a metadata node's proof begins with.
+/// The domain separation prefix of a metadata node's proof.
 const METAD: &[u8] = b"ullage join metad v1\0";
 
 /// An HMAC-SHA256.
 pub type Proof = [u8; 32];
 
-/// What the two ends of one TLS connection have in common, and nobody else: keying material that depends on all that was
-/// said in the handshake, the random numbers of both ends included (RFC 8446, 7.5).
+/// A TLS channel binding: keying material that only the two ends of one connection know. It depends on the
+/// whole handshake, including the random values of both ends (RFC 8446, 7.5).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Binding([u8; 32]);
 
 impl Binding {
-    /// That of `connection`, whose handshake is over.
+    /// Exports the binding of `connection`, whose handshake must be complete.
     pub(crate) fn of<Side>(connection: &ConnectionCommon<Side>) -> Result<Self, TrustError> {
         let material = connection.export_keying_material([0; 32], EXPORTER, None);
         material
             .map(Self)
-            .map_err(|error| unusable("the binding of a connection", error))
+            .map_err(|error| unusable("cannot export the TLS channel binding", error))
     }
 }
 
-// It proves nothing by itself, but is of no use in logs.
+// The binding alone proves nothing, but it is of no use in logs.
 impl fmt::Debug for Binding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Binding")
@@ -46,51 +47,53 @@ impl fmt::Debug for Binding {
 pub struct JoinKey(Zeroizing<[u8; 32]>);
 
 impl JoinKey {
-    /// Reads the file that `ullage keygen` made.
+    /// Reads a file created by `ullage keygen`.
     ///
     /// # Errors
-    /// When the file cannot be read, is readable by others, or is no such file.
+    /// If the file cannot be read, is readable by other users, or has the wrong format.
     pub fn read(path: &Path) -> Result<Self, TrustError> {
         let bytes = secret_file::read_key(path).map_err(|reason| unusable("the join key", reason))?;
         Ok(Self(bytes))
     }
 
-    /// As [`JoinKey::read`], at a node of `authority`'s cluster, whose secret no vendor may have.
+    /// Like [`JoinKey::read`], for a node of `authority`'s cluster. Vendors must never have the cluster
+    /// secret.
     ///
     /// # Errors
-    /// As [`JoinKey::read`], and when the file holds that secret.
-    pub fn read_for(path: &Path, authority: &Authority) -> Result<Self, TrustError> {
+    /// As for [`JoinKey::read`], and if the file contains the cluster secret.
+    pub fn read_for(path: &Path, authority: &CertificateAuthority) -> Result<Self, TrustError> {
         let key = Self::read(path)?;
-        let derived = Authority::derive(&ClusterSecret::new(*key.0))?;
+        let derived = CertificateAuthority::derive(&ClusterSecret::new(*key.0))?;
         if derived.fingerprint() == authority.fingerprint() {
-            let reason = "it is the cluster secret, which vendors must not have; make one of its own with `ullage keygen`";
+            let reason = "this is the cluster secret, which vendors must not have; create a separate join key with `ullage keygen`";
             return Err(unusable("the join key", format!("{}: {reason}", path.display())));
         }
         Ok(key)
     }
 
-    /// What a vendor shows on the connection of `binding`.
+    /// Returns the proof that a vendor sends on the connection with `binding`.
     #[must_use]
-    pub fn proof_of_vendor(&self, binding: &Binding) -> Proof {
+    pub fn vendor_proof(&self, binding: &Binding) -> Proof {
         self.proof(&[VENDOR, &binding.0])
     }
 
-    /// Whether `proof` is [`JoinKey::proof_of_vendor`]; takes the same time for every wrong one.
+    /// Verifies, in constant time, that `proof` is [`JoinKey::vendor_proof`].
     #[must_use]
-    pub fn is_of_vendor(&self, binding: &Binding, proof: &Proof) -> bool {
-        self.has_made(&[VENDOR, &binding.0], proof)
+    pub fn verify_vendor_proof(&self, binding: &Binding, proof: &Proof) -> bool {
+        self.verify_proof(&[VENDOR, &binding.0], proof)
     }
 
-    /// What a metadata node shows on the connection of `binding`, and that `answer` is its own.
+    /// Returns the proof that a metadata node sends on the connection with `binding`. It also authenticates
+    /// `response`.
     #[must_use]
-    pub fn proof_of_metad(&self, binding: &Binding, answer: &[u8]) -> Proof {
-        self.proof(&[METAD, &binding.0, answer])
+    pub fn metad_proof(&self, binding: &Binding, response: &[u8]) -> Proof {
+        self.proof(&[METAD, &binding.0, response])
     }
 
-    /// Whether `proof` is [`JoinKey::proof_of_metad`]; takes the same time for every wrong one.
+    /// Verifies, in constant time, that `proof` is [`JoinKey::metad_proof`].
     #[must_use]
-    pub fn is_of_metad(&self, binding: &Binding, answer: &[u8], proof: &Proof) -> bool {
-        self.has_made(&[METAD, &binding.0, answer], proof)
+    pub fn verify_metad_proof(&self, binding: &Binding, response: &[u8], proof: &Proof) -> bool {
+        self.verify_proof(&[METAD, &binding.0, response], proof)
     }
 
     fn proof(&self, parts: &[&[u8]]) -> Proof {
@@ -103,7 +106,7 @@ impl JoinKey {
         proof
     }
 
-    fn has_made(&self, parts: &[&[u8]], proof: &Proof) -> bool {
+    fn verify_proof(&self, parts: &[&[u8]], proof: &Proof) -> bool {
         hmac::verify(&self.hmac(), &parts.concat(), proof).is_ok()
     }
 
@@ -112,7 +115,7 @@ impl JoinKey {
     }
 }
 
-// The key stays out of logs.
+// Keeps the key out of logs.
 impl fmt::Debug for JoinKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("JoinKey").finish_non_exhaustive()
@@ -124,7 +127,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::{Binding, JoinKey};
-    use crate::authority::{Authority, ClusterSecret};
+    use crate::certificate_authority::{CertificateAuthority, ClusterSecret};
     use std::os::unix::fs::PermissionsExt;
     use zeroize::Zeroizing;
 
@@ -133,25 +136,28 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_is_good_for_its_side_connection_key_and_answer() {
+    fn proof_is_valid_only_for_its_side_connection_key_and_response() {
         let (here, there) = (Binding([1; 32]), Binding([2; 32]));
-        let of_vendor = key(7).proof_of_vendor(&here);
-        assert!(key(7).is_of_vendor(&here, &of_vendor));
-        assert!(!key(7).is_of_vendor(&there, &of_vendor));
-        assert!(!key(8).is_of_vendor(&here, &of_vendor));
-        assert!(!key(7).is_of_metad(&here, b"", &of_vendor), "sent back");
-        let of_metad = key(7).proof_of_metad(&here, b"answer");
-        assert!(key(7).is_of_metad(&here, b"answer", &of_metad));
-        assert!(!key(7).is_of_metad(&there, b"answer", &of_metad));
-        assert!(!key(8).is_of_metad(&here, b"answer", &of_metad));
-        assert!(!key(7).is_of_metad(&here, b"another", &of_metad));
+        let of_vendor = key(7).vendor_proof(&here);
+        assert!(key(7).verify_vendor_proof(&here, &of_vendor));
+        assert!(!key(7).verify_vendor_proof(&there, &of_vendor));
+        assert!(!key(8).verify_vendor_proof(&here, &of_vendor));
+        assert!(
+            !key(7).verify_metad_proof(&here, b"", &of_vendor),
+            "a reflected proof must be rejected"
+        );
+        let of_metad = key(7).metad_proof(&here, b"answer");
+        assert!(key(7).verify_metad_proof(&here, b"answer", &of_metad));
+        assert!(!key(7).verify_metad_proof(&there, b"answer", &of_metad));
+        assert!(!key(8).verify_metad_proof(&here, b"answer", &of_metad));
+        assert!(!key(7).verify_metad_proof(&here, b"another", &of_metad));
     }
 
     #[test]
-    fn the_cluster_secret_and_short_keys_are_no_join_keys() {
+    fn rejects_cluster_secret_and_short_keys_as_join_key() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("join-key");
-        let authority = Authority::derive(&ClusterSecret::new([7; 32])).unwrap();
+        let authority = CertificateAuthority::derive(&ClusterSecret::new([7; 32])).unwrap();
         let read = |text: String| {
             std::fs::write(&path, text).unwrap();
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
@@ -159,16 +165,16 @@ mod tests {
         };
         let key = read(format!("{}\n", "08".repeat(32))).unwrap();
         assert_eq!(*key.0, [8; 32]);
-        let refused = read("07".repeat(32)).unwrap_err();
-        assert!(refused.contains("cluster secret"), "{refused}");
+        let message = read("07".repeat(32)).unwrap_err();
+        assert!(message.contains("cluster secret"), "{message}");
         for wrong in [
             "08".repeat(31),
             "08".repeat(16),
             "secret".to_owned(),
             String::new(),
         ] {
-            let refused = read(wrong).unwrap_err();
-            assert!(refused.contains("64 hexadecimal digits"), "{refused}");
+            let message = read(wrong).unwrap_err();
+            assert!(message.contains("64 hexadecimal digits"), "{message}");
         }
     }
 }

@@ -1,11 +1,11 @@
-//! How Ullage's services reach each other: the network behind a seam, mutual TLS with identities that come
-//! from the cluster's own authority, and typed calls over HTTP/2. No service's words live here: routes and
-//! messages belong to the services and to `ullage_protocol`.
+//! Communication between Ullage's services: a network abstraction that a simulator can replace, mutual TLS
+//! with identities issued by the cluster's own CA, and typed calls over HTTP/2. This crate contains nothing
+//! specific to one service: routes and messages are defined by the services and by `ullage_protocol`.
 
 mod activity;
 pub mod api;
-pub mod authority;
 mod body;
+pub mod certificate_authority;
 pub mod client;
 pub mod credentials;
 mod drain_rate;

@@ -1,10 +1,11 @@
-//! The measured round trip to one peer, and the timeouts and windows that follow from it.
+//! The measured round-trip time to one peer, and the timeouts and windows derived from it.
 //!
-//! Every timeout in this crate is chosen for a local network. A [`Link`] adds an *allowance* to it, which is zero on
-//! such a network, so that a frozen peer is still noticed quickly there. The allowance has two parts. One grows with the
-//! lowest round trip seen: a distant peer is probably behind a router whose queue can add seconds at any moment, before a
-//! measurement shows it. The other grows with the current round trip, which includes that queue: TCP needs several round
-//! trips to recover from a lost packet. A peer can delay its responses on purpose, so the sum is capped.
+//! Every timeout in this crate is chosen for a local network. A [`Link`] adds an *allowance* to it, which is
+//! zero on such a network, so that a frozen peer is still detected quickly there. The allowance has two
+//! parts. One grows with the lowest round trip seen: a distant peer is probably behind a router whose queue
+//! can add seconds at any moment, before a measurement shows it. The other grows with the current round trip,
+//! which includes that queue: TCP needs several round trips to recover from a lost packet. A peer can delay
+//! its responses on purpose, so the sum is capped.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -17,18 +18,18 @@ const LOCAL_ROUND_TRIP: Duration = Duration::from_millis(5);
 const CONCLUSIVE_PINGS: u32 = 16;
 /// The allowance for queues that are not measured yet, as a multiple of the lowest round trip.
 const QUEUE_FACTOR: u32 = 100;
-/// The limit of that allowance.
+/// The upper limit of that allowance.
 const QUEUE_ALLOWANCE_MAX: Duration = Duration::from_secs(6);
 /// A busy machine delays responses by this much on any network.
 const SCHEDULING_DELAY: Duration = Duration::from_millis(50);
 /// Round trips that TCP may need to deliver a packet that was lost twice.
 const RECOVERY_ROUND_TRIPS: u32 = 4;
-/// Bytes that a connection delivers per round trip even on a congested line.
+/// Bytes that a connection delivers per round trip even on a congested link.
 const BYTES_PER_ROUND_TRIP_MIN: usize = 8 * 1024;
 /// From this round trip on, the configured stream window limits a stream to less than half of 1 Gbit/s.
 const LONG_ROUND_TRIP: Duration = Duration::from_millis(40);
 
-/// What is known about the network path to one peer. All connections to the peer share it.
+/// Measurements of the network path to one peer. All connections to the peer share them.
 #[derive(Debug, Default)]
 pub(crate) struct Link(Mutex<State>);
 
@@ -96,19 +97,19 @@ impl Link {
         self.lock().is_distant()
     }
 
-    /// Whether the peer looks distant after so few pings that a busy machine could be the cause. Taking a local peer for
-    /// a distant one would delay noticing that it has frozen.
+    /// Whether the peer looks distant after so few pings that a busy machine could be the cause. Mistaking a
+    /// local peer for a distant one would delay detecting that it has frozen.
     pub(crate) fn needs_more_pings(&self) -> bool {
         let state = self.lock();
         state.is_distant() && state.pings < CONCLUSIVE_PINGS
     }
 
-    /// What is added to a timeout for a short message.
+    /// Returns the time to add to a timeout for a short message.
     pub(crate) fn allowance(&self) -> Duration {
         self.lock().allowance()
     }
 
-    /// What is added to a timeout for a request of `bytes`.
+    /// Returns the time to add to a timeout for a request of `bytes`.
     pub(crate) fn allowance_for(&self, bytes: usize) -> Duration {
         let state = self.lock();
         let round_trips = u32::try_from(bytes / BYTES_PER_ROUND_TRIP_MIN).unwrap_or(u32::MAX);
@@ -160,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_local_peer_gets_no_allowance_even_after_a_pause() {
+    fn local_peer_gets_no_allowance_even_after_pause() {
         let link = link(ms(80));
         link.record_pings(None, ms(1));
         link.record_pings(Some(ms(1)), ms(1900));
@@ -172,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_looks_distant_is_pinged_until_that_is_certain() {
+    fn seemingly_distant_peer_is_pinged_until_result_is_conclusive() {
         let (busy, distant) = (link(ms(80)), link(ms(80)));
         busy.record_pings(None, ms(30));
         assert!(busy.needs_more_pings());
@@ -186,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn the_allowance_follows_the_queue_and_is_capped() {
+    fn allowance_follows_queueing_delay_and_is_capped() {
         let link = link(ms(300));
         assert_eq!(link.allowance(), ms(7000));
         link.record_pings(Some(ms(1300)), ms(1500));
@@ -200,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_peer_gets_longer_to_connect_after_a_timeout() {
+    fn unknown_peer_gets_longer_connect_timeout_after_timing_out() {
         let link = Link::default();
         assert_eq!(link.connect_timeout(ms(2000)), ms(2000));
         link.record_connect(true);
@@ -209,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_must_fit_into_one_round_trip_of_a_distant_link() {
+    fn burst_must_fit_into_one_round_trip_of_distant_link() {
         assert!(!link(ms(1)).is_within_round_trip(Duration::ZERO));
         assert!(!link(ms(100)).is_within_round_trip(ms(800)));
         assert!(link(ms(100)).is_within_round_trip(ms(40)));

@@ -1,6 +1,6 @@
-//! Calls to the metadata service, whose nodes may come, go and lead in turn: the one that answered is asked first next
-//! time, another one soon when it does not answer. What may be repeated, and when, is the pure policy of
-//! `ullage_protocol::leader`.
+//! Calls to the metadata service, whose nodes may join, leave and change leadership. The node that responded
+//! last is tried first, and the call soon fails over to another node if it does not respond. The pure policy
+//! in `ullage_protocol::leader` decides which calls may be retried, and when.
 
 use crate::client::{CallError, Client, Target};
 use crate::identity::Expect;
@@ -8,17 +8,17 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::codec::Versioned;
-use ullage_protocol::leader::{Addresses, Attempts, Failure, Next, Repeat};
+use ullage_protocol::leader::{Attempts, CallFailure, MetadAddresses, NextAttempt, RetryPolicy};
 use ullage_protocol::metad::MetadError;
 
-/// Draws numbers that spread pauses.
+/// Returns random numbers for retry jitter.
 pub type Random = Box<dyn Fn() -> u64 + Send + Sync>;
 
-/// The nodes of the metadata service, as far as they are known.
+/// A client for the known nodes of the metadata service.
 pub struct MetadNodes {
     client: Client,
-    lane: u8,
-    addresses: Mutex<Addresses>,
+    channel: u8,
+    addresses: Mutex<MetadAddresses>,
     random: Random,
 }
 
@@ -31,29 +31,29 @@ impl std::fmt::Debug for MetadNodes {
 }
 
 impl MetadNodes {
-    /// The nodes at `addresses` (`host:port`), called on connections of `lane`.
+    /// Creates a client for the nodes at `addresses` (`host:port`) that uses the connections of `channel`.
     #[must_use]
-    pub fn new(client: Client, lane: u8, addresses: Vec<String>, random: Random) -> Self {
+    pub fn new(client: Client, channel: u8, addresses: Vec<String>, random: Random) -> Self {
         Self {
             client,
-            lane,
-            addresses: Mutex::new(Addresses::new(addresses)),
+            channel,
+            addresses: Mutex::new(MetadAddresses::new(addresses)),
             random,
         }
     }
 
-    /// What calls them, for calls that stream.
+    /// Returns the underlying client, for streaming calls.
     #[must_use]
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// What is known of them.
-    pub fn addresses(&self) -> MutexGuard<'_, Addresses> {
+    pub fn addresses(&self) -> MutexGuard<'_, MetadAddresses> {
         self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How much longer than on a local network a request of `bytes` may take at the node that is called first.
+    /// Returns how much longer than on a local network a request of `bytes` may take at the node that is
+    /// tried first.
     #[must_use]
     pub fn allowance(&self, bytes: usize) -> Duration {
         let first = self.addresses().first().map(str::to_owned);
@@ -66,34 +66,34 @@ impl MetadNodes {
         Target {
             address,
             expect: Expect::AnyMetad,
-            lane: self.lane,
+            channel: self.channel,
         }
     }
 
-    /// Asks one node after the other, as the policy says, for `patience` at most.
+    /// Sends the request to one node after another, as the retry policy directs, for at most `total_timeout`.
     ///
     /// # Errors
-    /// The service's own word, or why no answer came.
-    pub async fn ask<Req, Resp>(
+    /// The service's application error, or the reason why no node responded.
+    pub async fn call<Req, Resp>(
         &self,
         path: &str,
         request: &Req,
-        patience: Duration,
+        total_timeout: Duration,
     ) -> Result<Resp, MetadError>
     where
         Req: Versioned + Sync,
         Resp: Versioned,
     {
-        let mut retries = Retries::new(self, path, patience);
+        let mut retries = Retries::new(self, path, total_timeout);
         loop {
             let (target, pause, timeout) = retries.next_attempt()?;
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }
             match self.client.call(&target, path, request, timeout).await {
-                Ok(answer) => {
-                    self.addresses().answered(&target.address);
-                    return Ok(answer);
+                Ok(response) => {
+                    self.addresses().responded(&target.address);
+                    return Ok(response);
                 }
                 Err(error) => retries.record_failure(&target.address, error)?,
             }
@@ -101,18 +101,18 @@ impl MetadNodes {
     }
 }
 
-/// The part of [`MetadNodes::ask`] that does not depend on the message types, so that it is compiled once.
+/// The part of [`MetadNodes::call`] that does not depend on the message types, so that it is compiled once.
 struct Retries<'a> {
     nodes: &'a MetadNodes,
     path: &'a str,
     began: Instant,
     attempts: Attempts,
-    next: Next,
+    next: NextAttempt,
 }
 
 impl<'a> Retries<'a> {
     fn new(nodes: &'a MetadNodes, path: &'a str, timeout: Duration) -> Self {
-        let attempts = Attempts::new(Repeat::of(path), millis(timeout));
+        let attempts = Attempts::new(RetryPolicy::of(path), millis(timeout));
         let next = attempts.first(&nodes.addresses());
         Self {
             nodes,
@@ -126,7 +126,7 @@ impl<'a> Retries<'a> {
     /// Returns the node to call, the pause before the call and its timeout, or the final error.
     fn next_attempt(&self) -> Result<(Target, Duration, Duration), MetadError> {
         match &self.next {
-            Next::Call {
+            NextAttempt::Call {
                 address,
                 after_ms,
                 within_ms,
@@ -135,20 +135,20 @@ impl<'a> Retries<'a> {
                 Duration::from_millis(*after_ms),
                 Duration::from_millis(*within_ms),
             )),
-            Next::GiveUp(error) => Err(error.clone()),
+            NextAttempt::Fail(error) => Err(error.clone()),
         }
     }
 
     /// Plans the next attempt. Returns the error instead if it is the service's response, which a retry would repeat.
     fn record_failure(&mut self, address: &str, error: CallError<MetadError>) -> Result<(), MetadError> {
         let nodes = self.nodes;
-        let failure = failure_of(error).inspect_err(|_| nodes.addresses().answered(address))?;
+        let failure = classify_failure(error).inspect_err(|_| nodes.addresses().responded(address))?;
         let random = (nodes.random)();
         tracing::debug!(
             path = self.path,
             address,
             ?failure,
-            "a metadata node did not answer"
+            "request to a metadata node failed"
         );
         let elapsed = millis(self.began.elapsed());
         self.next = self
@@ -158,13 +158,14 @@ impl<'a> Retries<'a> {
     }
 }
 
-/// Why a call brought no answer; an error that is the service's own word is given back.
-fn failure_of(error: CallError<MetadError>) -> Result<Failure, MetadError> {
+/// Converts a call error to a retryable failure. An error that is the service's final response is returned as
+/// `Err`.
+fn classify_failure(error: CallError<MetadError>) -> Result<CallFailure, MetadError> {
     match error {
-        CallError::NotSent { address, reason } => Ok(Failure::NotSent(format!("{address}: {reason}"))),
-        CallError::Unknown { address, reason } => Ok(Failure::Unknown(format!("{address}: {reason}"))),
-        CallError::Status { status, text, .. } => Ok(Failure::Status(status, text)),
-        CallError::Application(error) => Failure::of(error),
+        CallError::NotSent { address, reason } => Ok(CallFailure::NotSent(format!("{address}: {reason}"))),
+        CallError::Unknown { address, reason } => Ok(CallFailure::Unknown(format!("{address}: {reason}"))),
+        CallError::Status { status, text, .. } => Ok(CallFailure::Status(status, text)),
+        CallError::Application(error) => CallFailure::of(error),
     }
 }
 

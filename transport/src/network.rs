@@ -1,4 +1,4 @@
-//! The network as the services see it, so that a simulator can supply its own.
+//! The network abstraction that the services use, so that a simulator can supply its own.
 
 pub mod bind;
 mod socket;
@@ -12,71 +12,55 @@ use std::os::fd::AsRawFd;
 use tokio::io::{AsyncRead, AsyncWrite, Interest};
 use tokio::net::{TcpListener, TcpStream, UdpSocket, lookup_host};
 
-/// A connection.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// Any connection.
 pub type BoxStream = Box<dyn Stream>;
 
-/// Takes connections.
+/// Accepts incoming connections.
 pub trait Listener: Send + fmt::Debug {
-    /// The next connection and where it comes from.
+    /// Returns the next connection and its peer address.
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(BoxStream, SocketAddr)>>;
-    /// Where it listens.
-    ///
-    /// # Errors
-    /// When the operating system does not tell.
     fn local_address(&self) -> io::Result<SocketAddr>;
 }
 
 /// A bound datagram socket.
 pub trait Datagrams: Send + Sync + fmt::Debug {
-    /// Sends one datagram.
     fn send<'a>(&'a self, bytes: &'a [u8], to: SocketAddr) -> BoxFuture<'a, io::Result<()>>;
-    /// Receives one datagram.
-    fn receive<'a>(&'a self, into: &'a mut [u8]) -> BoxFuture<'a, io::Result<Received>>;
-    /// Where it is bound.
-    ///
-    /// # Errors
-    /// When the operating system does not tell.
+    fn receive<'a>(&'a self, into: &'a mut [u8]) -> BoxFuture<'a, io::Result<ReceivedDatagram>>;
     fn local_address(&self) -> io::Result<SocketAddr>;
 }
 
-/// A datagram that came.
+/// The length, source and TTL of a received datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Received {
-    /// Its length in bytes.
+pub struct ReceivedDatagram {
     pub bytes: usize,
-    /// Where it came from.
     pub from: SocketAddr,
-    /// Time-to-live (hop limit) left in the packet, where the network tells.
+    /// The remaining TTL (hop limit) of the packet, if the network reports it.
     pub ttl: Option<u8>,
 }
 
-/// Time-to-live that every datagram leaves with, so that what is left tells the number of hops.
+/// The initial TTL of every datagram, so that the receiver can compute the hop count from the remaining TTL.
 pub const DATAGRAM_TTL: u8 = 64;
 
-/// A way to reach others and to be reached. Addresses are `host:port`.
+/// Opens connections, listeners and datagram sockets. Addresses are `host:port`.
 pub trait Network: Send + Sync + fmt::Debug {
-    /// Connects to `address`.
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<BoxStream>>;
-    /// Listens at `address`.
     fn listen<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>>;
-    /// Binds a datagram socket at `address`; datagrams leave it with [`DATAGRAM_TTL`].
+    /// Binds a datagram socket to `address`. Datagrams are sent with [`DATAGRAM_TTL`].
     fn datagrams<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Datagrams>>>;
-    /// The first address that `address` resolves to.
+    /// Returns the first address that `address` resolves to.
     fn resolve<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<SocketAddr>>;
 }
 
-/// The network of the operating system.
+/// The operating system's network.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TokioNetwork;
 
 impl Network for TokioNetwork {
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<BoxStream>> {
         Box::pin(async move {
-            let mut failure = nowhere(address);
+            let mut failure = unresolved_error(address);
             for at in lookup_host(address).await? {
                 match TcpStream::connect(at).await {
                     Ok(stream) => return socket::configured(stream, at),
@@ -89,16 +73,16 @@ impl Network for TokioNetwork {
 
     fn listen<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
-            let listener = bound(address, bind::tcp).await?;
+            let listener = bind_first(address, bind::tcp).await?;
             Ok(Box::new(TokioListener(listener)) as Box<dyn Listener>)
         })
     }
 
     fn datagrams<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Datagrams>>> {
         Box::pin(async move {
-            let socket = bound(address, bind::udp).await?;
+            let socket = bind_first(address, bind::udp).await?;
             let hops = i32::from(DATAGRAM_TTL);
-            // A socket for IPv6 may carry IPv4 too, where the first pair of settings counts.
+            // An IPv6 socket may also carry IPv4, to which the first two options apply.
             setsockopt(&socket, sockopt::Ipv4Ttl, &hops)?;
             setsockopt(&socket, sockopt::Ipv4RecvTtl, &true)?;
             if socket.local_addr()?.is_ipv6() {
@@ -110,13 +94,18 @@ impl Network for TokioNetwork {
     }
 
     fn resolve<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<SocketAddr>> {
-        Box::pin(async move { lookup_host(address).await?.next().ok_or_else(|| nowhere(address)) })
+        Box::pin(async move {
+            lookup_host(address)
+                .await?
+                .next()
+                .ok_or_else(|| unresolved_error(address))
+        })
     }
 }
 
-/// A socket at the first address that `address` resolves to and that this machine has.
-async fn bound<T>(address: &str, bind: fn(SocketAddr) -> io::Result<T>) -> io::Result<T> {
-    let mut failure = nowhere(address);
+/// Binds a socket to the first local address that `address` resolves to.
+async fn bind_first<T>(address: &str, bind: fn(SocketAddr) -> io::Result<T>) -> io::Result<T> {
+    let mut failure = unresolved_error(address);
     for at in lookup_host(address).await? {
         match bind(at) {
             Ok(socket) => return Ok(socket),
@@ -126,8 +115,11 @@ async fn bound<T>(address: &str, bind: fn(SocketAddr) -> io::Result<T>) -> io::R
     Err(failure)
 }
 
-fn nowhere(address: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::NotFound, format!("{address} resolves to nothing"))
+fn unresolved_error(address: &str) -> io::Error {
+    io::Error::new(
+        io::ErrorKind::NotFound,
+        format!("{address} does not resolve to any IP address"),
+    )
 }
 
 #[derive(Debug)]
@@ -156,12 +148,12 @@ impl Datagrams for TokioDatagrams {
             if sent == bytes.len() {
                 Ok(())
             } else {
-                Err(io::Error::other("a datagram went out shorter than it is"))
+                Err(io::Error::other("the datagram was truncated when it was sent"))
             }
         })
     }
 
-    fn receive<'a>(&'a self, into: &'a mut [u8]) -> BoxFuture<'a, io::Result<Received>> {
+    fn receive<'a>(&'a self, into: &'a mut [u8]) -> BoxFuture<'a, io::Result<ReceivedDatagram>> {
         Box::pin(
             self.0
                 .async_io(Interest::READABLE, move || receive_now(&self.0, into)),
@@ -173,14 +165,14 @@ impl Datagrams for TokioDatagrams {
     }
 }
 
-/// Receives a datagram that is there already, with the time-to-live that the kernel tells beside it.
-fn receive_now(socket: &UdpSocket, into: &mut [u8]) -> io::Result<Received> {
+/// Receives a pending datagram without blocking, with the TTL from the kernel's control message.
+fn receive_now(socket: &UdpSocket, into: &mut [u8]) -> io::Result<ReceivedDatagram> {
     let mut parts = [IoSliceMut::new(into)];
-    let mut beside = nix::cmsg_space!(i32, i32);
+    let mut control_buffer = nix::cmsg_space!(i32, i32);
     let message = recvmsg::<SockaddrStorage>(
         socket.as_raw_fd(),
         &mut parts,
-        Some(&mut beside),
+        Some(&mut control_buffer),
         MsgFlags::MSG_DONTWAIT,
     )?;
     let ttl = message.cmsgs()?.find_map(|control| match control {
@@ -188,9 +180,9 @@ fn receive_now(socket: &UdpSocket, into: &mut [u8]) -> io::Result<Received> {
         _ => None,
     });
     let from = message.address.and_then(socket_address);
-    Ok(Received {
+    Ok(ReceivedDatagram {
         bytes: message.bytes,
-        from: from.ok_or_else(|| io::Error::other("a datagram came from nowhere"))?,
+        from: from.ok_or_else(|| io::Error::other("the received datagram has no source address"))?,
         ttl,
     })
 }
@@ -206,11 +198,11 @@ fn socket_address(from: SockaddrStorage) -> Option<SocketAddr> {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use super::{DATAGRAM_TTL, Network, Received, TokioNetwork};
+    use super::{DATAGRAM_TTL, Network, ReceivedDatagram, TokioNetwork};
     use std::net::SocketAddr;
     use std::time::Duration;
 
-    async fn exchange(from: &str, to: &str) -> Received {
+    async fn exchange(from: &str, to: &str) -> ReceivedDatagram {
         let (near, far) = (
             TokioNetwork.datagrams(from).await.unwrap(),
             TokioNetwork.datagrams(to).await.unwrap(),
@@ -225,7 +217,7 @@ mod tests {
         let received = received.await.unwrap().unwrap();
         assert_eq!(&bytes[..received.bytes], b"probe");
         assert_eq!(received.from.port(), near.local_address().unwrap().port());
-        // The answer finds its way by the address that came with the question.
+        // The reply is sent to the source address of the probe.
         far.send(b"reply", received.from).await.unwrap();
         let reply = tokio::time::timeout(Duration::from_secs(10), near.receive(&mut bytes));
         assert_eq!(reply.await.unwrap().unwrap().ttl, Some(DATAGRAM_TTL));
@@ -233,21 +225,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_datagram_tells_its_time_to_live() {
+    async fn received_datagram_reports_its_ttl() {
         let received = exchange("127.0.0.1:0", "127.0.0.1:0").await;
         assert_eq!(received.ttl, Some(64));
         if TokioNetwork.datagrams("[::1]:0").await.is_ok() {
             assert_eq!(exchange("[::1]:0", "[::1]:0").await.ttl, Some(64));
-            // A socket for IPv6 that IPv4 reaches, as `[::]` is by default.
+            // A dual-stack socket, which `[::]` is by default, reached over IPv4.
             assert_eq!(exchange("127.0.0.1:0", "[::]:0").await.ttl, Some(64));
         }
     }
 
     #[tokio::test]
-    async fn every_address_of_a_name_is_tried() {
+    async fn connect_tries_every_resolved_address() {
         let mut listener = TokioNetwork.listen("127.0.0.1:0").await.unwrap();
         let port = listener.local_address().unwrap().port();
-        // `localhost` may resolve to ::1 first, where nobody listens.
+        // `localhost` may resolve to ::1 first, where nothing is listening.
         let address = format!("localhost:{port}");
         let (near, far) = tokio::join!(TokioNetwork.connect(&address), listener.accept());
         near.unwrap();

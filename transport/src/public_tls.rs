@@ -1,5 +1,5 @@
-//! TLS towards clients that are no part of the cluster: with a certificate that its operator keeps in PEM files, and that
-//! is read again when these change. What services show each other is in [`crate::credentials`].
+//! TLS for clients outside the cluster. The operator provides the certificate in PEM files, which are
+//! reloaded when they change. TLS between services is in [`crate::credentials`].
 
 use crate::network::BoxStream;
 use crate::secret_file;
@@ -18,123 +18,128 @@ use tokio_rustls::TlsAcceptor;
 use ullage_model::text;
 use zeroize::Zeroizing;
 
-/// Longest file with certificates that is read, in bytes: chains have a few KiB.
+/// The maximum number of bytes read from a certificate file. Real chains are a few KiB.
 const CHAIN_BYTES_MAX: u64 = 1024 * 1024;
-/// What keys with a password have in their text, in the two forms that openssl writes.
-const LOCKED: [&str; 2] = ["BEGIN ENCRYPTED PRIVATE KEY", "4,ENCRYPTED"];
-/// HTTP/1.1, as ALPN calls it.
+/// Markers of a password-protected key, in the two formats that OpenSSL writes.
+const ENCRYPTED_KEY_MARKERS: [&str; 2] = ["BEGIN ENCRYPTED PRIVATE KEY", "4,ENCRYPTED"];
+/// The ALPN identifier of HTTP/1.1.
 const HTTP_1: &[u8] = b"http/1.1";
 
-/// Where the certificate and its key are.
+/// The paths of the certificate and its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PemFiles {
-    /// The certificate, then those that it hangs from, if any.
+    /// The leaf certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
-    /// Its key, which nobody but its owner may read: see [`secret_file`].
+    /// The private key, which must be readable only by its owner: see [`secret_file`].
     pub key: PathBuf,
 }
 
-/// What the files held when they were looked at; the reason, if one could not be read.
-type Held = Result<Texts, String>;
+/// The contents of the files, or the reason why one of them could not be read.
+type PemReadResult = Result<PemContents, String>;
 
 #[derive(Clone, PartialEq, Eq)]
-struct Texts {
+struct PemContents {
     chain: String,
     key: Zeroizing<String>,
 }
 
-/// TLS of HTTP/1.1 servers, versions 1.2 and 1.3. Clones share: a new certificate reaches all connections made afterwards.
+/// TLS 1.2 and 1.3 for HTTP/1.1 servers. Clones share state, so a new certificate applies to all connections
+/// accepted afterwards.
 #[derive(Clone)]
 pub struct PublicTls(Arc<Inner>);
 
 struct Inner {
     files: PemFiles,
-    used: Mutex<Used>,
-    looked: Mutex<Looked>,
+    active: Mutex<ActiveCertificate>,
+    last_read: Mutex<LastRead>,
 }
 
-/// A certificate in use.
 #[derive(Clone)]
-struct Used {
+struct ActiveCertificate {
     config: Arc<ServerConfig>,
-    /// The first second in which it is not valid any more, since 1970.
+    /// The first second in which the certificate is invalid, since the Unix epoch.
     expires: i64,
 }
 
-/// What the last look at the files found.
-struct Looked {
-    held: Held,
-    /// Whether something came of it: it is used, or was refused.
-    settled: bool,
+/// The result of the last read of the files.
+struct LastRead {
+    contents: PemReadResult,
+    /// Whether these contents have been either put into use or reported as invalid.
+    is_handled: bool,
 }
 
-/// What came of another look at the files.
+/// The outcome of [`PublicTls::reload`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Look {
-    /// Nothing new.
-    Same,
-    /// Another certificate is in use from now on.
+pub enum ReloadOutcome {
+    /// There is nothing to report.
+    Unchanged,
+    /// A new certificate is now in use.
     Replaced,
-    /// They have changed to what cannot be used, for this reason. Said once of each change; the certificate stays.
-    Refused(String),
+    /// The new contents are invalid for this reason, and the previous certificate stays in use. Reported once
+    /// per change.
+    Rejected(String),
 }
 
 impl PublicTls {
-    /// TLS with what the files hold now.
+    /// Loads the certificate and key from the files.
     ///
     /// # Errors
-    /// Which file cannot be used, and why.
+    /// A message that names the unusable file and the reason.
     pub fn open(files: PemFiles) -> Result<Self, String> {
-        let held = read(&files);
-        let used = used(&files, &held)?;
+        let contents = read(&files);
+        let active = load_certificate(&files, &contents)?;
         Ok(Self(Arc::new(Inner {
             files,
-            used: Mutex::new(used),
-            looked: Mutex::new(Looked { held, settled: true }),
+            active: Mutex::new(active),
+            last_read: Mutex::new(LastRead {
+                contents,
+                is_handled: true,
+            }),
         })))
     }
 
-    /// Looks at the files again, and uses what they hold if it is new. Blocks while it reads.
+    /// Reads the files again, and switches to their contents if they have changed. Blocks while it reads.
     #[must_use]
-    pub fn look(&self) -> Look {
-        let held = read(&self.0.files);
-        let mut looked = lock(&self.0.looked);
-        let changed = held != looked.held;
-        if !changed && looked.settled {
-            return Look::Same;
+    pub fn reload(&self) -> ReloadOutcome {
+        let contents = read(&self.0.files);
+        let mut last_read = lock(&self.0.last_read);
+        let changed = contents != last_read.contents;
+        if !changed && last_read.is_handled {
+            return ReloadOutcome::Unchanged;
         }
-        let fresh = used(&self.0.files, &held).and_then(|fresh| fresh.unless_expired(&self.0.files));
-        *looked = Looked {
-            held,
-            // Two files are not replaced at once: what does not fit may be half of a change, until it is found twice.
-            settled: fresh.is_ok() || !changed,
+        let loaded = load_certificate(&self.0.files, &contents)
+            .and_then(|loaded| loaded.unless_expired(&self.0.files));
+        *last_read = LastRead {
+            contents,
+            // The two files are not replaced atomically, so invalid contents may be a half-finished update.
+            // They are reported only when they have been read twice.
+            is_handled: loaded.is_ok() || !changed,
         };
-        match fresh {
-            Ok(fresh) => {
-                *lock(&self.0.used) = fresh;
-                Look::Replaced
+        match loaded {
+            Ok(loaded) => {
+                *lock(&self.0.active) = loaded;
+                ReloadOutcome::Replaced
             }
-            Err(_) if changed => Look::Same,
-            Err(reason) => Look::Refused(reason),
+            Err(_) if changed => ReloadOutcome::Unchanged,
+            Err(reason) => ReloadOutcome::Rejected(reason),
         }
     }
 
-    /// When the certificate in use ends, in seconds since 1970.
+    /// Returns when the current certificate expires, in seconds since the Unix epoch.
     #[must_use]
     pub fn expires(&self) -> i64 {
-        lock(&self.0.used).expires
+        lock(&self.0.active).expires
     }
 
-    /// Whether the certificate in use has ended.
     #[must_use]
     pub fn has_expired(&self) -> bool {
-        lock(&self.0.used).has_expired()
+        lock(&self.0.active).has_expired()
     }
 
-    /// The handshake with a client: the stream, and its version of TLS (`1.2`, `1.3`).
-    /// However long that takes is for the caller to bound.
+    /// Performs the handshake with a client. Returns the stream and its TLS version (`1.2` or `1.3`). The
+    /// caller must apply a timeout.
     pub fn accept(&self, stream: BoxStream) -> BoxFuture<'static, io::Result<(BoxStream, &'static str)>> {
-        let acceptor = TlsAcceptor::from(Arc::clone(&lock(&self.0.used).config));
+        let acceptor = TlsAcceptor::from(Arc::clone(&lock(&self.0.active).config));
         Box::pin(async move {
             let stream = acceptor.accept(stream).await?;
             let is_older = stream.get_ref().1.protocol_version() == Some(rustls::ProtocolVersion::TLSv1_2);
@@ -146,7 +151,7 @@ impl PublicTls {
     }
 }
 
-// Keys stay out of logs.
+// Keeps the keys out of logs.
 impl fmt::Debug for PublicTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PublicTls")
@@ -156,7 +161,7 @@ impl fmt::Debug for PublicTls {
     }
 }
 
-impl Used {
+impl ActiveCertificate {
     fn has_expired(&self) -> bool {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         now.is_ok_and(|now| i64::try_from(now.as_secs()).is_ok_and(|now| now >= self.expires))
@@ -164,7 +169,7 @@ impl Used {
 
     fn unless_expired(self, files: &PemFiles) -> Result<Self, String> {
         if self.has_expired() {
-            return Err(refused(&files.certificate, &"the certificate has expired"));
+            return Err(file_error(&files.certificate, &"the certificate has expired"));
         }
         Ok(self)
     }
@@ -174,73 +179,73 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn refused(file: &Path, reason: &dyn Display) -> String {
+fn file_error(file: &Path, reason: &dyn Display) -> String {
     format!("{}: {reason}", file.display())
 }
 
-fn read(files: &PemFiles) -> Held {
-    let refused = |reason: &dyn Display| refused(&files.certificate, reason);
-    let file = File::open(&files.certificate).map_err(|error| refused(&error))?;
+fn read(files: &PemFiles) -> PemReadResult {
+    let chain_error = |reason: &dyn Display| file_error(&files.certificate, reason);
+    let file = File::open(&files.certificate).map_err(|error| chain_error(&error))?;
     let mut bytes = Vec::new();
     let read = file.take(CHAIN_BYTES_MAX).read_to_end(&mut bytes);
-    read.map_err(|error| refused(&error))?;
-    let chain = text::decode(&bytes).map_err(|error| refused(&error))?;
-    Ok(Texts {
+    read.map_err(|error| chain_error(&error))?;
+    let chain = text::decode(&bytes).map_err(|error| chain_error(&error))?;
+    Ok(PemContents {
         chain: chain.into_owned(),
         key: secret_file::read(&files.key)?,
     })
 }
 
-/// The certificate in `held`, ready to be used.
-fn used(files: &PemFiles, held: &Held) -> Result<Used, String> {
-    let texts = held.as_ref().map_err(Clone::clone)?;
-    let of_chain = |reason: &dyn Display| refused(&files.certificate, reason);
-    let of_key = |reason: &dyn Display| refused(&files.key, reason);
+/// Parses the file contents and builds the TLS configuration.
+fn load_certificate(files: &PemFiles, contents: &PemReadResult) -> Result<ActiveCertificate, String> {
+    let texts = contents.as_ref().map_err(Clone::clone)?;
+    let chain_error = |reason: &dyn Display| file_error(&files.certificate, reason);
+    let key_error = |reason: &dyn Display| file_error(&files.key, reason);
     let chain = CertificateDer::pem_slice_iter(texts.chain.as_bytes())
         .collect::<Result<Vec<_>, _>>()
-        .map_err(|error| of_chain(&unreadable(&error)))?;
+        .map_err(|error| chain_error(&describe_pem_error(&error)))?;
     let first = chain.first();
-    let first = first.ok_or_else(|| of_chain(&"it holds no certificate in PEM form"))?;
-    let expires = expires(first).map_err(|error| of_chain(&error))?;
-    if LOCKED.iter().any(|line| texts.key.contains(line)) {
-        return Err(of_key(
-            &"the key is locked by a password, which nobody could type here: `openssl pkey` writes it without one",
+    let first = first.ok_or_else(|| chain_error(&"the file contains no PEM certificate"))?;
+    let expires = expires(first).map_err(|error| chain_error(&error))?;
+    if ENCRYPTED_KEY_MARKERS.iter().any(|line| texts.key.contains(line)) {
+        return Err(key_error(
+            &"password-protected keys are not supported; remove the password with `openssl pkey`",
         ));
     }
     let key = PrivateKeyDer::from_pem_slice(texts.key.as_bytes());
     let key = key.map_err(|error| match error {
-        pem::Error::NoItemsFound => of_key(&"it holds no private key in PEM form"),
-        error => of_key(&unreadable(&error)),
+        pem::Error::NoItemsFound => key_error(&"the file contains no private key in PEM format"),
+        error => key_error(&describe_pem_error(&error)),
     })?;
     let mut config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
-        .map_err(|error| of_chain(&error))?
+        .map_err(|error| chain_error(&error))?
         .with_no_client_auth()
         .with_single_cert(chain, key)
         .map_err(|error| match error {
-            rustls::Error::InconsistentKeys(_) => of_key(&format!(
+            rustls::Error::InconsistentKeys(_) => key_error(&format!(
                 "this is not the key of the first certificate in {}",
                 files.certificate.display()
             )),
-            error => of_key(&error),
+            error => key_error(&error),
         })?;
     config.alpn_protocols = vec![HTTP_1.to_vec()];
-    Ok(Used {
+    Ok(ActiveCertificate {
         config: Arc::new(config),
         expires,
     })
 }
 
-/// The first second in which a certificate is not valid any more, since 1970.
+/// Returns the first second in which `certificate` is invalid, since the Unix epoch.
 fn expires(certificate: &[u8]) -> Result<i64, impl Display> {
     let parsed = x509_parser::parse_x509_certificate(certificate);
     parsed.map(|(_, parsed)| parsed.validity().not_after.timestamp().saturating_add(1))
 }
 
-/// Why PEM cannot be read, without its bytes.
-fn unreadable(error: &pem::Error) -> &'static str {
+/// Describes a PEM error without including any of the file's contents.
+fn describe_pem_error(error: &pem::Error) -> &'static str {
     match error {
-        pem::Error::MissingSectionEnd { .. } => "it breaks off in the middle of a PEM section",
-        _ => "it is damaged: its PEM cannot be read",
+        pem::Error::MissingSectionEnd { .. } => "the file is truncated in the middle of a PEM section",
+        _ => "the file is not valid PEM",
     }
 }

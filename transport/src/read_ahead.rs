@@ -1,5 +1,5 @@
-//! A connection that is read in large steps. TLS asks for 4 KiB at a time (rustls's record buffer), and each would be
-//! a system call of its own.
+//! A connection that is read in large blocks. TLS reads 4 KiB at a time (rustls's record buffer), and each
+//! read would otherwise be a separate system call.
 
 use bytes::{Buf, BytesMut};
 use std::io::{self, IoSlice};
@@ -8,18 +8,19 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::io::poll_read_buf;
 
-/// Bytes asked of the operating system while more keep coming: about one frame of HTTP/2. No connection holds more,
-/// and `ServerLimits` bounds their number.
+/// The read size while data keeps arriving: about one HTTP/2 frame. No connection buffers more, and
+/// `ServerLimits` limits the number of connections.
 const STEP_BYTES: usize = 256 * 1024;
-/// Bytes asked for otherwise. The allocator has so many at hand for each thread; more cost every short message a search under its lock.
+/// The read size otherwise. The allocator serves this size from a per-thread cache; a larger one would cost
+/// every short message a search under the allocator's lock.
 const SHORT_STEP_BYTES: usize = 16 * 1024;
 
-/// A connection with bytes that were read ahead. While it is idle it holds no memory.
+/// A connection with a read-ahead buffer, which is freed while the connection is idle.
 #[derive(Debug)]
 pub(crate) struct ReadAhead<S> {
     stream: S,
     ahead: BytesMut,
-    /// The last read gave as much as a short step holds, or more.
+    /// The last read returned at least [`SHORT_STEP_BYTES`].
     is_busy: bool,
 }
 
@@ -95,33 +96,33 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     #[tokio::test]
-    async fn bytes_come_in_their_order_whatever_is_asked_for_and_the_end_is_seen() {
+    async fn preserves_byte_order_and_eof_for_any_read_size() {
         let sent: Vec<u8> = (0..5 * STEP_BYTES + 77)
             .map(|at| at.to_le_bytes()[at % 3])
             .collect();
-        for asked in [100, 4096, STEP_BYTES - 1, STEP_BYTES, 3 * STEP_BYTES] {
+        for read_size in [100, 4096, STEP_BYTES - 1, STEP_BYTES, 3 * STEP_BYTES] {
             let (mut near, far) = tokio::io::duplex(2 * STEP_BYTES);
             let body = sent.clone();
             let writer = tokio::spawn(async move {
                 near.write_all(&body).await.unwrap();
             });
             let mut far = ReadAhead::new(far);
-            let mut came = Vec::new();
-            let mut part = vec![0; asked];
+            let mut received = Vec::new();
+            let mut part = vec![0; read_size];
             loop {
                 let count = far.read(&mut part).await.unwrap();
                 if count == 0 {
                     break;
                 }
-                came.extend_from_slice(&part[..count]);
+                received.extend_from_slice(&part[..count]);
             }
             writer.await.unwrap();
-            assert!(came == sent, "asked for {asked} at a time");
+            assert!(received == sent, "reading {read_size} bytes at a time");
         }
     }
 
     #[tokio::test]
-    async fn an_idle_connection_holds_no_memory() {
+    async fn idle_connection_holds_no_buffer() {
         let (mut near, far) = tokio::io::duplex(64);
         let mut far = ReadAhead::new(far);
         near.write_all(b"word").await.unwrap();

@@ -1,6 +1,6 @@
-//! Takes mutually authenticated connections and serves a router on them.
+//! Accepts mutually authenticated connections and serves a router on them.
 
-use crate::activity::{Activity, Observed};
+use crate::activity::{Activity, ObservedStream};
 use crate::body::ResponseBody;
 use crate::credentials::Credentials;
 use crate::flow_control::{FRAME_BYTES, STREAM_WINDOW_BYTES, STREAMS, connection_window};
@@ -30,45 +30,48 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Longest header of a request, in bytes as HTTP/2 counts them.
+/// The maximum size of request headers, in bytes as HTTP/2 counts them.
 const HEADER_BYTES: u32 = 16 * 1024;
-/// Bytes of a response that may wait for the peer to take them, per stream.
+/// The send buffer per stream, in bytes.
 const SEND_BUFFER_BYTES: usize = 1024 * 1024;
-/// How long a connection without a certificate may live: enrolment takes less.
-const ANONYMOUS_LIFE: Duration = Duration::from_secs(60);
-/// Streams of a connection without a certificate at a time: enrolment is one call.
+/// The maximum lifetime of a connection without a certificate. Enrolment takes less.
+const ANONYMOUS_LIFETIME: Duration = Duration::from_secs(60);
+/// The maximum number of concurrent streams on a connection without a certificate. Enrolment is a single
+/// call.
 const ANONYMOUS_STREAMS: u32 = 8;
-/// Bytes that a stream of such a connection may have on the way unread.
+/// The flow control window of a stream on such a connection, in bytes.
 const ANONYMOUS_WINDOW_BYTES: u32 = 64 * 1024;
-/// A client that has begun its handshake may take this many times as long: its round trip is not known yet.
-const BEGUN_HANDSHAKE_FACTOR: u32 = 3;
-/// hyper would close a connection whose ping is late even while data flows, so [`Activity::dead`] decides instead.
+/// A client that has started its handshake may take this many times as long, because its round-trip time is
+/// not known yet.
+const STARTED_HANDSHAKE_FACTOR: u32 = 3;
+/// hyper would close a connection whose ping is late even while data flows, so [`Activity::wait_until_dead`] decides instead.
 const PING_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
-/// How long to wait after the operating system refused to accept a connection.
+/// The delay after `accept` fails.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Bounds of a server. Times and sizes are those for a local network; [`crate::link`] scales them for other links.
+/// Server limits. Timeouts and sizes apply to a local network; [`crate::link`] scales them for other links.
 #[derive(Clone, Copy, Debug)]
 pub struct ServerLimits {
-    /// Connections at a time whose handshake is over; further ones are closed.
+    /// The maximum number of established connections. Further ones are closed.
     pub connections: usize,
-    /// Handshakes under way at a time, in addition to `connections`. For a further one, the source address that has
-    /// the most loses its oldest.
+    /// The maximum number of handshakes in progress, in addition to `connections`. Beyond it, the source
+    /// address with the most handshakes loses its oldest.
     pub handshakes: usize,
-    /// Connections without a certificate among them; further ones are closed, so that nobody's cannot keep out
-    /// those who belong here.
+    /// How many of `connections` may have no certificate. Further ones are closed, so that unauthenticated
+    /// clients cannot lock out cluster members.
     pub anonymous: usize,
-    /// Streams of one connection at a time.
+    /// The maximum number of concurrent streams per connection.
     pub streams: u32,
-    /// Bytes a stream may have on the way unread. A connection may have as many for each of its streams: were
-    /// it less, streams that nobody reads just now would hold up the others, and chains of them each other.
+    /// The flow control window of a stream, in bytes. The connection window allows this much for each of its
+    /// streams. If it were smaller, streams that are not being read would block the others, and chains of
+    /// such streams would block each other.
     pub stream_window_bytes: u32,
-    /// How long a client may take to begin its handshake.
+    /// How long a client may take to start its handshake.
     pub handshake: Duration,
-    /// Silence on a connection, after which a ping is sent; no sign of life within as much again means that
-    /// the other end is gone.
+    /// A ping is sent after this much inactivity on a connection. If there is no sign of life for as long
+    /// again, the peer is considered dead.
     pub keep_alive: Duration,
-    /// How long requests under way have to end after the stop.
+    /// How long requests in flight may take to finish during shutdown.
     pub drain: Duration,
 }
 
@@ -87,12 +90,12 @@ impl Default for ServerLimits {
     }
 }
 
-/// Serves `router` (HTTP/2, TLS 1.3) to whoever connects, until `stop`; then lets what is under way end.
-/// A client certificate is asked for and, if shown, must be of the cluster's authority; which routes take
-/// callers without one is the router's word ([`crate::api`]). Requests carry [`Peer`] as an extension, and without a
-/// certificate [`Binding`].
+/// Serves `router` over HTTP/2 and TLS 1.3 until `stop`, then drains the requests in flight. A client
+/// certificate is requested and, if presented, must be issued by the cluster's CA. The router decides which
+/// routes allow callers without one ([`crate::api`]). Each request carries [`Peer`] as an extension, and also
+/// [`Binding`] if there is no certificate.
 ///
-/// Credentials without a certificate serve nobody: connections are refused until they are replaced.
+/// If `credentials` have no certificate, all connections are refused until the credentials are replaced.
 pub fn serve(
     listener: Box<dyn Listener>,
     credentials: Credentials,
@@ -103,7 +106,7 @@ pub fn serve(
     Box::pin(serve_with(listener, credentials, router, limits, None, stop))
 }
 
-/// Takes connections that are not ordinary TLS clients away from a server, before their handshake.
+/// Takes over connections that are not ordinary TLS clients, before the server's handshake.
 pub(crate) trait Adopt: Send + Sync {
     /// Adopts `stream`, or returns it with all its bytes unread.
     fn adopt_or_return(&self, stream: BoxStream) -> BoxFuture<'_, std::io::Result<Option<BoxStream>>>;
@@ -124,12 +127,12 @@ pub(crate) async fn serve_with(
         limits,
         adopter,
         handshakes: Handshakes::new(limits.handshakes),
-        places: Semaphore::new(limits.connections),
+        connection_permits: Semaphore::new(limits.connections),
         anonymous: Semaphore::new(limits.anonymous),
         stop,
         kill: CancellationToken::new(),
     });
-    // Whoever drops this future wants the connections gone too.
+    // Dropping this future also closes the connections.
     let _kill = server.kill.clone().drop_guard();
     let tasks = TaskTracker::new();
     loop {
@@ -149,7 +152,8 @@ pub(crate) async fn serve_with(
                 });
             }
             Err(error) => {
-                // Out of file descriptors, say: what is open already goes on, and will free some.
+                // For example, the process is out of file descriptors. Open connections continue, and will
+                // free some.
                 tracing::warn!(%error, "cannot accept a connection");
                 sleep(ACCEPT_PAUSE).await;
             }
@@ -158,7 +162,10 @@ pub(crate) async fn serve_with(
     drop(listener);
     tasks.close();
     if timeout(limits.drain, tasks.wait()).await.is_err() {
-        tracing::info!(connections = tasks.len(), "cutting what is still under way");
+        tracing::info!(
+            connections = tasks.len(),
+            "shutdown drain timeout expired; closing the remaining connections"
+        );
         server.kill.cancel();
         tasks.wait().await;
     }
@@ -170,66 +177,72 @@ struct Server {
     limits: ServerLimits,
     adopter: Option<Box<dyn Adopt>>,
     handshakes: Handshakes,
-    /// Places of connections.
-    places: Semaphore,
-    /// Places of connections without a certificate.
+    /// Permits for established connections.
+    connection_permits: Semaphore,
+    /// Permits for connections without a certificate.
     anonymous: Semaphore,
     stop: CancellationToken,
-    /// What is under way is cut.
+    /// Aborts all connections.
     kill: CancellationToken,
 }
 
 impl Server {
     async fn connection(&self, stream: BoxStream, from: SocketAddr) {
         let Some(config) = self.credentials.current().server.clone() else {
-            tracing::warn!(%from, "refused a connection: this service has no certificate yet");
+            tracing::warn!(%from, "rejected a connection: this service has no certificate yet");
             return;
         };
-        let under_way = self.handshakes.begin(from.ip());
+        let pending_handshake = self.handshakes.begin(from.ip());
         let activity = Activity::new(Arc::default());
         let stream = tokio::select! {
             () = self.stop.cancelled() => return,
-            () = under_way.gives_way() => return tracing::debug!(%from, "too many handshakes at a time"),
-            () = self.handshake_timeout(&activity) => return tracing::debug!(%from, "a handshake took too long"),
-            shaken = self.handshake(TlsAcceptor::from(config), stream, &activity) => match shaken {
+            () = pending_handshake.evicted() => return tracing::debug!(%from, "dropped a connection: too many concurrent handshakes"),
+            () = self.handshake_timeout(&activity) => return tracing::debug!(%from, "TLS handshake timed out"),
+            result = self.handshake(TlsAcceptor::from(config), stream, &activity) => match result {
                 Ok(None) => return,
                 Ok(Some(mut stream)) => {
                     activity.handshake_done();
-                    stream.get_mut().1.set_buffer_limit(Some(tls::SEALED_BYTES));
+                    stream.get_mut().1.set_buffer_limit(Some(tls::ENCRYPTED_BUFFER_BYTES));
                     stream
                 }
-                Err(error) => return tracing::debug!(%from, %error, "a handshake failed"),
+                Err(error) => return tracing::debug!(%from, %error, "TLS handshake failed"),
             },
         };
-        drop(under_way);
-        let Ok(_place) = self.places.try_acquire() else {
-            return tracing::warn!(%from, "refused a connection: there are too many");
+        drop(pending_handshake);
+        let Ok(_permit) = self.connection_permits.try_acquire() else {
+            return tracing::warn!(%from, "rejected a connection: the connection limit is reached");
         };
         let peer = match tls::peer_identity(stream.get_ref().1.peer_certificates()) {
-            Ok(Some(identity)) => Peer::Known(identity),
+            Ok(Some(identity)) => Peer::Authenticated(identity),
             Ok(None) => Peer::Anonymous,
-            Err(error) => return tracing::debug!(%from, %error, "a certificate names nobody"),
+            Err(error) => {
+                return tracing::debug!(%from, %error, "rejected a connection: the client certificate has no valid identity");
+            }
         };
         let _anonymous = match peer {
-            Peer::Known(_) => None,
+            Peer::Authenticated(_) => None,
             Peer::Anonymous => match self.anonymous.try_acquire() {
-                Ok(place) => Some(place),
-                Err(_) => return tracing::debug!(%from, "too many connections without a certificate"),
+                Ok(permit) => Some(permit),
+                Err(_) => {
+                    return tracing::debug!(%from, "rejected a connection: too many connections without a certificate");
+                }
             },
         };
-        // Who shows no certificate may have another proof, which is good on this connection only.
+        // A client without a certificate may present another proof, which is valid only on this connection.
         let binding = match peer {
-            Peer::Known(_) => None,
+            Peer::Authenticated(_) => None,
             Peer::Anonymous => match Binding::of(stream.get_ref().1) {
                 Ok(binding) => Some(binding),
-                Err(error) => return tracing::warn!(%from, %error, "refused a connection"),
+                Err(error) => {
+                    return tracing::warn!(%from, %error, "rejected a connection: no TLS channel binding");
+                }
             },
         };
         let (router, observed) = (self.router.clone(), activity.clone());
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(peer);
-            if let Peer::Known(crate::identity::Identity::Vendor(_)) = peer {
-                // A vendor behind a router can ask metad for its public address.
+            if let Peer::Authenticated(crate::identity::Identity::Vendor(_)) = peer {
+                // Lets a vendor behind a router query metad for its public address.
                 request.extensions_mut().insert(from);
             }
             if let Some(binding) = binding {
@@ -243,17 +256,17 @@ impl Server {
         let stream = TokioIo::new(Unbuffered::new(stream, activity.clone()));
         let connection = self.http(peer, &activity.link).serve_connection(stream, service);
         let mut connection = std::pin::pin!(connection);
-        let over = async {
+        let lifetime_expired = async {
             match peer {
-                Peer::Anonymous => sleep(ANONYMOUS_LIFE).await,
-                Peer::Known(_) => std::future::pending().await,
+                Peer::Anonymous => sleep(ANONYMOUS_LIFETIME).await,
+                Peer::Authenticated(_) => std::future::pending().await,
             }
         };
         let served = tokio::select! {
             served = connection.as_mut() => Some(served),
             () = self.stop.cancelled() => None,
-            () = over => None,
-            () = activity.dead(self.limits.keep_alive) => return tracing::debug!(%from, %peer, "a connection is dead"),
+            () = lifetime_expired => None,
+            () = activity.wait_until_dead(self.limits.keep_alive) => return tracing::debug!(%from, %peer, "keep-alive timed out; closing the connection"),
         };
         let served = match served {
             Some(served) => served,
@@ -261,12 +274,14 @@ impl Server {
                 connection.as_mut().graceful_shutdown();
                 match timeout(self.limits.drain, connection).await {
                     Ok(served) => served,
-                    Err(_) => return tracing::debug!(%from, %peer, "cut what was still under way"),
+                    Err(_) => {
+                        return tracing::debug!(%from, %peer, "drain timeout expired; aborting the connection's remaining requests");
+                    }
                 }
             }
         };
         if let Err(error) = served {
-            tracing::debug!(%from, %peer, %error, "a connection broke");
+            tracing::debug!(%from, %peer, %error, "connection failed");
         }
     }
 
@@ -276,14 +291,14 @@ impl Server {
         acceptor: TlsAcceptor,
         mut stream: BoxStream,
         activity: &Arc<Activity>,
-    ) -> std::io::Result<Option<TlsStream<ReadAhead<Observed<BoxStream>>>>> {
+    ) -> std::io::Result<Option<TlsStream<ReadAhead<ObservedStream<BoxStream>>>>> {
         if let Some(adopter) = &self.adopter {
             match adopter.adopt_or_return(stream).await? {
                 Some(ordinary) => stream = ordinary,
                 None => return Ok(None),
             }
         }
-        let stream = ReadAhead::new(Observed::new(stream, activity.clone()));
+        let stream = ReadAhead::new(ObservedStream::new(stream, activity.clone()));
         acceptor.accept(stream).await.map(Some)
     }
 
@@ -291,13 +306,13 @@ impl Server {
     async fn handshake_timeout(&self, activity: &Activity) {
         sleep(self.limits.handshake).await;
         if activity.has_received() {
-            sleep(self.limits.handshake * (BEGUN_HANDSHAKE_FACTOR - 1)).await;
+            sleep(self.limits.handshake * (STARTED_HANDSHAKE_FACTOR - 1)).await;
         }
     }
 
     fn http(&self, peer: Peer, link: &Link) -> http2::Builder<TokioExecutor> {
         let (streams, window_bytes) = match peer {
-            Peer::Known(_) => (
+            Peer::Authenticated(_) => (
                 self.limits.streams,
                 link.stream_window(self.limits.stream_window_bytes),
             ),
@@ -315,9 +330,9 @@ impl Server {
             .max_header_list_size(HEADER_BYTES)
             .keep_alive_interval(self.limits.keep_alive)
             .keep_alive_timeout(PING_TIMEOUT);
-        if let Peer::Known(_) = peer {
-            // Services cancel calls all the time (hedged reads): what protects from strangers who do so would
-            // break good connections.
+        if let Peer::Authenticated(_) = peer {
+            // Services cancel calls routinely (hedged reads), so the stream reset limits that protect against
+            // unauthenticated clients would break healthy connections.
             builder
                 .max_pending_accept_reset_streams(self.limits.streams as usize)
                 .max_local_error_reset_streams(None);

@@ -1,7 +1,8 @@
-//! The settings of TLS: version 1.3 only, no resumption, certificates checked against the cluster's authority
-//! and the wall clock. Host names are not looked at: a certificate names an identity, which the caller compares.
+//! TLS configuration: version 1.3 only, no session resumption, and certificates verified against the
+//! cluster's CA and the wall clock. Host names are ignored: a certificate contains an identity, which the
+//! caller checks.
 
-use crate::authority::{Fingerprint, TrustError, unusable};
+use crate::certificate_authority::{Fingerprint, TrustError, unusable};
 use crate::credentials::{Chain, TlsKey, WallClock};
 use crate::identity::{Identity, of_certificate};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -22,14 +23,15 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Sealed bytes of a connection that wait for the socket: enough for the longest frame of HTTP/2, so that it goes out
-/// with one call. rustls would take 64 KiB.
-pub(crate) const SEALED_BYTES: usize = 272 * 1024;
+/// The limit on encrypted bytes buffered per connection. It fits the largest HTTP/2 frame, so that the frame
+/// is written with one system call. The rustls default is 64 KiB.
+pub(crate) const ENCRYPTED_BUFFER_BYTES: usize = 272 * 1024;
 
-/// HTTP/2, as ALPN calls it.
+/// The ALPN identifier of HTTP/2.
 const H2: &[u8] = b"h2";
 
-/// aws-lc's primitives. AES-128 comes first: chunks are encrypted already, and it is the fastest.
+/// Returns the aws-lc provider. AES-128 is preferred because it is the fastest, and chunks are already
+/// encrypted.
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider {
         cipher_suites: vec![
@@ -41,24 +43,24 @@ fn provider() -> Arc<CryptoProvider> {
     })
 }
 
-/// Why a handshake failed, in words for operators.
+/// Describes a failed handshake for operators.
 pub(crate) fn handshake_failure(error: &std::io::Error) -> String {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
     match cause {
         Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            "its certificate is not of this cluster: are the cluster secrets the same?".to_owned()
+            "the server's certificate was not issued by this cluster's CA; check that the cluster secrets are the same".to_owned()
         }
-        _ => format!("the handshake failed: {error}"),
+        _ => format!("TLS handshake failed: {error}"),
     }
 }
 
-/// What a client uses: with a certificate, or without one. Without an `authority`, any is taken: then it must be proven
-/// in another way who is there.
+/// Builds a client configuration, with or without a certificate. Without an `authority`, any CA is accepted,
+/// and the server must be authenticated in another way.
 pub(crate) fn client(
     own: Option<(&TlsKey, &Chain)>,
     authority: Option<Fingerprint>,
 ) -> Result<ClientConfig, TrustError> {
-    let what = "TLS of a client";
+    let what = "cannot configure the TLS client";
     let provider = provider();
     let verifier = ServerVerifier {
         authority,
@@ -81,9 +83,10 @@ pub(crate) fn client(
     Ok(config)
 }
 
-/// What a server uses. It sends the authority's certificate too, for callers that know its fingerprint only.
+/// Builds a server configuration. The server also sends the CA certificate, for callers that know only its
+/// fingerprint.
 pub(crate) fn server(key: &TlsKey, chain: &Chain) -> Result<ServerConfig, TrustError> {
-    let what = "TLS of a server";
+    let what = "cannot configure the TLS server";
     let provider = provider();
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(chain)?), provider.clone())
         .allow_unauthenticated()
@@ -101,8 +104,8 @@ pub(crate) fn server(key: &TlsKey, chain: &Chain) -> Result<ServerConfig, TrustE
     Ok(config)
 }
 
-/// `wall` as TLS reads it.
-pub(crate) fn judged_by(wall: &WallClock) -> Arc<dyn TimeProvider> {
+/// Adapts `wall` to rustls's `TimeProvider`.
+pub(crate) fn time_provider(wall: &WallClock) -> Arc<dyn TimeProvider> {
     struct Wall(WallClock);
     impl fmt::Debug for Wall {
         fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -118,9 +121,9 @@ pub(crate) fn judged_by(wall: &WallClock) -> Arc<dyn TimeProvider> {
     Arc::new(Wall(wall.clone()))
 }
 
-/// Whether `chain` hangs together at `now`.
+/// Verifies that the leaf of `chain` is signed by its CA and is valid at `now`.
 pub(crate) fn verify_chain(chain: &Chain, now: SystemTime) -> Result<(), TrustError> {
-    let what = "the certificate";
+    let what = "invalid certificate";
     let since = now
         .duration_since(UNIX_EPOCH)
         .map_err(|error| unusable(what, error))?;
@@ -132,7 +135,7 @@ pub(crate) fn verify_chain(chain: &Chain, now: SystemTime) -> Result<(), TrustEr
         .map_err(|error| unusable(what, error))
 }
 
-/// Whom the other side's certificates name; `None` if it showed none.
+/// Returns the identity in the peer's certificate, or `None` if it presented none.
 pub(crate) fn peer_identity(
     certificates: Option<&[CertificateDer<'_>]>,
 ) -> Result<Option<Identity>, TrustError> {
@@ -142,15 +145,16 @@ pub(crate) fn peer_identity(
     }
 }
 
-/// The name that a client gives to TLS, which wants one; nobody looks at it.
-pub(crate) fn no_name() -> Result<ServerName<'static>, TrustError> {
-    ServerName::try_from("ullage.internal").map_err(|error| unusable("TLS of a client", error))
+/// Returns a placeholder server name. rustls requires one, but it is never checked.
+pub(crate) fn placeholder_server_name() -> Result<ServerName<'static>, TrustError> {
+    ServerName::try_from("ullage.internal")
+        .map_err(|error| unusable("cannot configure the TLS client", error))
 }
 
 fn certificates(chain: &Chain) -> Vec<CertificateDer<'static>> {
     vec![
         CertificateDer::from(chain.leaf.clone()),
-        CertificateDer::from(chain.authority.clone()),
+        CertificateDer::from(chain.ca.clone()),
     ]
 }
 
@@ -161,13 +165,13 @@ fn private(key: &TlsKey) -> rustls::pki_types::PrivateKeyDer<'static> {
 fn roots(chain: &Chain) -> Result<RootCertStore, TrustError> {
     let mut roots = RootCertStore::empty();
     roots
-        .add(CertificateDer::from(chain.authority.clone()))
-        .map_err(|error| unusable("the authority", error))?;
+        .add(CertificateDer::from(chain.ca.clone()))
+        .map_err(|error| unusable("invalid CA certificate", error))?;
     Ok(roots)
 }
 
-/// Checks a server: its certificate must hang from an authority whose certificate the server sends along, the one with the
-/// known fingerprint if there is one.
+/// Verifies a server. Its certificate must be issued by a CA whose certificate it also sends, and that CA
+/// must have the pinned fingerprint, if there is one.
 #[derive(Debug)]
 struct ServerVerifier {
     authority: Option<Fingerprint>,
@@ -194,7 +198,7 @@ impl ServerCertVerifier for ServerVerifier {
         roots.add(authority.clone().into_owned())?;
         let parsed = ParsedCertificate::try_from(end_entity)?;
         verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &[], now, self.algorithms.all)?;
-        must_name_somebody(end_entity)?;
+        require_identity(end_entity)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -221,7 +225,7 @@ impl ServerCertVerifier for ServerVerifier {
     }
 }
 
-/// Checks a client that shows a certificate as rustls does, and that it names somebody.
+/// Verifies a client certificate as rustls does, and also requires it to contain an identity.
 #[derive(Debug)]
 struct ClientVerifier(Arc<dyn ClientCertVerifier>);
 
@@ -241,7 +245,7 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
         let verified = self.0.verify_client_cert(end_entity, intermediates, now)?;
-        must_name_somebody(end_entity)?;
+        require_identity(end_entity)?;
         Ok(verified)
     }
 
@@ -272,7 +276,7 @@ fn only_tls13() -> rustls::Error {
     rustls::PeerIncompatible::Tls12NotOffered.into()
 }
 
-fn must_name_somebody(certificate: &CertificateDer<'_>) -> Result<(), rustls::Error> {
+fn require_identity(certificate: &CertificateDer<'_>) -> Result<(), rustls::Error> {
     match of_certificate(certificate) {
         Ok(_) => Ok(()),
         Err(_) => Err(CertificateError::BadEncoding.into()),
@@ -283,8 +287,8 @@ fn must_name_somebody(certificate: &CertificateDer<'_>) -> Result<(), rustls::Er
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use super::{client, no_name, peer_identity, server};
-    use crate::authority::{Authority, ClusterSecret};
+    use super::{client, peer_identity, placeholder_server_name, server};
+    use crate::certificate_authority::{CertificateAuthority, ClusterSecret};
     use crate::credentials::{Chain, TlsKey};
     use crate::identity::Identity;
     use std::sync::Arc;
@@ -292,27 +296,32 @@ mod tests {
     use tokio::io::AsyncReadExt;
     use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-    fn authority(secret: u8) -> Authority {
-        Authority::derive(&ClusterSecret::new([secret; 32])).unwrap()
+    fn authority(secret: u8) -> CertificateAuthority {
+        CertificateAuthority::derive(&ClusterSecret::new([secret; 32])).unwrap()
     }
 
-    fn issued(authority: &Authority, identity: Identity) -> (TlsKey, Chain) {
+    fn issued(authority: &CertificateAuthority, identity: Identity) -> (TlsKey, Chain) {
         let key = TlsKey::generate().unwrap();
         let chain = authority.issue(identity, &key.spki(), SystemTime::now()).unwrap();
         (key, chain)
     }
 
-    /// Whom a server of authority 1 meets in a client that trusts authority 1 and shows `shown`.
-    async fn met(shown: Option<&(TlsKey, Chain)>) -> Result<Option<Identity>, String> {
+    /// Returns the identity that a server sees when a client presents `presented`. Both trust CA 1.
+    async fn identity_seen_by_server(
+        presented: Option<&(TlsKey, Chain)>,
+    ) -> Result<Option<Identity>, String> {
         let ours = authority(1);
         let (key, chain) = issued(&ours, Identity::Metad(1));
         let acceptor = TlsAcceptor::from(Arc::new(server(&key, &chain).unwrap()));
-        let shown = shown.map(|(key, chain)| (key, chain));
-        let connector = TlsConnector::from(Arc::new(client(shown, Some(ours.fingerprint())).unwrap()));
+        let presented = presented.map(|(key, chain)| (key, chain));
+        let connector = TlsConnector::from(Arc::new(client(presented, Some(ours.fingerprint())).unwrap()));
         let (near, far) = tokio::io::duplex(64 * 1024);
         let connecting = async {
-            let mut stream = connector.connect(no_name().unwrap(), near).await.unwrap();
-            // The server's refusal comes after the client's own handshake has ended.
+            let mut stream = connector
+                .connect(placeholder_server_name().unwrap(), near)
+                .await
+                .unwrap();
+            // The server's rejection arrives after the client's own handshake has finished.
             let _ = stream.read(&mut [0]).await;
         };
         let accepting = async {
@@ -323,19 +332,31 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_knows_its_own_and_refuses_strangers() {
+    async fn server_accepts_own_ca_and_rejects_foreign_certificates() {
         let own = issued(&authority(1), Identity::Gateway(5));
-        assert_eq!(met(Some(&own)).await, Ok(Some(Identity::Gateway(5))));
-        assert_eq!(met(None).await, Ok(None));
+        assert_eq!(
+            identity_seen_by_server(Some(&own)).await,
+            Ok(Some(Identity::Gateway(5)))
+        );
+        assert_eq!(identity_seen_by_server(None).await, Ok(None));
         let (key, mut chain) = issued(&authority(2), Identity::Gateway(5));
-        assert!(met(Some(&(key.clone(), chain.clone()))).await.is_err());
-        // Claiming to hang from the right authority does not help, nor does the authority's own certificate.
-        chain.authority.clone_from(&own.1.authority);
-        assert!(met(Some(&(key.clone(), chain.clone()))).await.is_err());
+        assert!(
+            identity_seen_by_server(Some(&(key.clone(), chain.clone())))
+                .await
+                .is_err()
+        );
+        // Sending the right CA certificate with a foreign leaf does not help, nor does a valid leaf without
+        // its key.
+        chain.ca.clone_from(&own.1.ca);
+        assert!(
+            identity_seen_by_server(Some(&(key.clone(), chain.clone())))
+                .await
+                .is_err()
+        );
         chain.leaf.clone_from(&own.1.leaf);
         assert!(
             client(Some((&key, &chain)), Some(authority(1).fingerprint())).is_err(),
-            "another key's certificate"
+            "a certificate for a different key must be rejected"
         );
     }
 }

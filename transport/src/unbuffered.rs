@@ -1,11 +1,12 @@
 //! The layer between HTTP/2 and TLS, which keeps bulk data from getting ahead of pings and cancellations.
 //!
-//! On a slow connection it accepts a write only when the previous one has left the TLS buffer. Until then the data stays
-//! with HTTP/2, which can still drop it.
+//! On a slow connection it accepts a write only when the previous one has left the TLS buffer. Until then the
+//! data stays with HTTP/2, which can still drop it.
 //!
-//! It also never reports a flush as pending. `h2` sends a pong only after a complete flush, and reads nothing until it
-//! has; but it sends the next data frame after an incomplete one. A saturated connection would never answer a ping. The
-//! flush still finishes: the socket wakes the task, and both reading and writing continue it.
+//! It also never reports a flush as pending. `h2` sends a pong only after a complete flush, and reads nothing
+//! until it has; but it sends the next data frame after an incomplete one. A saturated connection would
+//! therefore never respond to a ping. The flush still finishes: the socket wakes the task, and both reading
+//! and writing continue it.
 
 use crate::activity::Activity;
 use std::io::{self, IoSlice};

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn records_nothing_in_a_process_that_may_run_several_clusters() {
+    fn records_nothing_until_enabled() {
         record(VendorId(1), "oak");
         assert_eq!(with_recorded(|names| names.annotate("vendor-1")), None);
     }

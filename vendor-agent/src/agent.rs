@@ -8,13 +8,13 @@ use crate::environment::{AgentEnvironment, ChunkParts, Environment, HopReports};
 use crate::error::AgentError;
 use crate::heartbeat::Heartbeats;
 use crate::maintenance::Maintenance;
-use crate::maintenance::compare::Compared;
+use crate::maintenance::compare::ComparisonSummary;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
-use crate::storage::configured_devices::{Configured, ConfiguredDevices};
+use crate::storage::configured_devices::{ConfiguredDevice, ConfiguredDevices};
 use crate::storage::device::data_dir::DataDir;
 use crate::storage::device::mounts::Mounts;
-use crate::storage::devices::ToStart;
+use crate::storage::devices::DeviceToStart;
 use crate::storage::listing::LocalCopy;
 use crate::storage::local_fat::LocalFat;
 use crate::storage::{Storage, opening};
@@ -29,13 +29,12 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
 use ullage_model::signature::PublicKey;
-use ullage_protocol::chunk::{ChunkHeader, ChunkRefusal, ReadRequest};
+use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, ReadRequest};
 use ullage_protocol::proof::{ProveReply, ProveRequest};
 
 /// How often a shutdown checks whether the remaining work has ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A vendor agent.
 pub struct Agent {
     pub(crate) config: Arc<Config>,
     pub(crate) storage: Arc<Storage>,
@@ -47,24 +46,23 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// Opens the data directory and the devices and brings the local FAT up to date. Blocks; chunks are
-    /// refused until [`Agent::run`] has heard from the metadata service.
+    /// Opens the data directory and the devices, and brings the local FAT up to date. Blocks. Chunks are
+    /// rejected until [`Agent::run`] has received a response from the metadata service.
     ///
     /// # Errors
-    /// When the configuration is bad, or the data directory cannot be used. A device that cannot be used is
-    /// reported gone and does not keep the agent from starting, unless it belongs to somebody else.
+    /// If the configuration is invalid or the data directory cannot be used. An unusable device is reported
+    /// as offline and does not prevent startup, unless it belongs to another vendor.
     pub fn open(config: Config, environment: Environment) -> Result<Arc<Self>, AgentError> {
-        // Before anything is written.
+        // Validate before anything is written.
         check_config(&config, environment.devices.is_some())?;
         let (key_seed, environment) = environment.split();
-        let data_dir = DataDir::open(&config.data, |known| opening::who(&config, known, key_seed))?;
+        let data_dir = DataDir::open(&config.data, |known| {
+            opening::choose_identity(&config, known, key_seed)
+        })?;
         Self::open_in(config, data_dir, environment)
     }
 
-    /// As [`Agent::open`], in a data directory that is open already.
-    ///
-    /// # Errors
-    /// As [`Agent::open`].
+    /// Like [`Agent::open`], with a data directory that is already open.
     pub(crate) fn open_in(
         config: Config,
         mut data_dir: DataDir,
@@ -82,7 +80,7 @@ impl Agent {
         let mounts = Mounts::default();
         let (configured, to_start) = match environment.devices.take() {
             Some(devices) => {
-                let given = devices.into_iter().map(|(class, device)| ToStart {
+                let given = devices.into_iter().map(|(class, device)| DeviceToStart {
                     id: device.id(),
                     class,
                     device: Some(device),
@@ -90,7 +88,7 @@ impl Agent {
                 let replayed = given.map(|start| opening::replay(&fat, start, &metrics));
                 (Vec::new(), replayed.collect())
             }
-            None => Configured::open_all(&config, &mut data_dir, &mounts, &fat, &metrics)?,
+            None => ConfiguredDevice::open_all(&config, &mut data_dir, &mounts, &fat, &metrics)?,
         };
         let leases = Arc::new(Leases::new(fat.closed()?));
         let report = Arc::new(Notify::new());
@@ -151,10 +149,11 @@ impl Agent {
         }))
     }
 
-    /// Registers, reports and obeys until `shutdown` turns true, then stops everything.
+    /// Registers the vendor, then runs heartbeats and background tasks until `shutdown` becomes true, and
+    /// stops everything.
     ///
     /// # Errors
-    /// When the metadata service will not have this agent, or belongs to another cluster.
+    /// If the metadata service rejects this agent or belongs to another cluster.
     pub fn run(
         self: Arc<Self>,
         mut shutdown: watch::Receiver<bool>,
@@ -168,7 +167,7 @@ impl Agent {
             if registered.is_ok() && !*shutdown.borrow() {
                 let tasks = &self.maintenance;
                 // A returning device may have pieces of writes that were aborted.
-                let on_return = || tasks.orders.settle_soon();
+                let on_return = || tasks.orders.trigger_reconciliation();
                 // The fixed polling order keeps a simulation deterministic.
                 tokio::select! {
                     biased;
@@ -186,43 +185,43 @@ impl Agent {
                     () = stopped(&mut shutdown) => {}
                 }
             }
-            self.refuse();
-            let closed = self.storage.shut().await;
+            self.stop_accepting();
+            let closed = self.storage.shut_down().await;
             registered.and(closed)
         })
     }
 
-    /// Takes a chunk: the first entry of the header's route is this vendor; the rest of the route is served
-    /// by passing the chunk on while it is still coming in. One report per hop comes back as it arises. The
-    /// work goes on if the caller drops the reports. The caller is in this process, so it gets no progress reports.
+    /// Stores a chunk. The first hop of the header's route is this vendor; the chunk is forwarded to the
+    /// remaining hops while it is still arriving. The returned stream yields one report per hop as it becomes
+    /// available, and the work continues if the caller drops it. The caller is in this process, so it gets no
+    /// progress reports.
     pub async fn put_chunk(&self, header: ChunkHeader, parts: ChunkParts) -> HopReports {
         self.data_path.ingest.put_chunk(header, parts)
     }
 
-    /// Streams stored bytes of a copy, some frames at a time (without the vendor's own checksums).
+    /// Streams the stored bytes of a copy, several frames at a time, without the vendor's own checksums.
     ///
     /// # Errors
-    /// When the grant is not good, or the copy or the frames are not here. A frame that does not verify ends
-    /// the stream with `CopyDamaged`; no byte of it goes out.
+    /// If the access token is invalid, or the copy or the frames are not found. A frame that fails
+    /// verification ends the stream with `CopyDamaged`, and none of its bytes are sent.
     pub async fn read(
         &self,
         request: ReadRequest,
-    ) -> Result<BoxStream<'static, Result<Bytes, ChunkRefusal>>, ChunkRefusal> {
+    ) -> Result<BoxStream<'static, Result<Bytes, ChunkRejection>>, ChunkRejection> {
         self.data_path.reader.read(request).await
     }
 
-    /// Reads copies and signs for those that are whole, one request after the other, after clients' work.
+    /// Reads copies and signs a storage receipt for those that are intact. Requests are served one at a time
+    /// and yield to client traffic.
     ///
     /// # Errors
-    /// When the grant is not good, or too many copies are asked for. What is wrong with a copy is in the answer.
-    pub fn prove(&self, request: ProveRequest) -> BoxFuture<'_, Result<ProveReply, ChunkRefusal>> {
+    /// If the access token is invalid or too many copies are requested. Problems with individual copies are
+    /// reported in the response.
+    pub fn prove(&self, request: ProveRequest) -> BoxFuture<'_, Result<ProveReply, ChunkRejection>> {
         Box::pin(self.data_path.prover.prove(request))
     }
 
-    /// The local FAT, copy by copy in order of their names, after `after`, at most `limit`.
-    ///
-    /// # Errors
-    /// When the index fails.
+    /// Lists up to `limit` copies of the local FAT in ID order, starting after `after`.
     pub fn list_copies(
         &self,
         after: Option<CopyId>,
@@ -242,35 +241,36 @@ impl Agent {
         Box::pin(self.devices.set(devices))
     }
 
-    /// Compares the whole local FAT with the FAT. Returns `None` while a device is offline or the agent is not ready.
+    /// Compares the whole local FAT with the FAT. Returns `None` while a device is offline or the agent is
+    /// not ready.
     ///
     /// # Errors
-    /// When the local FAT cannot be listed, or the metadata service does not respond.
-    pub fn compare_once(&self) -> BoxFuture<'_, Result<Option<Compared>, AgentError>> {
+    /// If the local FAT cannot be listed, or the metadata service does not respond.
+    pub fn compare_once(&self) -> BoxFuture<'_, Result<Option<ComparisonSummary>, AgentError>> {
         Box::pin(self.maintenance.comparer.compare_once())
     }
 
     /// Verifies every copy at no more than `rate` bytes per second. Returns how many are damaged or lost.
     ///
     /// # Errors
-    /// When the local FAT cannot be listed.
+    /// If the local FAT cannot be listed.
     pub fn scrub_once(&self, rate: u64) -> BoxFuture<'_, Result<u64, AgentError>> {
         Box::pin(self.maintenance.scrubber.scrub_once(rate))
     }
 
-    /// The vendor's public key.
     #[must_use]
     pub fn public_key(&self) -> PublicKey {
         self.storage.signer.public_key()
     }
 
-    /// The vendor's id, once registered.
+    /// Returns the vendor's ID, once it is registered.
     #[must_use]
     pub fn vendor(&self) -> Option<VendorId> {
         self.membership.vendor()
     }
 
-    /// Whether chunks and reads are taken: registered, heard from the metadata service, reconciled.
+    /// Whether the agent accepts chunks and reads: it has registered, received a response from the metadata
+    /// service, and reconciled its copies.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.membership.is_ready()
@@ -288,34 +288,34 @@ impl Agent {
         self.data_path.intake.in_use()
     }
 
-    /// Where the devices are, in order of their ids.
+    /// Returns the paths of the devices, ordered by ID.
     #[must_use]
     pub fn device_paths(&self) -> Vec<(DeviceId, PathBuf)> {
         lock(&self.storage.data_dir).device_paths()
     }
 
-    /// Asks for a heartbeat now.
-    pub fn kick(&self) {
+    /// Triggers a heartbeat immediately.
+    pub fn trigger_heartbeat(&self) {
         self.heartbeats.report.notify_one();
     }
 
-    /// Takes no more chunks and reads from now on; those under way go on.
-    pub fn refuse(&self) {
-        self.membership.refuse();
+    /// Rejects new chunks and reads from now on. Those in flight continue.
+    pub fn stop_accepting(&self) {
+        self.membership.stop_serving();
     }
 
-    /// Returns when no chunk is in flight any more, or `most` has passed.
-    pub(crate) async fn wait_idle(&self, most: Duration) {
-        let until = Instant::now() + most;
+    /// Returns when no chunk is in flight, or after `max_wait`.
+    pub(crate) async fn wait_idle(&self, max_wait: Duration) {
+        let until = Instant::now() + max_wait;
         while self.in_flight_bytes() > 0 && Instant::now() < until {
             sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Stops the workers after what is queued is written, and writes the index out. Blocks. Later chunks are
-    /// refused.
+    /// Stops the workers once the queued writes are done, and flushes the index. Blocks. Later chunks are
+    /// rejected.
     pub fn close(&self) {
-        self.refuse();
+        self.stop_accepting();
         self.storage.close();
     }
 
@@ -334,6 +334,6 @@ impl Agent {
 }
 
 async fn stopped(shutdown: &mut watch::Receiver<bool>) {
-    // A sender that is gone wants the agent stopped, too.
+    // A dropped sender also stops the agent.
     let _ = shutdown.wait_for(|stop| *stop).await;
 }

@@ -15,7 +15,7 @@ use ullage_settings::format::{
 use ullage_settings::{Declared as _, Format, Setting, Syntax, settings};
 
 settings! {
-    /// Settings of `ullage vendor-agent`. Unknown keys are refused.
+    /// Settings of `ullage vendor-agent`. Unknown keys are rejected.
     #[derive(Clone, Debug)]
     pub struct Config {
         /// Directory for the identity, the key and the index of the local FAT. It is created on the first start.
@@ -33,7 +33,7 @@ settings! {
         /// Accept no connections, and connect to the gateways instead: for a machine behind NAT or a firewall. `listen` and
         /// `advertise` are then ignored.
         ///
-        /// See [vendors on the internet](internet-vendors.md).
+        /// See [vendors on the internet](../offering-a-disk/internet-vendors.md).
         #[setting(Switch)]
         pub outbound_only: bool = false,
         /// Address for health checks and metrics.
@@ -53,7 +53,7 @@ settings! {
         pub join_key_file: Option<PathBuf>,
         /// Owner of the vendor.
         ///
-        /// Placement ignores it: only an [assigned owner](placement.md#owners) counts.
+        /// Placement ignores it: only an [assigned owner](../operating/placement.md#owners) counts.
         #[setting(Text)]
         pub owner: String,
         /// Region of the vendor.
@@ -90,7 +90,8 @@ settings! {
         /// In a file, each device is a `[[device]]` table with the following keys.
         #[setting(Devices)]
         pub device: Vec<DeviceConfig>,
-        /// Memory for chunks that are being received or written. When it is used up, further chunks are refused.
+        /// Memory for chunks that are being received or written. When it is used up, further chunks are
+        /// rejected.
         #[setting(Size)]
         pub intake_memory: u64 = 256 * 1024 * 1024,
         /// Memory for the cache and the write buffers of the index.
@@ -120,12 +121,13 @@ settings! {
         /// How long the agent keeps serving after SIGTERM while the leader reports that vendors of another zone are offline; 0 = stop
         /// at once.
         ///
-        /// See [restarts and maintenance](operations.md#restart-and-maintain).
+        /// See [restarts and maintenance](../operating/maintenance.md).
         #[setting(Seconds)]
         pub shutdown_patience_s: u64 = 30,
     }
     internal {
-        /// The expected cluster, if the caller knows it. A data directory of another cluster is refused before anything is written.
+        /// The expected cluster, if the caller knows it. A data directory of another cluster is rejected
+        /// before anything is written.
         pub cluster: Option<ClusterId>,
     }
 }
@@ -136,7 +138,7 @@ settings! {
     pub struct DeviceConfig {
         /// Directory of the device. It must be empty at first.
         ///
-        /// It may be on a local or a network [file system](operations.md#file-systems).
+        /// It may be on a local or a network [file system](../operating/devices.md#file-systems).
         #[setting(Directory, required)]
         pub path: PathBuf,
         /// Space that the device may use; 0 = the whole file system.
@@ -146,7 +148,7 @@ settings! {
         pub capacity: u64,
         /// Space to leave free on the file system for other files, as a size or a percentage; 0 = none.
         ///
-        /// See [shared disks](operations.md#shared-disks). As a flag of the agent: `--device PATH,keep_free=10%`.
+        /// See [shared disks](../operating/devices.md#shared-disks). As a flag of the agent: `--device PATH,keep_free=10%`.
         #[setting(FreeSpace, standalone, shown_default = "5%, at most 10GiB")]
         pub keep_free: KeepFree,
         /// Device class, such as `hdd` or `ssd`.
@@ -156,7 +158,7 @@ settings! {
 }
 
 impl Config {
-    /// Settings with everything at its default but the data directory, the name and the devices.
+    /// Returns the default settings with the given data directory, name and devices.
     #[must_use]
     pub fn new(data: PathBuf, name: String, device: Vec<DeviceConfig>) -> Self {
         Self {
@@ -167,13 +169,13 @@ impl Config {
         }
     }
 
-    /// Where the vendor's key lies: its data directory and its devices.
-    pub(crate) fn folders(&self) -> Vec<PathBuf> {
+    /// Returns the directories that store the vendor's key: the data directory and the devices.
+    pub(crate) fn directories(&self) -> Vec<PathBuf> {
         let devices = self.device.iter().map(|device| device.path.clone());
         std::iter::once(self.data.clone()).chain(devices).collect()
     }
 
-    /// Where and whose the vendor is.
+    /// Returns the vendor's owner, location, price and address.
     pub(crate) fn characteristics(&self) -> Characteristics {
         let address = if self.outbound_only {
             OUTBOUND_ONLY_ADDRESS
@@ -221,7 +223,7 @@ fn parse_device(text: &str) -> Result<BTreeMap<&'static str, String>, String> {
             Some(("class", name)) if !name.is_empty() => ("class", name.to_owned()),
             _ => {
                 return Err(format!(
-                    "{part:?} is none of capacity=SIZE, keep_free=SIZE|PERCENT and class=NAME"
+                    "invalid device option {part:?}: expected capacity=SIZE, keep_free=SIZE|PERCENT or class=NAME"
                 ));
             }
         };
@@ -251,7 +253,7 @@ mod tests {
     use super::parse_device;
 
     #[test]
-    fn what_is_no_device_is_refused() {
+    fn rejects_malformed_device_flag() {
         assert!(parse_device("/p,capacity=7").is_ok());
         for text in ["", ",class=ssd", "/p,capacity=much", "/p,size=7", "/p,class="] {
             assert!(parse_device(text).is_err(), "{text}");

@@ -3,7 +3,7 @@
 use crate::config::{Config, DeviceConfig};
 use crate::error::AgentError;
 use ullage_model::limits::{DEVICES_PER_VENDOR, SEGMENT_BYTES};
-use ullage_model::units::rate_in_words;
+use ullage_model::units::format_rate;
 
 /// The lowest rate limit, in bytes per second. A chunk of 4 MiB takes more than two minutes at this rate.
 const RATE_MIN: u64 = 32_000;
@@ -38,14 +38,20 @@ pub(crate) fn check_config(config: &Config, has_devices: bool) -> Result<(), Age
 pub(crate) fn check_devices(devices: &[DeviceConfig]) -> Result<(), AgentError> {
     let bad = |key, reason: String| Err(AgentError::Config { key, reason });
     if devices.is_empty() {
-        return bad("device", "at least one device is needed".to_owned());
+        return bad("device", "at least one device is required".to_owned());
     }
     if devices.len() > DEVICES_PER_VENDOR {
-        return bad("device", format!("at most {DEVICES_PER_VENDOR} devices"));
+        return bad(
+            "device",
+            format!("at most {DEVICES_PER_VENDOR} devices are supported"),
+        );
     }
     for (index, device) in devices.iter().enumerate() {
         if devices[..index].iter().any(|other| other.path == device.path) {
-            return bad("device.path", format!("{} is named twice", device.path.display()));
+            return bad(
+                "device.path",
+                format!("{} is listed twice", device.path.display()),
+            );
         }
         if device.capacity != 0 && device.capacity < 3 * SEGMENT_BYTES {
             return bad(
@@ -70,7 +76,7 @@ fn check_limits(config: &Config) -> Result<(), AgentError> {
         if (1..RATE_MIN).contains(&rate) {
             let reason = format!(
                 "{rate} bytes per second is too low; the minimum is {}. Give a unit, as in 5Mbit/s, or 0 for no limit",
-                rate_in_words(RATE_MIN)
+                format_rate(RATE_MIN)
             );
             return Err(AgentError::Config { key, reason });
         }

@@ -1,23 +1,25 @@
-//! What reaches the agent through its constructor: the clock, the metadata service, the way to other
-//! vendors, its devices. Implementations live elsewhere.
+//! The dependencies that are passed to the agent's constructor: the clock, the metadata service, the client
+//! for other vendors, and the devices. Their implementations are elsewhere.
 //!
 //! # In a simulation
-//! One process, one thread, the runtime's time: set
-//! - `workers` to [`Workers::Tasks`]: lanes, compactors and the signer are tasks of the caller's runtime, what may block
-//!   is done at once, and a group takes `flush` to become durable (half of it before its bytes are on the device,
-//!   half before that is told, so that a crash meets both cases);
-//! - `index` to [`IndexHome::InMemory`], whose [`crate::storage::local_fat::MemoryIndex`] outlives the agent: call its
-//!   `crash` between a crash and the next start, which replays the devices;
-//! - `devices` to [`crate::storage::device::memory::MemoryDevice`]s, which outlive the agent too: start again on
-//!   `MemoryDevice::restarted`, which has what was durable;
-//! - `clock` and `wall` to clocks that read the runtime's time, `key_seed` to a seeded one.
+//! To run in one process, on one thread and on the runtime's clock, set:
+//! - `workers` to [`Workers::Tasks`]. Device writers, compactors and the signer then run as tasks on the
+//!   caller's runtime, and blocking work runs inline. A write group takes `flush` to become durable: half of
+//!   it before its bytes are on the device and half before completion is reported, so that a crash can hit
+//!   either case.
+//! - `index` to [`IndexBackend::InMemory`], whose [`crate::storage::local_fat::MemoryIndex`] outlives the
+//!   agent. Call its `crash` between a crash and the next start, which replays the devices.
+//! - `devices` to [`crate::storage::device::memory::MemoryDevice`]s, which also outlive the agent. Restart on
+//!   `MemoryDevice::restarted`, which contains the data that was durable.
+//! - `clock` and `wall` to clocks that read the runtime's time, and `key_seed` to a seeded generator.
 //!
-//! The data directory stays a real one (a few small files: key, identity, credentials): a temporary directory
-//! per agent. It stays locked until the agent and all its tasks are dropped; see [`crate::Agent::release`].
+//! The data directory is still a real directory with a few small files (key, identity, credentials), so use a
+//! temporary directory per agent. It stays locked until the agent and all its tasks are dropped; see
+//! [`crate::Agent::release`].
 
 use crate::config::DeviceConfig;
 use crate::storage::device::Device;
-use crate::storage::local_fat::IndexHome;
+use crate::storage::local_fat::IndexBackend;
 use crate::workers::Workers;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
@@ -26,52 +28,50 @@ use std::sync::Arc;
 use std::time::SystemTime;
 use tokio::sync::mpsc;
 use ullage_model::fat::query::{CompareReply, CompareRequest};
-use ullage_model::fat::query::{JudgeReply, JudgeRequest};
+use ullage_model::fat::query::{CopyVerdictReply, CopyVerdictRequest};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::VendorId;
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply, RegisterReply};
-use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRefusal, HopReport};
-use ullage_protocol::upkeep::{OfferReply, OfferRequest};
+use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection, HopReport};
+use ullage_protocol::repair::{OfferReply, OfferRequest};
 use ullage_transport::credentials::WallClock;
 use ullage_transport::network::Network;
 
-/// What reaches the agent from outside.
+/// The agent's external dependencies.
 pub struct Environment {
-    /// A clock that only goes forward.
     pub clock: Arc<dyn MonotonicClock>,
-    /// The wall clock, which dates storage receipts.
+    /// The wall clock, for the timestamps of storage receipts.
     pub wall: WallClock,
-    /// Makes the secret of the vendor's key, once in the life of a data directory.
+    /// Generates the vendor's secret key. It is called only once in the lifetime of a data directory.
     pub key_seed: Box<dyn FnOnce() -> [u8; 32] + Send>,
-    /// The metadata service.
     pub metad: Arc<dyn MetadClient>,
-    /// The way to other vendors.
+    /// The client for other vendors.
     pub peers: Arc<dyn PeerSender>,
-    /// Where the index of the local FAT lies.
-    pub index: IndexHome,
-    /// Where metrics are registered. Each agent of a process needs a registry of its own (with a constant
-    /// label that tells them apart).
+    /// Where the local FAT's index is stored.
+    pub index: IndexBackend,
+    /// The metrics registry. Each agent in a process needs its own, with a constant label that distinguishes
+    /// it.
     pub registry: Registry,
-    /// Devices instead of those of the configuration (class and device): for tests and simulation.
+    /// Devices with their classes that replace the configured ones, for tests and simulation.
     pub devices: Option<Vec<(String, Arc<dyn Device>)>>,
-    /// What does the work that may block.
+    /// Runs blocking work.
     pub workers: Workers,
 }
 
-/// [`Environment`] for an agent whose data directory is open already.
+/// [`Environment`] for an agent whose data directory is already open.
 pub(crate) struct AgentEnvironment {
     pub(crate) clock: Arc<dyn MonotonicClock>,
     pub(crate) wall: WallClock,
     pub(crate) metad: Arc<dyn MetadClient>,
     pub(crate) peers: Arc<dyn PeerSender>,
-    pub(crate) index: IndexHome,
+    pub(crate) index: IndexBackend,
     pub(crate) registry: Registry,
     pub(crate) devices: Option<Vec<(String, Arc<dyn Device>)>>,
     pub(crate) workers: Workers,
 }
 
 impl Environment {
-    /// The seed of the key, and the rest.
+    /// Separates the key seed from the other dependencies.
     pub(crate) fn split(self) -> (Box<dyn FnOnce() -> [u8; 32] + Send>, AgentEnvironment) {
         let rest = AgentEnvironment {
             clock: self.clock,
@@ -87,7 +87,7 @@ impl Environment {
     }
 }
 
-/// Makes 32 random bytes.
+/// Generates 32 random bytes.
 pub type Randomness = Arc<dyn Fn() -> [u8; 32] + Send + Sync>;
 
 pub(crate) fn random_u64(random: &Randomness) -> u64 {
@@ -95,30 +95,27 @@ pub(crate) fn random_u64(random: &Randomness) -> u64 {
     bytes.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
 
-/// What reaches the service from outside.
+/// The external dependencies of the agent as a network service.
 pub struct RunEnvironment {
-    /// The network.
     pub network: Arc<dyn Network>,
-    /// A clock that only goes forward.
     pub clock: Arc<dyn MonotonicClock>,
     /// The wall clock, for certificates, storage receipts and the month of the traffic limit.
     pub wall: WallClock,
-    /// Makes keys.
+    /// The source of randomness for keys.
     pub random: Randomness,
-    /// Where metrics are registered.
     pub registry: Registry,
-    /// Where the index of the local FAT lies.
-    pub index: IndexHome,
-    /// Devices instead of those of the configuration (class and device): for tests and simulation.
+    /// Where the local FAT's index is stored.
+    pub index: IndexBackend,
+    /// Devices with their classes that replace the configured ones, for tests and simulation.
     pub devices: Option<Vec<(String, Arc<dyn Device>)>>,
-    /// What does the work that may block.
+    /// Runs blocking work.
     pub workers: Workers,
-    /// Devices as the configuration names them when it is read again.
+    /// Receives the device settings whenever the configuration is reloaded.
     pub new_devices: Option<mpsc::Receiver<Vec<DeviceConfig>>>,
 }
 
 impl RunEnvironment {
-    /// The real things, but for what makes keys.
+    /// Returns the production environment. The caller supplies the source of randomness.
     #[must_use]
     pub fn real(network: Arc<dyn Network>, random: Randomness, registry: Registry) -> Self {
         Self {
@@ -127,7 +124,7 @@ impl RunEnvironment {
             wall: Arc::new(SystemTime::now),
             random,
             registry,
-            index: IndexHome::OnDisk,
+            index: IndexBackend::OnDisk,
             devices: None,
             workers: Workers::Threads,
             new_devices: None,
@@ -135,7 +132,6 @@ impl RunEnvironment {
     }
 }
 
-/// A clock that only goes forward.
 pub trait MonotonicClock: Send + Sync + 'static {
     /// Milliseconds since some fixed instant.
     fn now_ms(&self) -> u64;
@@ -157,53 +153,57 @@ impl MonotonicClock for SystemClock {
     }
 }
 
-/// Why the metadata service did not answer.
+/// The reason why a request to the metadata service failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetadError {
-    /// Not reached, or no leader now: try again.
-    #[error("not reached: {0}")]
+    /// The service is unreachable or has no leader. The caller should retry.
+    #[error("metadata service unavailable: {0}")]
     Unavailable(String),
-    /// It will not have this agent: trying again does not help.
-    #[error("refused: {0}")]
+    /// The service rejects this agent, and retrying does not help.
+    #[error("request rejected: {0}")]
     Refused(String),
-    /// The vendor was removed, for good.
+    /// The vendor was permanently removed.
     #[error("{0} was removed from the cluster")]
     Removed(VendorId),
-    /// The metadata do not know the vendor, which has joined once: they were restored to a state from before.
-    #[error("{0} is not known")]
+    /// The metadata service does not know this previously registered vendor, because it was restored to a
+    /// state from before the vendor joined.
+    #[error("{0} is not registered in the cluster")]
     Unknown(VendorId),
 }
 
-/// The metadata service as an agent sees it.
+/// The agent's interface to the metadata service.
 pub trait MetadClient: Send + Sync + 'static {
-    /// Makes the agent known. Idempotent by public key.
+    /// Registers the agent. Idempotent for the same public key.
     fn register(&self, request: RegisterRequest) -> BoxFuture<'_, Result<RegisterReply, MetadError>>;
-    /// Reports, and receives commands.
+    /// Reports the agent's state and receives the leader's orders.
     fn heartbeat(&self, heartbeat: Heartbeat) -> BoxFuture<'_, Result<HeartbeatReply, MetadError>>;
-    /// Asks what to do with copies of closed leases.
-    fn judge(&self, request: JudgeRequest) -> BoxFuture<'_, Result<JudgeReply, MetadError>>;
-    /// Asks whether the FAT names the same copies in a range.
+    /// Queries whether to keep or delete copies under closed leases.
+    fn evaluate_copies(
+        &self,
+        request: CopyVerdictRequest,
+    ) -> BoxFuture<'_, Result<CopyVerdictReply, MetadError>>;
+    /// Queries whether the FAT lists the same copies in a range.
     fn compare(&self, request: CompareRequest) -> BoxFuture<'_, Result<CompareReply, MetadError>>;
-    /// Offers quarantined copies of chunks that lack some, and asks which these are.
+    /// Offers quarantined copies of under-replicated chunks, and queries which chunks are under-replicated.
     fn offer(&self, request: OfferRequest) -> BoxFuture<'_, Result<OfferReply, MetadError>>;
-    /// How much longer than on a local network a heartbeat may take now.
+    /// Returns how much longer than on a local network a heartbeat may currently take.
     fn allowance(&self) -> std::time::Duration {
         std::time::Duration::ZERO
     }
-    /// Learns where the metadata nodes are now. Nothing to implementations that have no addresses.
-    fn learn(&self, addresses: &[String]) {
+    /// Updates the addresses of the metadata nodes. A no-op for implementations that use no addresses.
+    fn set_addresses(&self, addresses: &[String]) {
         let _ = addresses;
     }
 }
 
-/// The bytes of one chunk on their way.
-pub type ChunkParts = BoxStream<'static, Result<ChunkPart, ChunkRefusal>>;
-/// What comes back for one chunk.
+/// The byte stream of one chunk.
+pub type ChunkParts = BoxStream<'static, Result<ChunkPart, ChunkRejection>>;
+/// The stream of reports for one chunk.
 pub type HopReports = BoxStream<'static, HopReport>;
 
-/// The way to other vendors.
+/// Sends chunks to other vendors.
 pub trait PeerSender: Send + Sync + 'static {
-    /// Sends a chunk to `vendor`, which is the first of the header's route.
+    /// Sends a chunk to `vendor`, which is the first hop of the header's route.
     fn put_chunk(
         &self,
         vendor: VendorId,
@@ -220,12 +220,12 @@ pub trait PeerSender: Send + Sync + 'static {
     ) -> BoxFuture<'_, HopReports> {
         self.put_chunk(vendor, header, parts)
     }
-    /// Learns the addresses of the gateways' vendor ports.
-    fn learn_gateways(&self, addresses: Vec<String>) {
+    /// Updates the addresses of the gateways' vendor ports.
+    fn set_gateways(&self, addresses: Vec<String>) {
         let _ = addresses;
     }
-    /// Learns where the vendors are now. Nothing to implementations that have no addresses.
-    fn learn(&self, addresses: &[(VendorId, String)]) {
+    /// Updates the addresses of the vendors. A no-op for implementations that use no addresses.
+    fn set_addresses(&self, addresses: &[(VendorId, String)]) {
         let _ = addresses;
     }
 }

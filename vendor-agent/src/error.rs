@@ -1,173 +1,127 @@
-//! The errors of the agent and of its devices. Gateways receive a `ChunkRefusal` instead.
+//! The errors of the agent and of its devices. Gateways receive a `ChunkRejection` instead.
 
 use std::path::PathBuf;
 use ullage_model::ids::{ClusterId, DeviceId, VendorId};
-use ullage_transport::authority::TrustError;
+use ullage_transport::certificate_authority::TrustError;
 
-/// Why the agent cannot start or go on.
+/// An error that prevents the agent from starting or continuing.
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
-    /// The configuration contradicts itself or names something that is not there.
+    /// The configuration is inconsistent or refers to something that does not exist.
     #[error("configuration key `{key}`: {reason}")]
-    Config {
-        /// The key.
-        key: &'static str,
-        /// What is wrong with its value.
-        reason: String,
-    },
-    /// A file of the data directory could not be used.
+    Config { key: &'static str, reason: String },
+    /// An operation on a file in the data directory failed.
     #[error("cannot {action} {path}: {source}")]
     File {
-        /// What was tried.
+        /// The operation, as a verb that follows "cannot" in the message.
         action: &'static str,
-        /// On which file.
         path: PathBuf,
-        /// What the system said.
         source: std::io::Error,
     },
     /// The file system of a device's directory hangs.
     #[error("the file system of {0} does not respond; check the mount and its server")]
     Unresponsive(PathBuf),
-    /// Another process has the data directory.
+    /// Another process has locked the data directory.
     #[error("{0} is in use by another process")]
     Locked(PathBuf),
-    /// The directory is not this agent's, or was written by a newer build. Nothing in it was changed.
+    /// The directory belongs to another agent, or was written by a newer release. It was not modified.
     #[error("{path} cannot be used: {reason}")]
     Foreign {
-        /// The directory.
         path: PathBuf,
-        /// Whose it is, or of which format.
+        /// Describes the directory's owner or format.
         reason: String,
     },
-    /// The metadata service belongs to another cluster than the data directory.
-    #[error("the data directory belongs to cluster {ours}, the metadata service to cluster {theirs}")]
-    OtherCluster {
-        /// Named by the data directory.
-        ours: ClusterId,
-        /// Named by the metadata service.
-        theirs: ClusterId,
-    },
-    /// A device failed.
+    /// The metadata service and the data directory belong to different clusters.
+    #[error(
+        "the data directory belongs to cluster {ours}, but the metadata service belongs to cluster {theirs}"
+    )]
+    OtherCluster { ours: ClusterId, theirs: ClusterId },
     #[error(transparent)]
     Device(#[from] DeviceError),
-    /// The local FAT's index failed. It can be deleted: the segments rebuild it.
+    /// The local FAT's index failed. It can be deleted, because it is rebuilt from the segments.
     #[error("local FAT index: {0}")]
     Index(String),
-    /// A thread could not be started.
     #[error("cannot start thread {name}: {source}")]
-    Thread {
-        /// What it was for.
-        name: String,
-        /// What the system said.
-        source: std::io::Error,
-    },
-    /// The metadata service could not be reached or refused.
+    Thread { name: String, source: std::io::Error },
+    /// The metadata service was unreachable or rejected the request.
     #[error("metadata service: {0}")]
     Metad(String),
-    /// The cluster will not have this vendor, or it cannot tell which cluster is meant.
+    /// The cluster rejects this vendor, or the agent cannot determine which cluster to join.
     #[error("cannot enrol: {0}")]
     Enrol(String),
-    /// The vendor was removed from the cluster, for good.
+    /// The vendor was permanently removed from the cluster.
     #[error(
-        "{vendor} was removed from the cluster, for good. To come back as a new vendor it needs empty folders, for its data \
-         and for each device: {}",
-        listed(folders)
+        "{vendor} was permanently removed from the cluster. To rejoin as a new vendor, start with an empty data directory and empty device directories: {}",
+        join_paths(directories)
     )]
     Removed {
-        /// The vendor that it was.
         vendor: VendorId,
-        /// What has its key: the data directory and its devices.
-        folders: Vec<PathBuf>,
+        /// The directories that contain its key: the data directory and the devices.
+        directories: Vec<PathBuf>,
     },
     /// A key or certificate cannot be used.
     #[error(transparent)]
     Trust(#[from] TrustError),
-    /// An address cannot be listened at.
-    #[error("cannot listen at {address}: {source}")]
-    Listen {
-        /// The address.
-        address: String,
-        /// What the system said.
-        source: std::io::Error,
-    },
-    /// No device takes records now.
-    #[error("no device takes {0} now")]
+    #[error("cannot listen on {address}: {source}")]
+    Listen { address: String, source: std::io::Error },
+    /// No device currently accepts records.
+    #[error("cannot write {0}: no device is currently writable")]
     NoDevice(&'static str),
-    /// The agent was told to stop before it had started.
-    #[error("stopped before it had started")]
+    /// The agent was shut down before it had finished starting.
+    #[error("shut down before startup completed")]
     Stopped,
-    /// A metric is already registered, or its name is bad.
+    /// A metric is already registered, or its name is invalid.
     #[error("metrics: {0}")]
     Metrics(#[from] prometheus::Error),
 }
 
-/// Why a device did not do what it was asked.
+/// The reason why a device operation failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeviceError {
-    /// No room.
+    /// The device is out of space.
     #[error("{device} is full")]
-    Full {
-        /// The device.
-        device: DeviceId,
-    },
+    Full { device: DeviceId },
     /// A write or sync failed, now or earlier.
-    #[error("{device} takes no more writes: {reason}")]
+    #[error("{device} accepts no more writes after an I/O error: {reason}")]
     Poisoned {
-        /// The device.
         device: DeviceId,
         /// The first failure.
         reason: String,
     },
-    /// The device is not reachable.
-    #[error("{device} is gone: {reason}")]
-    Gone {
-        /// The device.
-        device: DeviceId,
-        /// What was noticed.
-        reason: String,
-    },
-    /// The bytes are not in memory and the caller must not wait.
-    #[error("{device} would have to wait for its medium")]
-    WouldWait {
-        /// The device.
-        device: DeviceId,
-    },
-    /// A read failed or there is no such segment.
+    /// The device is offline.
+    #[error("{device} is offline: {reason}")]
+    Gone { device: DeviceId, reason: String },
+    /// The data is not in the page cache, and the caller must not block.
+    #[error("reading from {device} would block")]
+    WouldWait { device: DeviceId },
+    /// A read failed, or the segment does not exist.
     #[error("cannot read {device}, segment {segment}: {reason}")]
     Read {
-        /// The device.
         device: DeviceId,
-        /// The segment.
         segment: u64,
-        /// What the medium said.
         reason: String,
     },
-    /// The device cannot be used as one.
+    /// The path cannot be used as a device.
     #[error("{path}: {reason}")]
-    Unusable {
-        /// Its path.
-        path: String,
-        /// What is missing.
-        reason: String,
-    },
+    Unusable { path: String, reason: String },
 }
 
-pub(crate) fn listed(folders: &[PathBuf]) -> String {
-    let names: Vec<String> = folders
+pub(crate) fn join_paths(directories: &[PathBuf]) -> String {
+    let names: Vec<String> = directories
         .iter()
-        .map(|folder| folder.display().to_string())
+        .map(|directory| directory.display().to_string())
         .collect();
     names.join(", ")
 }
 
 impl AgentError {
-    /// Whether it is devices that keep what was to be done from being done, and nothing else: what is in memory
-    /// holds, and nobody is told that it is durable.
-    pub(crate) fn is_of_devices(&self) -> bool {
+    /// Whether only devices prevented the operation. The in-memory state is then still valid, and nothing was
+    /// reported as durable.
+    pub(crate) fn is_device_error(&self) -> bool {
         matches!(self, Self::Device(_) | Self::NoDevice(_))
     }
 
-    /// Whether all that is missing is room.
+    /// Whether the only problem is a lack of space.
     pub(crate) fn is_full(&self) -> bool {
         matches!(self, Self::Device(DeviceError::Full { .. }))
     }

@@ -17,27 +17,27 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use ullage_model::fat::rows::{DeviceReport, DeviceState};
 use ullage_model::fat::vendor::RegisterRequest;
-use ullage_model::ids::{CopyId, Life, VendorId};
+use ullage_model::ids::{ClusterIncarnation, CopyId, VendorId};
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
-use ullage_protocol::line::LineReport;
+use ullage_protocol::link::LinkReport;
 
-/// How long an answer may take on a local network.
-const ANSWER_TIME: Duration = Duration::from_secs(10);
-/// Between two reports, however much there is to say.
-const REPORT_PAUSE: Duration = Duration::from_millis(2);
-/// After a report that was not answered.
+/// The response timeout on a local network.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The minimum pause between two heartbeats, however much there is to report.
+const HEARTBEAT_PAUSE_MIN: Duration = Duration::from_millis(2);
+/// The pause after a heartbeat that got no response.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// What a report holds, to be forgotten when it is answered.
-struct Told {
-    /// Outcomes below this number.
+/// The items that a heartbeat carries, which are cleared when it is acknowledged.
+struct ReportedItems {
+    /// It carries the outcomes with sequence numbers below this one.
     outcomes: u64,
     damaged: Vec<CopyId>,
     found: Vec<CopyId>,
-    /// So many copies sent.
+    /// The number of outcomes of sent copies.
     sent: usize,
-    /// It asked whether the vendor may end.
-    asks: bool,
+    /// It requested approval to shut down.
+    requests_shutdown: bool,
 }
 
 /// The agent's connection to the leader.
@@ -55,12 +55,12 @@ pub(crate) struct Heartbeats {
 }
 
 impl Heartbeats {
-    /// How long a response may take. The line can become slower meanwhile, so its allowance counts twice.
-    fn answer_time(&self) -> Duration {
-        ANSWER_TIME + 2 * self.metad.allowance()
+    /// Returns the response timeout. The link can slow down in the meantime, so its allowance counts twice.
+    fn response_timeout(&self) -> Duration {
+        RESPONSE_TIMEOUT + 2 * self.metad.allowance()
     }
 
-    /// Retries until the metadata service accepts or refuses the vendor.
+    /// Retries until the metadata service accepts or rejects the vendor.
     pub(crate) async fn register(&self) -> Result<(), AgentError> {
         loop {
             let devices = self.storage.device_reports().await?;
@@ -70,7 +70,7 @@ impl Heartbeats {
                 characteristics: self.config.characteristics(),
                 devices,
             };
-            match timeout(self.answer_time(), self.metad.register(request)).await {
+            match timeout(self.response_timeout(), self.metad.register(request)).await {
                 Ok(Ok(reply)) => {
                     let (cluster, vendor) = (reply.cluster, reply.vendor);
                     self.storage
@@ -81,25 +81,32 @@ impl Heartbeats {
                     return Ok(());
                 }
                 Ok(Err(MetadError::Refused(reason))) => return Err(AgentError::Metad(reason)),
-                // These may be the metadata from before a restore, which only a heartbeat reveals.
+                // The response may come from the incarnation before a restore, which only a heartbeat
+                // reveals.
                 Ok(Err(MetadError::Removed(_)))
-                    if self.membership.vendor().is_some() && self.membership.life().founded > 0 =>
+                    if self.membership.vendor().is_some() && self.membership.incarnation().founded > 0 =>
                 {
                     return Ok(());
                 }
                 Ok(Err(MetadError::Removed(vendor))) => {
-                    let folders = self.config.folders();
-                    return Err(AgentError::Removed { vendor, folders });
+                    let folders = self.config.directories();
+                    return Err(AgentError::Removed {
+                        vendor,
+                        directories: folders,
+                    });
                 }
-                // It knows who it is; whether these metadata are to be obeyed turns out with the first report.
+                // The vendor already has an ID. The first heartbeat reveals whether this incarnation of the
+                // metadata is the one to follow.
                 Ok(Err(MetadError::Unknown(_))) if self.membership.vendor().is_some() => return Ok(()),
                 Ok(Err(MetadError::Unknown(vendor))) => {
-                    return Err(AgentError::Metad(format!("{vendor} is not known")));
+                    return Err(AgentError::Metad(format!(
+                        "{vendor} is not registered in the cluster"
+                    )));
                 }
                 Ok(Err(MetadError::Unavailable(reason))) => {
-                    tracing::warn!(reason, "cannot register yet");
+                    tracing::warn!(reason, "cannot register with the metadata service; retrying");
                 }
-                Err(_) => tracing::warn!("registering was not answered in time"),
+                Err(_) => tracing::warn!("registration with the metadata service timed out; retrying"),
             }
             sleep(RETRY_PAUSE).await;
         }
@@ -107,32 +114,34 @@ impl Heartbeats {
 
     /// Sends heartbeats until it is dropped.
     pub(crate) async fn run(self: &Arc<Self>) {
-        let mut answered = true;
+        let mut is_responding = true;
         loop {
-            // It may have joined again, under another number.
+            // The vendor may have re-enrolled under another ID.
             let Ok((_, vendor)) = self.membership.identity() else {
                 return;
             };
-            let begun = Instant::now();
-            // Looking at devices may wait for their file systems.
+            let started = Instant::now();
+            // Checking the devices may block on their file systems.
             let this = Arc::clone(self);
             let building = self.storage.workers.blocking(move || this.heartbeat(vendor));
-            let Ok((told, heartbeat)) = building.await else {
+            let Ok((reported, heartbeat)) = building.await else {
                 return;
             };
-            let pause = match timeout(self.answer_time(), self.metad.heartbeat(heartbeat)).await {
+            let pause = match timeout(self.response_timeout(), self.metad.heartbeat(heartbeat)).await {
                 Ok(Ok(reply)) => {
-                    answered = true;
-                    self.membership.standing.known();
+                    is_responding = true;
+                    self.membership.registration.mark_known();
                     let interval = Duration::from_millis(reply.interval_ms.clamp(10, 60_000));
-                    if told.asks {
-                        self.membership.leaving.answered(reply.leave.clone());
+                    if reported.requests_shutdown {
+                        self.membership
+                            .shutdown_approval
+                            .record_response(reply.leave.clone());
                     }
-                    match self.may_obey(&reply).await {
-                        Ok(true) if self.obey(reply) => self.told(&told),
+                    match self.check_incarnation(&reply).await {
+                        Ok(true) if self.apply_reply(reply) => self.acknowledged(&reported),
                         Ok(_) => {}
                         Err(error) => {
-                            tracing::error!(%error, "cannot note whom to obey: nothing is done before")
+                            tracing::error!(%error, "cannot save the new incarnation of the metadata; ignoring the leader's orders until it is saved")
                         }
                     }
                     interval
@@ -142,62 +151,63 @@ impl Heartbeats {
                     RETRY_PAUSE
                 }
                 Ok(Err(MetadError::Unknown(vendor))) => {
-                    self.membership.standing.unknown(vendor);
+                    self.membership.registration.mark_unknown(vendor);
                     RETRY_PAUSE
                 }
                 Ok(Err(error)) => {
-                    if std::mem::take(&mut answered) {
-                        tracing::warn!(%error, "metadata service does not answer heartbeats");
+                    if std::mem::take(&mut is_responding) {
+                        tracing::warn!(%error, "heartbeat to the metadata service failed; retrying");
                     }
                     RETRY_PAUSE
                 }
                 Err(_) => RETRY_PAUSE,
             };
-            sleep(REPORT_PAUSE).await;
-            // A report may be asked for while there is no answer, too; but not faster than retries.
-            let asked = async {
-                if !answered {
+            sleep(HEARTBEAT_PAUSE_MIN).await;
+            // A heartbeat can also be triggered while the service is not responding, but no faster than the
+            // retries.
+            let triggered = async {
+                if !is_responding {
                     sleep(RETRY_PAUSE).await;
                 }
                 self.report.notified().await;
             };
             tokio::select! {
                 biased;
-                () = tokio::time::sleep_until(begun + pause) => {}
-                () = asked => {}
+                () = tokio::time::sleep_until(started + pause) => {}
+                () = triggered => {}
             }
         }
     }
 
     /// Returns when the leader approves the shutdown, when no leader responds, or after `shutdown_patience_s`.
-    pub(crate) async fn ask_to_leave(&self) {
+    pub(crate) async fn request_shutdown_approval(&self) {
         let limit = Duration::from_secs(self.config.shutdown_patience_s);
         if !limit.is_zero() && self.membership.is_ready() {
-            let leaving = &self.membership.leaving;
+            let leaving = &self.membership.shutdown_approval;
             leaving.wait_for_approval(limit, &*self.metad, &self.report).await;
         }
     }
 
-    /// The next report, and what of the agent's memory is in it.
-    fn heartbeat(&self, vendor: VendorId) -> (Told, Heartbeat) {
+    /// Builds the next heartbeat, and returns it with a record of the pending items that it carries.
+    fn heartbeat(&self, vendor: VendorId) -> (ReportedItems, Heartbeat) {
         let mut devices = self.storage.devices.reports();
-        self.show_room(&devices);
+        self.update_space_metrics(&devices);
         let quarantined = self.maintenance.quarantine.quarantined(&mut devices);
         let damaged = self.storage.damage.damaged();
-        let found = self.storage.damage.found();
-        let sent = self.maintenance.sender.sending.outcomes();
-        let asks = self.membership.leaving.asks();
+        let found = self.storage.damage.recovered();
+        let sent = self.maintenance.sender.queue.outcomes();
+        let requests_shutdown = self.membership.shutdown_approval.is_requested();
         let (outcomes, outcomes_end) = self.maintenance.orders.outcomes();
-        let told = Told {
+        let reported = ReportedItems {
             outcomes: outcomes_end,
             damaged: damaged.iter().map(|damaged| damaged.copy).collect(),
             found: found.clone(),
             sent: sent.len(),
-            asks,
+            requests_shutdown,
         };
         let in_flight_bytes = self.data_path.intake.in_use();
         (
-            told,
+            reported,
             Heartbeat {
                 vendor,
                 devices,
@@ -210,112 +220,116 @@ impl Heartbeats {
                 relief: self.maintenance.offload.request(),
                 scrub: self.maintenance.scrubber.state(),
                 release: env!("CARGO_PKG_VERSION").to_owned(),
-                leaving: asks,
+                leaving: requests_shutdown,
                 quarantined,
-                life: Some(self.membership.life()),
-                audits: Some(self.maintenance.auditor.audits.answers()),
+                life: Some(self.membership.incarnation()),
+                audits: Some(self.maintenance.auditor.audits.results()),
                 disks: self.storage.devices.disks(),
                 scrubs: self.maintenance.urgent_scrubber.state(),
-                line: LineReport {
+                line: LinkReport {
                     allowance_ms: u64::try_from(self.metad.allowance().as_millis()).unwrap_or(u64::MAX),
-                    sending: self.maintenance.sender.sending.progress(),
+                    sending: self.maintenance.sender.queue.progress(),
                 },
                 traffic: self.data_path.traffic.report(),
             },
         )
     }
 
-    fn show_room(&self, devices: &[DeviceReport]) {
+    fn update_space_metrics(&self, devices: &[DeviceReport]) {
         for report in devices {
             let device = report.device.0.to_string();
             let used = self.storage.fat.live_bytes(report.device);
             self.metrics
-                .room_bytes
+                .space_bytes
                 .with_label_values(&[&device, "used"])
                 .set(used.cast_signed());
             self.metrics
-                .room_bytes
+                .space_bytes
                 .with_label_values(&[&device, "free"])
                 .set(report.free.cast_signed());
             if report.state != DeviceState::Healthy {
-                tracing::debug!(device, state = ?report.state, "device does not take pieces");
+                tracing::debug!(device, state = ?report.state, "device is not accepting writes");
             }
         }
     }
 
-    fn told(&self, told: &Told) {
-        self.maintenance.orders.acknowledged(told.outcomes);
-        self.storage.damage.acknowledged(&told.damaged, &told.found);
-        self.maintenance.sender.sending.told(told.sent);
+    fn acknowledged(&self, acknowledged: &ReportedItems) {
+        self.maintenance.orders.acknowledged(acknowledged.outcomes);
+        self.storage
+            .damage
+            .acknowledged(&acknowledged.damaged, &acknowledged.found);
+        self.maintenance.sender.queue.acknowledged(acknowledged.sent);
     }
 
-    /// Takes note, durably, of the life of the metadata that a reply is of, before anything in it is obeyed; answers
-    /// whether it may be.
+    /// Durably records the incarnation of the metadata that sent `reply`, before any of its orders are
+    /// followed. Returns whether the reply may be applied.
     ///
     /// # Errors
-    /// When the data directory cannot be written.
-    async fn may_obey(&self, reply: &HeartbeatReply) -> Result<bool, AgentError> {
-        let theirs = Life {
+    /// If the data directory cannot be written.
+    async fn check_incarnation(&self, reply: &HeartbeatReply) -> Result<bool, AgentError> {
+        let theirs = ClusterIncarnation {
             founded: reply.founded,
             epoch: reply.epoch,
         };
-        let known = self.membership.life();
+        let known = self.membership.incarnation();
         if theirs.founded < known.founded || theirs.epoch < known.epoch {
             tracing::warn!(
                 ?theirs,
                 ?known,
-                "words of an earlier life of the metadata are refused"
+                "ignoring a heartbeat response from an earlier incarnation of the metadata"
             );
             return Ok(false);
         }
         if theirs.founded > known.founded && theirs.epoch == known.epoch {
-            // Both began with one backup: the new one learns of this epoch from the next report, and takes another.
+            // Both incarnations were restored from the same backup. The new one learns of this epoch from the
+            // next heartbeat, and moves to a higher one.
             self.report.notify_one();
             return Ok(false);
         }
         if theirs != known {
-            self.membership.set_life(theirs).await?;
+            self.membership.set_incarnation(theirs).await?;
             self.maintenance.orders.forget_leader();
-            self.membership.time.begin_at(reply.cluster_time);
+            self.membership.time.reset_to(reply.cluster_time);
             tracing::warn!(
                 epoch = theirs.epoch.0,
-                "the metadata were restored or recovered: copies that they do not know are kept aside"
+                "the metadata was restored or recovered; copies that it does not list will be quarantined"
             );
             self.maintenance.quarantine.recount();
-            self.maintenance.orders.settle_soon();
+            self.maintenance.orders.trigger_reconciliation();
         }
         self.maintenance.quarantine.end_before(reply.quarantine_ends);
         Ok(true)
     }
 
-    /// Takes a reply in. Returns false if it is older than another one already heard: then it counts for
-    /// nothing.
-    fn obey(&self, reply: HeartbeatReply) -> bool {
+    /// Applies a response. Returns false, and ignores it, if a later leader has already responded.
+    fn apply_reply(&self, reply: HeartbeatReply) -> bool {
         let Some(update) = self.maintenance.orders.begin_update(&reply) else {
             return false;
         };
-        self.membership.time.learn(reply.cluster_time);
+        self.membership.time.advance_to(reply.cluster_time);
         self.membership.findings.report(&reply.findings);
-        self.data_path.access.grants.set_issuers(reply.issuers);
+        self.data_path.access.tokens.set_issuers(reply.issuers);
         self.membership.services.set_revoked(reply.revoked);
         if let Some(directory) = reply.directory {
-            self.peers.learn(&directory.vendors);
-            self.metad.learn(&directory.metad);
+            self.peers.set_addresses(&directory.vendors);
+            self.metad.set_addresses(&directory.metad);
             self.membership.services.set_directory(directory);
         }
-        self.peers.learn_gateways(reply.gateways.addresses);
+        self.peers.set_gateways(reply.gateways.addresses);
         self.data_path.traffic.set_urgent(reply.urgent);
-        self.maintenance.sender.sending.ordered(reply.send);
-        self.maintenance.auditor.audits.ordered(reply.audits);
+        self.maintenance.sender.queue.set_orders(reply.send);
+        self.maintenance.auditor.audits.set_orders(reply.audits);
         self.storage
             .damage
             .scrubs
-            .ordered(reply.scrubs, reply.closed.mark);
-        self.data_path.leases.learn(&ClosedState::from(reply.closed));
+            .set_orders(reply.scrubs, reply.closed.mark);
+        self.data_path
+            .leases
+            .merge_closed(&ClosedState::from(reply.closed));
         self.data_path.leases.close(&reply.close);
         let any_close = update.finish(reply.close, reply.erase, reply.receipts);
         if any_close || !self.membership.is_ready() {
-            self.maintenance.orders.settle_soon();
+            self.maintenance.orders.trigger_reconciliation();
         }
         true
     }

@@ -6,9 +6,9 @@ use std::fmt;
 use std::str::FromStr;
 use ullage_model::units::{PARTS, parse_bytes, parse_share};
 
-/// By default one in this many bytes of a file system stays free …
+/// By default, the size of the file system divided by this number stays free.
 const DEFAULT_SHARE: u64 = 20;
-/// … but at most this many bytes.
+/// The upper limit of that default, in bytes.
 const DEFAULT_BYTES_MAX: u64 = 10 << 30;
 
 /// How much of its file system a device leaves free.
@@ -61,7 +61,7 @@ impl Visitor<'_> for SizeOrPercent {
     type Value = KeepFree;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a number of bytes, or a text like \"20GiB\" or \"10%\"")
+        f.write_str("a number of bytes, or a string such as \"20GiB\" or \"10%\"")
     }
 
     fn visit_u64<E: Error>(self, bytes: u64) -> Result<KeepFree, E> {

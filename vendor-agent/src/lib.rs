@@ -1,9 +1,9 @@
-//! Ullage's vendor agent: receives chunks, forwards them, cuts them into pieces, stores the pieces on devices, and
-//! indexes them. Start with [`Agent`], then `data_path::ingest`.
+//! Ullage's vendor agent: receives chunks, forwards them, splits them into pieces, stores the pieces on
+//! devices, and indexes them. Start with [`Agent`], then `data_path::ingest`.
 //!
-//! The agent has four layers, and each uses only those before it: [`storage`] (the disks), `membership` (the vendor's
-//! place in the cluster), `data_path` (reads and writes) and `maintenance` (background tasks). `heartbeat` connects all
-//! of them to the leader, `agent` assembles them, and `run` adds the network.
+//! The agent has four layers, and each uses only those before it: [`storage`] (the disks), `membership` (the
+//! vendor's membership in the cluster), `data_path` (reads and writes) and `maintenance` (background tasks).
+//! `heartbeat` connects all of them to the leader, `agent` assembles them, and `run` adds the network.
 
 mod agent;
 mod config;
@@ -35,7 +35,7 @@ pub use error::{AgentError, DeviceError};
 pub use http::ROUTES;
 pub use http::admin::PUBLIC_ROUTES;
 pub use keep_free::KeepFree;
-pub use maintenance::compare::Compared;
+pub use maintenance::compare::ComparisonSummary;
 pub use run::{Service, run};
 pub use show::show;
 pub use storage::device::data_dir::{DataDir, DeviceMarker};

@@ -1,5 +1,5 @@
-//! The agent as a service: its addresses, its credentials, and everything that runs beside it. Read top-down: how
-//! it starts, what it does until it is told to stop, how it ends.
+//! Runs the agent as a network service, with its listeners, credentials and background tasks. The file covers
+//! startup, normal operation and shutdown, in that order.
 
 use crate::agent::Agent;
 use crate::config::{Config, DeviceConfig};
@@ -7,12 +7,12 @@ use crate::data_path::traffic::{Meter, record_usage};
 use crate::environment::{AgentEnvironment, MonotonicClock, RunEnvironment, random_u64};
 use crate::error::AgentError;
 use crate::http;
-use crate::membership::enrol::{Enrolled, Enroller, Entry};
-use crate::membership::readmission::keep_known;
-use crate::membership::renewal::{keep_addresses, keep_enrolled};
+use crate::membership::enrol::{Enroller, EnrolmentResult, EnrolmentState};
+use crate::membership::readmission::rejoin_when_unknown;
+use crate::membership::renewal::{persist_metad_addresses, renew_certificate_forever};
 use crate::network::probe::{Cookies, respond_forever};
 use crate::network::{NetworkMetad, NetworkPeers};
-use crate::show::answer_forever;
+use crate::show::serve_listing_socket;
 use crate::storage::device::data_dir::DataDir;
 use crate::storage::opening;
 use crate::workers::Workers;
@@ -33,15 +33,16 @@ use ullage_transport::network::{Datagrams, Listener, Network};
 use ullage_transport::reverse::{Dialer, DialerParts};
 use ullage_transport::server::{ServerLimits, serve};
 
-/// How long chunks under way have to end after the stop.
-const DRAIN: Duration = Duration::from_secs(10);
+/// How long in-flight chunks may take to finish during shutdown.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Runs the agent until `stop`: then it asks the leader whether it may end, and goes on until then. After that no more chunks
-/// are taken, those under way end, and everything is written out.
+/// Runs the agent until `stop` is cancelled. The agent then keeps serving while it waits for the leader to
+/// approve the shutdown. After that it rejects new chunks, finishes those in flight and flushes everything to
+/// disk.
 ///
 /// # Errors
-/// When the configuration is bad, an address or the data directory cannot be used, or the cluster will not have
-/// this vendor.
+/// Fails if the configuration is invalid, an address or the data directory cannot be used, or the cluster
+/// rejects this vendor.
 pub fn run(
     config: Config,
     environment: RunEnvironment,
@@ -49,117 +50,122 @@ pub fn run(
 ) -> BoxFuture<'static, Result<(), AgentError>> {
     Box::pin(async move {
         match Service::start(config, environment, stop).await {
-            Ok(service) => service.ended().await,
+            Ok(service) => service.wait().await,
             Err(AgentError::Stopped) => Ok(()),
             Err(error) => Err(error),
         }
     })
 }
 
-/// A running agent with its doors open.
+/// A running agent with its listeners.
 pub struct Service {
     agent: Arc<Agent>,
     address: SocketAddr,
     admin_address: SocketAddr,
     serving: JoinHandle<()>,
     running: JoinSet<Result<(), AgentError>>,
-    /// From outside: the agent is to end when it may.
-    told: CancellationToken,
-    /// What serves is to end now.
+    /// Cancelled by the caller to request a graceful shutdown.
+    shutdown: CancellationToken,
+    /// Cancelled to stop the servers immediately.
     stop: CancellationToken,
-    end_agent: watch::Sender<bool>,
+    stop_agent: watch::Sender<bool>,
 }
 
-/// The addresses at which the service is reached, taken before anything else.
-struct Doors {
+/// The service's sockets, which are bound before anything else is done.
+struct Listeners {
     /// The ports for chunks and for probes. An outbound-only agent has neither.
     inbound: Option<(Box<dyn Listener>, Box<dyn Datagrams>)>,
     admin: Box<dyn Listener>,
 }
 
 impl Service {
-    /// Takes the addresses, opens the data directory, enrols if need be, opens the devices and begins to serve.
-    /// Chunks are refused until the metadata service has been heard.
+    /// Binds the listeners, opens the data directory, enrols if necessary, opens the devices and starts
+    /// serving. Chunks are rejected until the metadata service has responded.
     ///
     /// # Errors
-    /// As [`run`]; [`AgentError::Stopped`] when `told` came before.
+    /// The same as [`run`], or [`AgentError::Stopped`] if `shutdown` is cancelled during startup.
     pub fn start(
         mut config: Config,
         mut environment: RunEnvironment,
-        told: CancellationToken,
+        shutdown: CancellationToken,
     ) -> BoxFuture<'static, Result<Self, AgentError>> {
         Box::pin(async move {
             let (meter, unmetered) = (Arc::new(Meter::default()), environment.network);
             environment.network = meter.wrap(Arc::clone(&unmetered));
-            let doors = Doors::open(&config, environment.network.as_ref(), unmetered.as_ref()).await?;
-            let admin_address = local(&config.admin_listen, doors.admin.local_address())?;
-            if let Some((services, _)) = &doors.inbound {
-                config.advertise = advertised(&config, local(&config.listen, services.local_address())?)?;
+            let listeners =
+                Listeners::open(&config, environment.network.as_ref(), unmetered.as_ref()).await?;
+            let admin_address = local_address(&config.admin_listen, listeners.admin.local_address())?;
+            if let Some((services, _)) = &listeners.inbound {
+                config.advertise =
+                    advertised(&config, local_address(&config.listen, services.local_address())?)?;
             }
             let listen = config.listen.clone();
             let stop = CancellationToken::new();
             let known = Arc::new(OnceLock::new());
             let mut running = JoinSet::new();
             let health = http::admin::health(Arc::clone(&known), environment.registry.clone());
-            running.spawn(health::serve(doors.admin, health, stop.clone()).map(Ok));
-            let entering = enter(config, environment);
-            let entered = tokio::select! {
+            running.spawn(health::serve(listeners.admin, health, stop.clone()).map(Ok));
+            let opening = enrol_and_open(config, environment);
+            let enrolled = tokio::select! {
                 biased;
-                entered = entering => entered?,
-                () = told.cancelled() => return Err(AgentError::Stopped),
+                enrolled = opening => enrolled?,
+                () = shutdown.cancelled() => return Err(AgentError::Stopped),
             };
-            let agent = Arc::clone(&entered.agent);
-            // Set here only.
+            let agent = Arc::clone(&enrolled.agent);
+            // This is the only place that sets it, so it cannot fail.
             let _ = known.set(Arc::clone(&agent));
             let traffic = Arc::clone(&agent.data_path.traffic);
-            let (storage, wall) = (Arc::clone(&agent.storage), Arc::clone(&entered.wall));
+            let (storage, wall) = (Arc::clone(&agent.storage), Arc::clone(&enrolled.wall));
             running.spawn(record_usage(traffic, storage, meter, wall, stop.clone()).map(Ok));
-            let cookies = Arc::new(Cookies::new(entered.cookie_key, entered.clock));
+            let cookies = Arc::new(Cookies::new(enrolled.cookie_key, enrolled.clock));
             let router = http::api(Arc::clone(&agent), Arc::clone(&cookies)).into_router();
             let limits = ServerLimits {
-                drain: DRAIN,
+                drain: DRAIN_TIMEOUT,
                 stream_window_bytes: agent
                     .data_path
                     .traffic
                     .receive_window(ServerLimits::default().stream_window_bytes),
                 ..ServerLimits::default()
             };
-            let credentials = entered.credentials.clone();
-            let services: Box<dyn Listener> = match doors.inbound {
+            let credentials = enrolled.credentials.clone();
+            let services: Box<dyn Listener> = match listeners.inbound {
                 Some((services, probes)) => {
-                    running.spawn(until(stop.clone(), respond_forever(probes, cookies)));
+                    running.spawn(run_until(stop.clone(), respond_forever(probes, cookies)));
                     services
                 }
-                None => Box::new(Dialer::start(entered.dialer)),
+                None => Box::new(Dialer::start(enrolled.dialer)),
             };
-            let address = local(&listen, services.local_address())?;
+            let address = local_address(&listen, services.local_address())?;
             let serving = tokio::spawn(serve(services, credentials, router, limits, stop.clone()));
-            let known = keep_known(
+            let known = rejoin_when_unknown(
                 Arc::downgrade(&agent.membership),
-                entered.enroller.clone(),
-                entered.credentials.clone(),
+                enrolled.enroller.clone(),
+                enrolled.credentials.clone(),
             );
-            let renewing = keep_enrolled(
-                entered.credentials,
-                entered.enroller,
+            let renewing = renew_certificate_forever(
+                enrolled.credentials,
+                enrolled.enroller,
                 Arc::downgrade(&agent.storage),
-                entered.wall,
+                enrolled.wall,
                 stop.clone(),
             );
             running.spawn(renewing.map(Ok));
-            running.spawn(until(stop.clone(), known));
-            if let Some(new_devices) = entered.new_devices {
-                running.spawn(until(
+            running.spawn(run_until(stop.clone(), known));
+            if let Some(new_devices) = enrolled.new_devices {
+                running.spawn(run_until(
                     stop.clone(),
-                    take_settings(Arc::clone(&agent), new_devices),
+                    apply_device_settings(Arc::clone(&agent), new_devices),
                 ));
             }
-            running.spawn(until(stop.clone(), keep_addresses(Arc::clone(&agent.membership))));
+            running.spawn(run_until(
+                stop.clone(),
+                persist_metad_addresses(Arc::clone(&agent.membership)),
+            ));
             if agent.storage.workers == Workers::Threads {
-                running.spawn(until(stop.clone(), answer_forever(Arc::clone(&agent))));
+                running.spawn(run_until(stop.clone(), serve_listing_socket(Arc::clone(&agent))));
             }
             running.spawn(watch_removal(Arc::clone(&agent), stop.clone()));
-            let (end_agent, ending) = watch::channel(false);
+            let (stop_agent, ending) = watch::channel(false);
             running.spawn(Arc::clone(&agent).run(ending));
             Ok(Self {
                 agent,
@@ -167,62 +173,62 @@ impl Service {
                 admin_address,
                 serving,
                 running,
-                told,
+                shutdown,
                 stop,
-                end_agent,
+                stop_agent,
             })
         })
     }
 
-    /// The agent.
     #[must_use]
     pub fn agent(&self) -> &Arc<Agent> {
         &self.agent
     }
 
-    /// Where services reach it. Unspecified for an outbound-only agent.
+    /// Returns the address at which other services reach the agent. It is unspecified for an outbound-only
+    /// agent.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Where health and metrics are.
+    /// Returns the address of the health and metrics endpoints.
     #[must_use]
     pub fn admin_address(&self) -> SocketAddr {
         self.admin_address
     }
 
-    /// Waits for the stop, or for the agent to fail; then lets everything end in order.
+    /// Waits until a shutdown is requested or the agent fails, and then shuts everything down in order.
     ///
     /// # Errors
-    /// Why the agent could not go on, or could not write everything out.
-    pub fn ended(mut self) -> BoxFuture<'static, Result<(), AgentError>> {
+    /// Returns the error that stopped the agent or prevented it from flushing its data.
+    pub fn wait(mut self) -> BoxFuture<'static, Result<(), AgentError>> {
         Box::pin(async move {
             let failed = tokio::select! {
                 biased;
-                () = self.told.cancelled() => {
+                () = self.shutdown.cancelled() => {
                     tokio::select! {
                         biased;
-                        () = self.agent.heartbeats.ask_to_leave() => Ok(()),
+                        () = self.agent.heartbeats.request_shutdown_approval() => Ok(()),
                         failed = first_error(&mut self.running) => failed,
                     }
                 }
                 failed = first_error(&mut self.running) => failed,
             };
-            self.agent.refuse();
+            self.agent.stop_accepting();
             self.stop.cancel();
             if self.serving.await.is_err() {
-                tracing::error!("the server of chunks panicked");
+                tracing::error!("the chunk server panicked");
             }
-            self.agent.wait_idle(DRAIN).await;
-            self.end_agent.send_replace(true);
+            self.agent.wait_idle(DRAIN_TIMEOUT).await;
+            self.stop_agent.send_replace(true);
             let ended = first_error(&mut self.running).await;
             failed.and(ended)
         })
     }
 }
 
-impl Doors {
+impl Listeners {
     /// Health checks and metrics are local traffic, so they use the `unmetered` network.
     async fn open(
         config: &Config,
@@ -239,8 +245,8 @@ impl Doors {
                 .listen(&config.listen)
                 .await
                 .map_err(failed(&config.listen))?;
-            // The same number, whichever the system chose.
-            let probed = local(&config.listen, services.local_address())?.to_string();
+            // Use the same port number, even if the operating system chose it.
+            let probed = local_address(&config.listen, services.local_address())?.to_string();
             let probes = network.datagrams(&probed).await.map_err(failed(&probed))?;
             inbound = Some((services, probes));
         }
@@ -252,24 +258,24 @@ impl Doors {
     }
 }
 
-fn local(address: &str, found: std::io::Result<SocketAddr>) -> Result<SocketAddr, AgentError> {
-    found.map_err(|source| AgentError::Listen {
+fn local_address(address: &str, result: std::io::Result<SocketAddr>) -> Result<SocketAddr, AgentError> {
+    result.map_err(|source| AgentError::Listen {
         address: address.to_owned(),
         source,
     })
 }
 
-/// Where others reach the agent.
+/// Returns the address that the agent advertises to other services.
 fn advertised(config: &Config, bound: SocketAddr) -> Result<String, AgentError> {
-    let anywhere = match bound.ip() {
+    let is_wildcard = match bound.ip() {
         IpAddr::V4(ip) => ip.is_unspecified(),
         IpAddr::V6(ip) => ip.is_unspecified(),
     };
     match config.advertise.as_str() {
-        "" if anywhere => Err(AgentError::Config {
+        "" if is_wildcard => Err(AgentError::Config {
             key: "advertise",
             reason: format!(
-                "must say where others reach this agent: {} is every address of this machine",
+                "must be set to the address at which other services reach this agent, because the listen address {} is a wildcard",
                 config.listen
             ),
         }),
@@ -278,8 +284,8 @@ fn advertised(config: &Config, bound: SocketAddr) -> Result<String, AgentError> 
     }
 }
 
-/// An agent that has its place in the cluster.
-struct Entered {
+/// An opened agent that is enrolled in the cluster.
+struct EnrolledAgent {
     agent: Arc<Agent>,
     credentials: Credentials,
     enroller: Enroller,
@@ -290,26 +296,32 @@ struct Entered {
     new_devices: Option<mpsc::Receiver<Vec<DeviceConfig>>>,
 }
 
-/// Opens the data directory, gets credentials, opens the devices.
-async fn enter(config: Config, environment: RunEnvironment) -> Result<Entered, AgentError> {
+/// Opens the data directory, obtains credentials and opens the devices.
+async fn enrol_and_open(config: Config, environment: RunEnvironment) -> Result<EnrolledAgent, AgentError> {
     let workers = environment.workers;
     let random = Arc::clone(&environment.random);
-    let named = config.clone();
+    let open_config = config.clone();
     let mut data_dir = workers
-        .blocking(move || DataDir::open(&named.data, |known| opening::who(&named, known, || random())))
+        .blocking(move || {
+            DataDir::open(&open_config.data, |known| {
+                opening::choose_identity(&open_config, known, || random())
+            })
+        })
         .await??;
     let network = Arc::clone(&environment.network);
-    let entry = Entry::read(&config, &data_dir, Arc::clone(&network), &environment.wall).await?;
+    let entry = EnrolmentState::read(&config, &data_dir, Arc::clone(&network), &environment.wall).await?;
     let key = data_dir.key().clone();
     let enroller = entry.enroller(&config, key, network, &environment.wall, &environment.random)?;
     let mut addresses = entry.addresses.clone();
     let (credentials, new) = entry.credentials(&enroller, &environment.wall).await?;
     if let Some(enrolled) = new {
         addresses.extend(enrolled.reply.metad.iter().cloned());
-        data_dir = workers.blocking(move || keep(data_dir, &enrolled)).await??;
+        data_dir = workers
+            .blocking(move || persist_enrolment(data_dir, &enrolled))
+            .await??;
     }
     let credentials = credentials.with_wall_clock(Arc::clone(&environment.wall));
-    expiry::show_credentials(&environment.registry, "agent", &credentials)?;
+    expiry::register_credentials_expiry(&environment.registry, "agent", &credentials)?;
     let client = Client::new(
         Arc::clone(&environment.network),
         credentials.clone(),
@@ -341,7 +353,7 @@ async fn enter(config: Config, environment: RunEnvironment) -> Result<Entered, A
     };
     let opening = move || Agent::open_in(config, data_dir, parts);
     let agent = workers.blocking(opening).await??;
-    Ok(Entered {
+    Ok(EnrolledAgent {
         agent,
         credentials,
         enroller,
@@ -356,15 +368,15 @@ async fn enter(config: Config, environment: RunEnvironment) -> Result<Entered, A
 fn gateway_connections(registry: &Registry) -> prometheus::Result<IntGauge> {
     let gauge = IntGauge::new(
         "ullage_agent_gateway_connections",
-        "Connections that an outbound-only agent has open to gateways.",
+        "Open connections from an outbound-only agent to gateways.",
     )?;
     registry.register(Box::new(gauge.clone()))?;
     Ok(gauge)
 }
 
-/// Keeps what an enrolment brought: first of all whose vendor this is, so that a directory of another cluster
-/// never gets credentials of this one.
-fn keep(mut data_dir: DataDir, enrolled: &Enrolled) -> Result<DataDir, AgentError> {
+/// Persists the result of an enrolment. The cluster and vendor ids are bound first, so that a data directory
+/// of another cluster never receives credentials for this one.
+fn persist_enrolment(mut data_dir: DataDir, enrolled: &EnrolmentResult) -> Result<DataDir, AgentError> {
     let registered = &enrolled.reply.registered;
     data_dir.bind(registered.cluster, registered.vendor)?;
     data_dir.save_credentials(&enrolled.stored)?;
@@ -373,20 +385,24 @@ fn keep(mut data_dir: DataDir, enrolled: &Enrolled) -> Result<DataDir, AgentErro
 }
 
 async fn watch_removal(agent: Arc<Agent>, stop: CancellationToken) -> Result<(), AgentError> {
-    agent.membership.removal.watch(agent.config.folders(), stop).await
+    agent
+        .membership
+        .removal
+        .watch(agent.config.directories(), stop)
+        .await
 }
 
-/// Takes over the settings of devices whenever they are read again.
-async fn take_settings(agent: Arc<Agent>, mut new_devices: mpsc::Receiver<Vec<DeviceConfig>>) {
+/// Applies the device settings whenever the configuration is reloaded.
+async fn apply_device_settings(agent: Arc<Agent>, mut new_devices: mpsc::Receiver<Vec<DeviceConfig>>) {
     while let Some(devices) = new_devices.recv().await {
         match agent.set_devices(devices).await {
-            Ok(()) => tracing::info!("settings of devices taken over"),
-            Err(error) => tracing::error!(%error, "settings of devices cannot be taken over"),
+            Ok(()) => tracing::info!("applied the reloaded device settings"),
+            Err(error) => tracing::error!(%error, "cannot apply the reloaded device settings"),
         }
     }
 }
 
-async fn until(stop: CancellationToken, work: impl Future<Output = ()>) -> Result<(), AgentError> {
+async fn run_until(stop: CancellationToken, work: impl Future<Output = ()>) -> Result<(), AgentError> {
     tokio::select! {
         biased;
         () = work => {}
@@ -395,15 +411,13 @@ async fn until(stop: CancellationToken, work: impl Future<Output = ()>) -> Resul
     Ok(())
 }
 
-/// The first error of what runs; nothing when all has ended well.
+/// Returns the first error of the tasks in `running`, or `Ok` once all of them have finished successfully.
 async fn first_error(running: &mut JoinSet<Result<(), AgentError>>) -> Result<(), AgentError> {
-    while let Some(ended) = running.join_next().await {
-        match ended {
-            Ok(ended) => ended?,
+    while let Some(result) = running.join_next().await {
+        match result {
+            Ok(result) => result?,
             Err(error) => {
-                return Err(AgentError::Index(format!(
-                    "a part of the agent panicked: {error}"
-                )));
+                return Err(AgentError::Index(format!("an agent task panicked: {error}")));
             }
         }
     }

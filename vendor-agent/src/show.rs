@@ -1,8 +1,9 @@
-//! What `ullage vendor-agent --show` lists: the local FAT, from the running agent if there is one, else from data
-//! directory and devices themselves.
+//! Lists the local FAT for `ullage vendor-agent --show`. The listing comes from the running agent if there is
+//! one, and otherwise directly from the data directory and the devices.
 //!
-//! The running agent answers at the socket `show` of its data directory, which only the owner of that directory
-//! can open (mode 0600): whoever connects gets all copies, one JSON object per line, and the end.
+//! A running agent listens on the socket `show` in its data directory, which only the directory's owner can
+//! open (mode 0600). It sends each client all copies, one JSON object per line, and then closes the
+//! connection.
 
 use crate::agent::Agent;
 use crate::config::Config;
@@ -11,7 +12,7 @@ use crate::metrics::Metrics;
 use crate::storage::device::data_dir::{DataDir, private_socket};
 use crate::storage::device::mounts::Mounts;
 use crate::storage::listing::LocalCopy;
-use crate::storage::local_fat::{IndexHome, LocalFat};
+use crate::storage::local_fat::{IndexBackend, LocalFat};
 use crate::storage::opening;
 use crate::workers::Workers;
 use std::io;
@@ -22,51 +23,55 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, BufWriter};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::{sleep, timeout};
 
-/// Copies listed at once.
-const PAGE: usize = 512;
-/// How long whoever asks may take for a page.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Pause after the operating system refused to accept a connection.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The number of copies per page.
+const PAGE_SIZE: usize = 512;
+/// How long the client may take to receive one page.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The delay after a failed `accept`.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 fn socket(data: &Path) -> PathBuf {
     data.join("show")
 }
 
-/// Answers at the data directory's socket, one after the other, until it is dropped.
-pub(crate) async fn answer_forever(agent: Arc<Agent>) {
+/// Serves clients of the data directory's socket one at a time, until the future is dropped.
+pub(crate) async fn serve_listing_socket(agent: Arc<Agent>) {
     let path = socket(&agent.config.data);
     let listener = match private_socket(&path).and_then(UnixListener::from_std) {
         Ok(listener) => listener,
         Err(error) => {
-            // Nobody but `--show` misses it: a path longer than sockets have is no reason not to serve.
-            tracing::warn!(path = %path.display(), %error, "the local FAT cannot be shown while this agent runs");
+            // Only `--show` needs the socket, so a path that is too long for a socket must not stop the
+            // agent.
+            tracing::warn!(path = %path.display(), %error, "cannot create the listing socket; --show will not work while this agent is running");
             return;
         }
     };
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
-                if let Err(error) = answer(&agent, stream).await {
-                    tracing::debug!(%error, "the local FAT was not shown to its end");
+                if let Err(error) = send_listing(&agent, stream).await {
+                    tracing::debug!(%error, "the local FAT listing was interrupted");
                 }
             }
             Err(error) => {
-                tracing::debug!(%error, "cannot accept a connection for showing the local FAT");
-                sleep(ACCEPT_PAUSE).await;
+                tracing::debug!(%error, "cannot accept a connection on the listing socket");
+                sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }
 }
 
-async fn answer(agent: &Arc<Agent>, stream: UnixStream) -> io::Result<()> {
+async fn send_listing(agent: &Arc<Agent>, stream: UnixStream) -> io::Result<()> {
     let mut out = BufWriter::new(stream);
     let mut after = None;
     loop {
-        let page = agent.list_copies(after, PAGE).await.map_err(io::Error::other)?;
+        let page = agent
+            .list_copies(after, PAGE_SIZE)
+            .await
+            .map_err(io::Error::other)?;
         let Some(last) = page.last() else { break };
         after = Some(last.copy);
-        timeout(PATIENCE, write(&mut out, &page)).await??;
+        timeout(WRITE_TIMEOUT, write(&mut out, &page)).await??;
     }
     out.shutdown().await
 }
@@ -80,22 +85,23 @@ async fn write(out: &mut BufWriter<UnixStream>, page: &[LocalCopy]) -> io::Resul
     out.flush().await
 }
 
-/// Shows every copy of the local FAT of `config`'s agent to `each`, in order of their names.
+/// Passes every copy in the local FAT of the agent in `config` to `each`, ordered by copy id.
 ///
 /// # Errors
-/// When there is no such data directory, an agent holds it and does not answer, or index or devices cannot be read.
+/// Fails if the data directory does not exist, an agent has locked it and does not respond, or the index or
+/// the devices cannot be read.
 pub async fn show(config: Config, mut each: impl FnMut(LocalCopy)) -> Result<(), AgentError> {
     let opened = Workers::Threads.blocking(move || open(&config)).await?;
     let fat = match opened {
         Ok(fat) => Arc::new(fat),
-        Err(AgentError::Locked(data)) => return ask(&data, each).await,
+        Err(AgentError::Locked(data)) => return query_running_agent(&data, each).await,
         Err(error) => return Err(error),
     };
     let mut after = None;
     loop {
         let from = Arc::clone(&fat);
         let page = Workers::Threads
-            .blocking(move || from.0.list(after, PAGE))
+            .blocking(move || from.0.list(after, PAGE_SIZE))
             .await??;
         let Some(last) = page.last() else { return Ok(()) };
         after = Some(last.copy);
@@ -103,12 +109,12 @@ pub async fn show(config: Config, mut each: impl FnMut(LocalCopy)) -> Result<(),
     }
 }
 
-/// The local FAT of an agent that does not run, brought up to what its devices hold, and the lock.
+/// Opens the local FAT of a stopped agent and replays its devices. The returned [`DataDir`] holds the lock.
 fn open(config: &Config) -> Result<(LocalFat, DataDir), AgentError> {
     let mut data_dir = DataDir::open_existing(&config.data)?;
-    let fat = LocalFat::open(&data_dir.index_path(), &IndexHome::OnDisk, config.index_memory)?;
+    let fat = LocalFat::open(&data_dir.index_path(), &IndexBackend::OnDisk, config.index_memory)?;
     let metrics = Metrics::new(&prometheus::Registry::new())?;
-    // Devices that were never used have nothing to show, and are not made by looking.
+    // Skip devices that were never used. They are empty, and a listing must not create them.
     let known = data_dir.device_paths();
     let used: Vec<_> = config
         .device
@@ -122,20 +128,20 @@ fn open(config: &Config) -> Result<(LocalFat, DataDir), AgentError> {
     Ok((fat, data_dir))
 }
 
-async fn ask(data: &Path, mut each: impl FnMut(LocalCopy)) -> Result<(), AgentError> {
+async fn query_running_agent(data: &Path, mut each: impl FnMut(LocalCopy)) -> Result<(), AgentError> {
     let path = socket(data);
     let failed = |action| AgentError::file(action, path.clone());
     let stream = UnixStream::connect(&path)
         .await
-        .map_err(failed("ask the running agent at"))?;
+        .map_err(failed("connect to the running agent at"))?;
     let mut lines = BufReader::new(stream).lines();
     while let Some(line) = lines
         .next_line()
         .await
-        .map_err(failed("hear the running agent at"))?
+        .map_err(failed("read from the running agent at"))?
     {
         let copy = serde_json::from_str(&line).map_err(io::Error::from);
-        each(copy.map_err(failed("understand the running agent at"))?);
+        each(copy.map_err(failed("parse the response of the running agent at"))?);
     }
     Ok(())
 }

@@ -1,12 +1,11 @@
-//! A mutex whose holder's panic does not take others down: the data guarded here is consistent after every
-//! statement. Nothing else.
+//! A mutex that ignores poisoning, so that one holder's panic does not spread to others. The data that it
+//! guards is consistent after every statement.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Shared data.
 pub type Shared<T> = Mutex<T>;
 
-/// Locks `shared`.
+/// Locks `shared`, even if it is poisoned.
 pub fn lock<T>(shared: &Shared<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,25 +1,27 @@
-//! Where work goes that may wait for a medium or keep a processor busy: threads of its own in a process that
-//! serves, tasks of the caller's runtime in a simulation, where time and order must be the runtime's.
+//! Decides where blocking or CPU-intensive work runs: on dedicated threads in production, or as tasks of the
+//! caller's runtime in a simulation, where the runtime must control time and ordering.
 
 use crate::error::AgentError;
 use std::time::Duration;
 
-/// How the agent does work that may block.
+/// How the agent runs work that may block.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Workers {
-    /// Threads for what runs always (lanes, compactors, the signer), the runtime's blocking threads for the rest.
+    /// Dedicated threads for the long-running workers (device writers, compactors and the signer), and the
+    /// runtime's blocking pool for everything else.
     #[default]
     Threads,
-    /// Tasks of the runtime; what blocks is done at once where it is asked for. For media that never wait.
+    /// Tasks of the runtime. Blocking work runs inline in the caller, so this is only for storage that never
+    /// blocks.
     Tasks {
-        /// How long a group of records takes to become durable, by the runtime's clock. A crash in that time
-        /// loses what was not yet durable, or only the word of it.
+        /// How long a group of records takes to become durable, by the runtime's clock. A crash during that
+        /// time loses either the records or only their acknowledgement.
         flush: Duration,
     },
 }
 
 impl Workers {
-    /// Does `work` where it may block.
+    /// Runs `work` in a context where it may block.
     pub(crate) async fn blocking<T: Send + 'static>(
         self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -27,16 +29,18 @@ impl Workers {
         match self {
             Self::Threads => tokio::task::spawn_blocking(work)
                 .await
-                .map_err(|error| AgentError::Index(format!("a blocking task did not end: {error}"))),
+                .map_err(|error| AgentError::Index(format!("a blocking task did not complete: {error}"))),
             Self::Tasks { .. } => Ok(work()),
         }
     }
 
-    /// How long a group takes to become durable on media that do not wait by themselves.
-    pub(crate) fn flush(self) -> Option<Duration> {
+    /// Returns the simulated time that a group takes to become durable, or `None` for real disks.
+    pub(crate) fn simulated_flush_time(self) -> Option<Duration> {
         match self {
             Self::Threads => None,
-            Self::Tasks { flush } => Some(flush),
+            Self::Tasks {
+                flush: simulated_flush_time,
+            } => Some(simulated_flush_time),
         }
     }
 }

@@ -21,10 +21,10 @@ use support::{FakeMetad, Peers, Running, check_copy, config, copy, environment, 
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 use ullage_model::ids::{DeviceId, LeaseId, VendorId};
-use ullage_protocol::chunk::{ChunkPart, ChunkRefusal, HopReport};
+use ullage_protocol::chunk::{ChunkPart, ChunkRejection, HopReport};
 use ullage_vendor_agent::storage::device::Device;
 use ullage_vendor_agent::storage::device::memory::MemoryDevice;
-use ullage_vendor_agent::storage::local_fat::{IndexHome, MemoryIndex};
+use ullage_vendor_agent::storage::local_fat::{IndexBackend, MemoryIndex};
 use ullage_vendor_agent::{Environment, Workers};
 
 const FLUSH: Duration = Duration::from_millis(8);
@@ -58,7 +58,7 @@ impl Machine {
     fn environment(&self, peers: &Arc<Peers>) -> Environment {
         let devices = self.devices.iter().cloned();
         Environment {
-            index: IndexHome::InMemory(self.index.clone()),
+            index: IndexBackend::InMemory(self.index.clone()),
             devices: Some(
                 devices
                     .map(|device| ("ssd".to_owned(), device as Arc<dyn Device>))
@@ -137,7 +137,7 @@ fn a_sender_who_only_drips_is_given_up() {
             matches!(
                 reports[..],
                 [HopReport::Failed {
-                    refusal: ChunkRefusal::Cut,
+                    refusal: ChunkRejection::Cut,
                     ..
                 }]
             ),
@@ -200,7 +200,7 @@ fn a_copy_that_is_kept_and_erased_in_one_group_leaves_nothing() {
         put_ok(&running.agent, erased, 30_000, 1).await;
         metad.with(|state| state.named.insert(erased));
         metad.order_close(LeaseId(1));
-        running.agent.kick();
+        running.agent.trigger_heartbeat();
         // While the close becomes durable a chunk comes for both devices: they write it when the copy is judged.
         tokio::time::sleep(machine.flush / 2).await;
         let agent = Arc::clone(&running.agent);

@@ -2,7 +2,7 @@
 
 use crate::classes::{ClassRule, ListClasses, SetClass};
 use crate::fat::ListLocalCopies;
-use crate::route::{JsonRequest as _, Received, Request as _};
+use crate::route::{JsonRequest as _, ReceivedRequest, Request as _};
 use crate::status::GetStatus;
 use crate::vendors::ListVendors;
 use serde_json::{Value, json};
@@ -27,7 +27,7 @@ fn status_has_health_only_if_the_gateway_sent_a_summary() {
 }
 
 #[test]
-fn a_client_can_tell_whether_the_gateway_supports_owner_limits() {
+fn client_detects_whether_gateway_supports_owner_limits() {
     let classes = ListClasses::decode_response(br#"[{}, {"max_copies_per_owner": null}]"#).unwrap();
     assert_eq!(classes[0].max_copies_per_owner, None);
     assert_eq!(classes[1].max_copies_per_owner, Some(None));
@@ -53,7 +53,7 @@ fn request_bodies_omit_fields_that_are_not_set() {
 }
 
 #[test]
-fn the_gateway_decodes_the_parameters_that_a_client_encodes() {
+fn gateway_decodes_parameters_that_client_encodes() {
     let request = ListLocalCopies {
         vendor: VendorId(7),
         after: Some("ab".to_owned()),
@@ -64,7 +64,7 @@ fn the_gateway_decodes_the_parameters_that_a_client_encodes() {
         ("GET", "/v1/vendors/7/copies")
     );
     assert_eq!(encoded.query, [("after", "ab".to_owned())]);
-    let received = Received {
+    let received = ReceivedRequest {
         parameter: "7",
         query: &[("after", "ab")],
         body: &[],

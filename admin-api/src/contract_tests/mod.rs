@@ -12,19 +12,19 @@ pub(crate) use units::{Quantity, Share};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
-/// The route table is the rest of `docs/admin-api.md` after this line.
+/// The route table is the rest of `docs/reference/admin-api.md` after this line.
 const TABLE_MARKER: &str = "<!-- The table below is generated. -->\n";
 
 #[test]
 fn generated_files_are_current() {
     let document = openapi::document();
-    let page = std::fs::read_to_string(in_repository("docs/admin-api.md")).unwrap();
+    let page = std::fs::read_to_string(in_repository("docs/reference/admin-api.md")).unwrap();
     let (prose, _) = page.split_once(TABLE_MARKER).unwrap();
     for (file, expected) in [
         ("docs/openapi.json", format!("{document:#}\n")),
         ("console/src/api-types.ts", typescript::module(&document)),
         (
-            "docs/admin-api.md",
+            "docs/reference/admin-api.md",
             format!("{prose}{TABLE_MARKER}\n{}", route_table(&document)),
         ),
     ] {

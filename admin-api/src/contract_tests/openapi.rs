@@ -45,7 +45,7 @@ pub(super) fn document() -> Value {
         "info": {
             "title": "Ullage admin API",
             "version": "1",
-            "description": "Later releases may add routes, fields and values of states. See docs/admin-api.md.",
+            "description": "Later releases may add routes, fields and values of states. See docs/reference/admin-api.md.",
         },
         "security": [{"sigv4": []}],
         "paths": paths,
@@ -105,7 +105,11 @@ impl Operation<'_> {
     }
 
     pub(crate) fn path<T: PathParameter>(&mut self, name: &str) {
-        assert!(self.path.contains("{}"), "{} has no place for {name}", self.path);
+        assert!(
+            self.path.contains("{}"),
+            "the path {} has no placeholder for {name}",
+            self.path
+        );
         self.path = self.path.replace("{}", &format!("{{{name}}}"));
         let kind = T::JSON_TYPE;
         self.parameters

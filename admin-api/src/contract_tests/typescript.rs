@@ -6,7 +6,7 @@ use super::{operations, text};
 use serde_json::Value;
 
 const HEADER: &str = "\
-// Generated from the admin-api crate. Do not edit: see docs/admin-api.md.
+// Generated from the admin-api crate. Do not edit: see docs/reference/admin-api.md.
 
 /** A numeric ID. The console parses it as a string if a number cannot hold it exactly. */
 export type Id = number | string;

@@ -30,7 +30,7 @@ impl JsonSchema for Share {
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({
-            "description": "A share in a request: a number from 0 to 1, or a percentage such as `99.9%`.",
+            "description": "A fraction in a request: a number from 0 to 1, or a percentage such as `99.9%`.",
             "type": ["number", "string"],
             "minimum": 0,
             "maximum": 1,

@@ -1,4 +1,4 @@
-//! etcd: three processes on loopback with fsync, and clients of its v3 gRPC API on its leader.
+//! Runs three etcd processes on loopback with fsync enabled, and calls the v3 gRPC API on their leader.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -12,14 +12,12 @@ use ullage_integration::daemon::wrapped;
 use super::grpc::{Channel, Value, fields, put_bytes};
 use super::{COMMAND_BYTES, CONNECTIONS, KEYS, Service};
 
-/// Nodes.
 const NODES: usize = 3;
-/// How long it may take to elect a leader.
-const ELECTION: Duration = Duration::from_secs(30);
-/// Bytes of a key.
+/// How long to wait for a leader to be elected.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
 const KEY_BYTES: usize = 24;
 
-/// A running cluster with connections to its leader. Its processes end when it is dropped.
+/// A running cluster with connections to its leader. Dropping it kills the processes.
 pub struct Etcd {
     nodes: Vec<Child>,
     leader: Vec<Channel>,
@@ -27,28 +25,27 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    /// Starts three nodes with data below `directory`, each by `wrapper` if that is a program, and writes every key
-    /// once.
-    ///
-    /// # Errors
-    /// If they do not elect a leader in time.
+    /// Starts three nodes with their data under `directory`, and writes every key once. `wrapper` is an
+    /// optional command prefix for each node. Fails if no leader is elected in time.
     pub async fn start(program: &Path, directory: &Path, wrapper: &[String]) -> anyhow::Result<Self> {
         let ports = free_ports(2 * NODES)?;
         let url = |port: u16| format!("http://127.0.0.1:{port}");
-        let peers: Vec<String> = (0..NODES).map(|at| format!("n{at}={}", url(ports[at]))).collect();
+        let peers: Vec<String> = (0..NODES)
+            .map(|index| format!("n{index}={}", url(ports[index])))
+            .collect();
         let mut etcd = Self {
             nodes: Vec::new(),
             leader: Vec::new(),
             value: Bytes::from(vec![0x5a; COMMAND_BYTES - KEY_BYTES]),
         };
-        for at in 0..NODES {
-            let data = directory.join(format!("etcd-{at}"));
+        for index in 0..NODES {
+            let data = directory.join(format!("etcd-{index}"));
             if data.exists() {
-                std::fs::remove_dir_all(&data).context("remove old data")?;
+                std::fs::remove_dir_all(&data).context("cannot remove the old etcd data directory")?;
             }
-            let (peer, client) = (url(ports[at]), url(ports[NODES + at]));
+            let (peer, client) = (url(ports[index]), url(ports[NODES + index]));
             let node = wrapped(wrapper, program)
-                .args(["--name", &format!("n{at}"), "--data-dir"])
+                .args(["--name", &format!("n{index}"), "--data-dir"])
                 .arg(&data)
                 .args([
                     "--listen-peer-urls",
@@ -76,13 +73,13 @@ impl Etcd {
                     "--log-level",
                     "error",
                 ])
-                // Room for all that a run writes: nothing is compacted meanwhile.
+                // Enough space for everything that a run writes, because nothing is compacted during the run.
                 .args(["--quota-backend-bytes", "8589934592"])
                 .stdin(Stdio::null())
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
                 .spawn()
-                .with_context(|| format!("start {}", program.display()))?;
+                .with_context(|| format!("cannot start {}", program.display()))?;
             etcd.nodes.push(node);
         }
         let address = etcd.wait_for_leader(&ports[NODES..]).await?;
@@ -93,37 +90,40 @@ impl Etcd {
         Ok(etcd)
     }
 
-    /// The address of the node that leads.
+    /// Returns the leader's address.
     async fn wait_for_leader(&mut self, ports: &[u16]) -> anyhow::Result<String> {
-        let until = Instant::now() + ELECTION;
+        let deadline = Instant::now() + ELECTION_TIMEOUT;
         loop {
             for port in ports {
                 let address = format!("127.0.0.1:{port}");
-                if leads(&address).await.unwrap_or(false) {
+                if is_leader(&address).await.unwrap_or(false) {
                     return Ok(address);
                 }
             }
             for node in &mut self.nodes {
-                if let Some(status) = node.try_wait().context("look at etcd")? {
-                    bail!("etcd ended: {status}");
+                if let Some(status) = node.try_wait().context("cannot check whether etcd is running")? {
+                    bail!("etcd exited: {status}");
                 }
             }
-            ensure!(Instant::now() < until, "etcd elected no leader");
+            ensure!(
+                Instant::now() < deadline,
+                "timed out waiting for etcd to elect a leader"
+            );
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
 
-    /// So that every read finds something.
+    /// Ensures that every read finds a value.
     async fn write_all_keys(&self) -> anyhow::Result<()> {
-        const LANES: u64 = 512;
-        let lane = |first: u64| async move {
-            for key in (first..KEYS).step_by(usize::try_from(LANES).unwrap_or(1)) {
+        const WRITERS: u64 = 512;
+        let writer = |first: u64| async move {
+            for key in (first..KEYS).step_by(usize::try_from(WRITERS).unwrap_or(1)) {
                 let client = usize::try_from(first).unwrap_or(0);
                 self.commit(client, key).await?;
             }
             anyhow::Ok(())
         };
-        futures::future::try_join_all((0..LANES).map(lane)).await?;
+        futures::future::try_join_all((0..WRITERS).map(writer)).await?;
         Ok(())
     }
 
@@ -150,17 +150,17 @@ impl Service for Etcd {
         Ok(())
     }
 
-    /// `RangeRequest { key = 1 }`, linearizable unless it says otherwise; `RangeResponse { kvs = 2 }`.
+    /// `RangeRequest { key = 1 }`, which is linearizable by default; `RangeResponse { kvs = 2 }`.
     async fn read(&self, client: usize, number: u64) -> anyhow::Result<()> {
         let mut range = BytesMut::new();
         put_bytes(&mut range, 1, &key(number));
-        let answer = self
+        let response = self
             .channel(client)
             .call("/etcdserverpb.KV/Range", &range)
             .await?;
         ensure!(
-            fields(answer)?.iter().any(|(field, _)| *field == 2),
-            "key {number} is not there"
+            fields(response)?.iter().any(|(field, _)| *field == 2),
+            "key {number} not found"
         );
         Ok(())
     }
@@ -169,7 +169,7 @@ impl Service for Etcd {
 impl Drop for Etcd {
     fn drop(&mut self) {
         for node in &mut self.nodes {
-            // It may have ended already; either way it is gone after the wait.
+            // The process may have exited already. Either way, it is gone after the wait.
             let _ = node.kill();
             let _ = node.wait();
         }
@@ -180,12 +180,13 @@ fn key(number: u64) -> Vec<u8> {
     format!("{number:0KEY_BYTES$}").into_bytes()
 }
 
-/// `StatusResponse { header = 1 { member_id = 2 }, leader = 4 }`: whether the node there leads.
-async fn leads(address: &str) -> anyhow::Result<bool> {
+/// Returns whether the node at `address` is the leader, using `StatusResponse { header = 1 { member_id = 2 },
+/// leader = 4 }`.
+async fn is_leader(address: &str) -> anyhow::Result<bool> {
     let channel = Channel::connect(address).await?;
-    let answer = channel.call("/etcdserverpb.Maintenance/Status", &[]).await?;
-    let answer = fields(answer)?;
-    let header = answer.iter().find_map(|(field, value)| match value {
+    let response = channel.call("/etcdserverpb.Maintenance/Status", &[]).await?;
+    let response = fields(response)?;
+    let header = response.iter().find_map(|(field, value)| match value {
         Value::Bytes(header) if *field == 1 => Some(header.clone()),
         _ => None,
     });
@@ -195,20 +196,25 @@ async fn leads(address: &str) -> anyhow::Result<bool> {
             _ => None,
         })
     };
-    let member = number(&fields(header.context("no header")?)?, 2);
-    Ok(member.is_some() && member == number(&answer, 4))
+    let member = number(
+        &fields(header.context("etcd's status response has no header")?)?,
+        2,
+    );
+    Ok(member.is_some() && member == number(&response, 4))
 }
 
-/// Ports that nobody listens at.
-///
-/// # Errors
-/// If the system has none.
+/// Returns `count` loopback ports that are currently unused.
 pub fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
     let listeners: Result<Vec<TcpListener>, _> =
         (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
-    let listeners = listeners.context("find free ports")?;
+    let listeners = listeners.context("cannot find free ports")?;
     listeners
         .iter()
-        .map(|listener| Ok(listener.local_addr().context("which port")?.port()))
+        .map(|listener| {
+            Ok(listener
+                .local_addr()
+                .context("cannot get the listener's port")?
+                .port())
+        })
         .collect()
 }

@@ -1,5 +1,6 @@
-//! Ullage's metadata service: three processes of the real binary on loopback, and two gateways' clients of it, the
-//! very ones that gateways use, shared by all who write and read. A commit stores a small object in the FAT itself, a read asks for one with its bytes.
+//! Runs Ullage's metadata service as three processes of the real binary on loopback. All writers and readers
+//! share two instances of the client that gateways use. A commit stores a small object inline in the FAT, and
+//! a read fetches one with its data.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -20,16 +21,16 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::codec;
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::{BlobId, BucketId, KekId, SessionId};
-use ullage_model::namespace::lookup::{ByteRange, Found, PageSize};
+use ullage_model::namespace::lookup::{ByteRange, ObjectLookup, PageSize};
 use ullage_model::namespace::request::{Actor, Body, BucketRef, Conditions, FinalizeObject};
 use ullage_model::namespace::rows::{Metadata, ROOT_USER, WrappedKey};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 use ullage_model::units::stored_bytes;
 use ullage_protocol::metad::{
     MetadError, OpenSessionRequest, RenewSessionReply, RenewSessionRequest, SubmitRequest,
 };
-use ullage_transport::authority::{Authority, ClusterSecret};
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 use ullage_transport::client::{Client, ClientLimits};
 use ullage_transport::credentials::Credentials;
 use ullage_transport::identity::Identity;
@@ -37,38 +38,37 @@ use ullage_transport::network::TokioNetwork;
 
 use super::{COMMAND_BYTES, KEYS, Service};
 
-/// Gateways that the clients share, each with its session.
+/// The number of simulated gateways that the clients share. Each has its own session.
 const SESSIONS: usize = 2;
-/// How often each of them shows a sign of life, which forgets the outcomes of finished sequences.
-const RENEWAL: Duration = Duration::from_millis(100);
-/// How long a command may be tried again that was surely not decided, as sessions of gateways do.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// The pause before it is.
-const PAUSE: Duration = Duration::from_millis(20);
+/// How often each session is renewed. A renewal also discards the stored outcomes of finished sequences.
+const RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long to retry a command that was definitely not applied, as gateway sessions do.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 const ROOT: Actor = Actor {
     user: ROOT_USER,
     settings_version: 0,
 };
 
-/// A running group and a gateway's way to it.
+/// A running Raft group, with gateway sessions connected to it.
 pub struct Metad {
     cluster: Cluster,
     sessions: Vec<Arc<Session>>,
     bucket: BucketRef,
     plaintext_bytes: u64,
     keys: u64,
-    // Ends the renewals when this is dropped.
+    // Dropping this stops the session renewals.
     _renewals: JoinSet<()>,
 }
 
-/// A session and the sequences it has under way.
+/// A session and its in-flight sequences.
 struct Session {
     service: Arc<NetworkMetad>,
     session: SessionId,
     next: AtomicU64,
     blobs: AtomicU64,
     observed: AtomicU64,
-    /// Everything below is finished, and these are.
+    /// A watermark below which all sequences have finished, and the finished sequences above it.
     finished: Mutex<(u64, BTreeSet<u64>)>,
 }
 
@@ -89,25 +89,21 @@ impl Session {
 }
 
 impl Metad {
-    /// Starts three nodes with data below `directory`, each by `wrapper` if that is a program, and stores every key once.
-    ///
-    /// # Errors
-    /// If they do not come up in time.
+    /// Starts three nodes with their data under `directory`, and stores every key once. `wrapper` is an
+    /// optional command prefix for each node. Fails if the nodes are not ready in time.
     pub async fn start(directory: &Path, wrapper: &[String]) -> anyhow::Result<Self> {
         Self::start_with(directory, wrapper, String::new(), KEYS).await
     }
 
-    /// As [`Metad::start`], with further `settings` at the top of each node's, and so many keys.
-    ///
-    /// # Errors
-    /// As [`Metad::start`].
+    /// Like [`Metad::start`], but prepends `settings` to each node's configuration and stores `keys` keys.
     pub async fn start_with(
         directory: &Path,
         wrapper: &[String],
         settings: String,
         keys: u64,
     ) -> anyhow::Result<Self> {
-        // What is compared must lie on one disk. An error means that the directory was set before.
+        // Both systems must store their data on the same disk. An error only means that the directory was
+        // already set.
         let _ = tempfile::env::override_temp_dir(directory);
         let mut cluster = Cluster::prepare(Plan {
             metads: 3,
@@ -138,9 +134,9 @@ impl Metad {
             metad.open_session(number).await?;
         }
         metad.bucket = metad.create_bucket().await?;
-        metad.fit_command();
-        // So that every read finds something.
-        metad.store_some_keys(keys).await?;
+        metad.fit_command_size();
+        // Ensure that every read finds an object.
+        metad.store_keys(keys).await?;
         Ok(metad)
     }
 
@@ -151,7 +147,10 @@ impl Metad {
             kek_value: Bytes::from_static(b"the benchmark's"),
         };
         let service = Arc::new(service(&self.cluster)?);
-        let opened = service.open_session(request).await.context("open a session")?;
+        let opened = service
+            .open_session(request)
+            .await
+            .context("cannot open a session")?;
         let session = Arc::new(Session {
             service,
             session: opened.session,
@@ -162,7 +161,7 @@ impl Metad {
         });
         self.sessions.push(Arc::clone(&session));
         self._renewals.spawn(async move {
-            let mut ticks = tokio::time::interval(RENEWAL);
+            let mut ticks = tokio::time::interval(RENEWAL_INTERVAL);
             loop {
                 ticks.tick().await;
                 let request = RenewSessionRequest {
@@ -170,7 +169,7 @@ impl Metad {
                     acknowledged_below: session.finished_below(),
                     observed_index: session.observed.load(Ordering::Relaxed),
                 };
-                // One that fails is followed by the next; sessions that end make commits fail.
+                // A failed renewal is retried on the next tick. If the session expires, commits fail.
                 let _: Result<RenewSessionReply, _> = session.service.renew_session(request).await;
             }
         });
@@ -187,7 +186,7 @@ impl Metad {
         };
         let bucket = match self.submit(0, create).await? {
             Reply::Bucket(bucket) => bucket,
-            reply => bail!("no bucket was made: {reply:?}"),
+            reply => bail!("unexpected reply to CreateBucket: {reply:?}"),
         };
         let query = Query::Bucket("bench".to_owned());
         let reply = self
@@ -195,9 +194,9 @@ impl Metad {
             .service
             .query(query)
             .await
-            .context("look for the bucket")?;
-        let Answer::Bucket(Some(found)) = reply.answer else {
-            bail!("the bucket is not there")
+            .context("cannot look up the bucket")?;
+        let QueryResponse::Bucket(Some(found)) = reply.answer else {
+            bail!("bucket not found after it was created")
         };
         Ok(BucketRef {
             bucket,
@@ -205,32 +204,28 @@ impl Metad {
         })
     }
 
-    /// Chooses the size of the objects so that the whole command has as many bytes as etcd's key and value.
-    fn fit_command(&mut self) {
+    /// Chooses the object size so that the whole command is as large as etcd's key and value.
+    fn fit_command_size(&mut self) {
         let bytes = |metad: &Self| codec::encode(&metad.request(0, 0, 0)).len();
         while bytes(self) < COMMAND_BYTES {
             self.plaintext_bytes += 1;
         }
     }
 
-    /// The nodes.
     pub fn nodes(&mut self) -> &mut Cluster {
         &mut self.cluster
     }
 
-    /// Stores so many keys, at most all, by many clients.
-    ///
-    /// # Errors
-    /// If a commit fails.
-    pub async fn store_some_keys(&self, count: u64) -> anyhow::Result<()> {
-        const LANES: u64 = 512;
-        let lane = |first: u64| async move {
-            for key in (first..count.min(self.keys)).step_by(usize::try_from(LANES).unwrap_or(1)) {
+    /// Stores `count` keys, up to the total number of keys, using many concurrent clients.
+    pub async fn store_keys(&self, count: u64) -> anyhow::Result<()> {
+        const WRITERS: u64 = 512;
+        let writer = |first: u64| async move {
+            for key in (first..count.min(self.keys)).step_by(usize::try_from(WRITERS).unwrap_or(1)) {
                 self.commit(usize::try_from(first).unwrap_or(0), key).await?;
             }
             anyhow::Ok(())
         };
-        futures::future::try_join_all((0..LANES).map(lane)).await?;
+        futures::future::try_join_all((0..WRITERS).map(writer)).await?;
         Ok(())
     }
 
@@ -278,7 +273,7 @@ impl Metad {
     async fn submit(&self, client: usize, command: SessionCommand) -> anyhow::Result<Reply> {
         let session = self.session(client);
         let sequence = session.next.fetch_add(1, Ordering::Relaxed);
-        let began = Instant::now();
+        let started = Instant::now();
         let reply = loop {
             let request = SubmitRequest {
                 session: session.session,
@@ -286,14 +281,14 @@ impl Metad {
                 command: command.clone(),
             };
             match session.service.submit(request).await {
-                Err(MetadError::Unavailable(_)) if began.elapsed() < PATIENCE => {
-                    tokio::time::sleep(PAUSE).await
+                Err(MetadError::Unavailable(_)) if started.elapsed() < RETRY_TIMEOUT => {
+                    tokio::time::sleep(RETRY_DELAY).await
                 }
-                answer => break answer,
+                result => break result,
             }
         };
         session.finish(sequence);
-        let reply = reply.context("submit a command")?;
+        let reply = reply.context("cannot submit a command")?;
         session.observed.fetch_max(reply.index, Ordering::Relaxed);
         Ok(reply.reply)
     }
@@ -312,7 +307,7 @@ impl Service for Metad {
     async fn commit(&self, client: usize, number: u64) -> anyhow::Result<()> {
         match self.submit(client, self.finalize(client, number)).await? {
             Reply::Stored { .. } => Ok(()),
-            reply => bail!("a commit was answered {reply:?}"),
+            reply => bail!("unexpected reply to a commit: {reply:?}"),
         }
     }
 
@@ -330,11 +325,15 @@ impl Service for Metad {
             )),
         };
         let session = self.session(client);
-        let reply = session.service.query(query).await.context("ask for an object")?;
+        let reply = session
+            .service
+            .query(query)
+            .await
+            .context("cannot query an object")?;
         session.observed.fetch_max(reply.index, Ordering::Relaxed);
         match reply.answer {
-            Answer::Object(Found::Object(object)) if object.spans.len() == 1 => Ok(()),
-            answer => bail!("key {number} was answered {answer:?}"),
+            QueryResponse::Object(ObjectLookup::Object(object)) if object.spans.len() == 1 => Ok(()),
+            response => bail!("unexpected response for key {number}: {response:?}"),
         }
     }
 }
@@ -343,12 +342,12 @@ fn key(number: u64) -> String {
     format!("{number:024}")
 }
 
-/// The service as a gateway reaches it: it holds the cluster secret and issues for itself.
+/// Returns a client that connects as a gateway does: it issues its own certificate from the cluster secret.
 fn service(cluster: &Cluster) -> anyhow::Result<NetworkMetad> {
     let secret = ClusterSecret::read(&cluster.cluster_secret())?;
-    let authority = Authority::derive(&secret)?;
+    let ca = CertificateAuthority::derive(&secret)?;
     let identity = Identity::Gateway(rand::random());
-    let credentials = Credentials::issued_by(&authority, identity, SystemTime::now())?;
+    let credentials = Credentials::issued_by(&ca, identity, SystemTime::now())?;
     let client = Client::new(Arc::new(TokioNetwork), credentials, ClientLimits::default());
     let addresses = cluster.metads.iter().map(|node| node.address.to_string());
     Ok(NetworkMetad::new(

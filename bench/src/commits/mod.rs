@@ -1,8 +1,10 @@
-//! Commits and linearizable reads of a metadata service of three nodes, beside a three-node etcd on the same
-//! machine in the same minutes: who of the two begins a round alternates, and round by round ratios are
-//! printed. Both write keys and values of 300 bytes in all, and both sync their logs. Ullage is asked as one gateway
-//! asks it, whose calls share what is under way; etcd by unary calls over several HTTP/2 connections to its leader,
-//! as its own clients do.
+//! Compares commits and linearizable reads on a three-node metadata service with a three-node etcd cluster on
+//! the same machine. The two run in interleaved rounds and take turns going first, and ratios are computed
+//! per round.
+//!
+//! Both write 300 bytes of key and value per commit, and both fsync their logs. Ullage is called the way a
+//! gateway calls it, so concurrent calls share requests. etcd is called the way its own clients call it: with
+//! unary calls over several HTTP/2 connections to its leader.
 
 pub mod etcd;
 pub mod grpc;
@@ -19,51 +21,45 @@ use serde::Serialize;
 use ullage_integration::latencies::Latencies;
 use ullage_integration::process::{processor_time, processor_times};
 
-use crate::disk::{self, DiskBound};
-use crate::report::{show_rate, show_time};
+use crate::disk::{self, DiskBaseline};
+use crate::report::{format_rate, format_time};
 use crate::stats::{Counts, Summary, median};
 
-/// Bytes of a key and its value together, or of a whole command.
+/// The combined size of an etcd key and value, and the size of a whole Ullage command.
 pub const COMMAND_BYTES: usize = 300;
 /// Connections to etcd's leader, shared by all clients.
 pub const CONNECTIONS: usize = 8;
-/// Distinct keys that are written and read.
+/// The number of distinct keys that are written and read.
 pub const KEYS: u64 = 100_000;
-/// Part of a run that is not counted.
+/// The initial part of a run, which is not measured.
 const WARM_UP: Duration = Duration::from_millis(500);
-/// Failures of a client after which it gives up.
-const FAILURES: u64 = 100;
+/// A client stops after this many failures.
+const MAX_FAILURES: u64 = 100;
 
 /// A replicated store under load.
 pub trait Service: Send + Sync + 'static {
-    /// Its name.
     fn label(&self) -> &'static str;
-    /// Its processes.
     fn pids(&self) -> Vec<u32>;
     /// Commits one command.
     fn commit(&self, client: usize, number: u64) -> impl Future<Output = anyhow::Result<()>> + Send;
-    /// Reads one key, linearizably.
+    /// Performs a linearizable read of one key.
     fn read(&self, client: usize, number: u64) -> impl Future<Output = anyhow::Result<()>> + Send;
 }
 
-/// What is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Operation {
-    /// [`Service::commit`].
     Commit,
-    /// [`Service::read`].
     Read,
 }
 
-/// A row of the table.
+/// A row of the results table.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Row {
-    /// What is done.
     pub operation: Operation,
-    /// By how many at once, each with one request under way.
+    /// Concurrent clients, each with one request in flight.
     pub clients: usize,
-    /// The goal: times etcd's rate.
+    /// The target rate, as a multiple of etcd's.
     pub goal: f64,
 }
 
@@ -84,9 +80,10 @@ pub fn rows() -> Vec<Row> {
     ]
 }
 
-/// The only row when every sync is made slower: one with enough clients that others commit meanwhile.
+/// The only row that runs when fsync is delayed. It has enough clients that some commit while others wait for
+/// an fsync.
 #[must_use]
-pub fn slow_rows() -> Vec<Row> {
+pub fn slow_sync_rows() -> Vec<Row> {
     vec![Row {
         operation: Operation::Commit,
         clients: 64,
@@ -94,9 +91,9 @@ pub fn slow_rows() -> Vec<Row> {
     }]
 }
 
-/// A program before that of each node which makes each of its syncs take `delay` longer: strace, told to look at
-/// syncs alone, so that everything else goes on at its own pace.
-fn slowed(delay: Duration) -> Vec<String> {
+/// Returns a command prefix that delays each fsync of a node by `delay`. strace intercepts only the sync
+/// calls, so everything else runs at full speed.
+fn slow_sync_wrapper(delay: Duration) -> Vec<String> {
     let inject = format!("inject=fsync,fdatasync:delay_exit={}", delay.as_micros());
     let arguments = ["strace", "-D", "-f", "-qq", "--seccomp-bpf", "-o", "/dev/null"];
     let syscalls = ["-e", "trace=fsync,fdatasync", "-e", &inject];
@@ -107,57 +104,47 @@ fn slowed(delay: Duration) -> Vec<String> {
         .collect()
 }
 
-/// How to measure.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Where both keep their data: a directory on the disk that matters.
+    /// The data directory for both services. It must be on the disk under test.
     pub directory: PathBuf,
-    /// The etcd binary; `None`: Ullage's metadata service alone.
+    /// The etcd binary. If `None`, only Ullage's metadata service is measured.
     pub etcd: Option<PathBuf>,
-    /// Whether Ullage's metadata service is measured.
     pub ullage: bool,
-    /// Length of each counted run.
+    /// The duration of each run, excluding the warm-up.
     pub time: Duration,
-    /// Rounds of each row.
+    /// Rounds per row.
     pub rounds: u32,
-    /// Only rows with these numbers of clients; all if empty.
+    /// Selects the rows with these client counts, or all rows if empty.
     pub clients: Vec<usize>,
-    /// What each sync of a node takes longer, both of etcd's and Ullage's; then there is one row.
+    /// A delay added to every fsync on both etcd and Ullage nodes. If set, only one row runs.
     pub slow_sync: Option<Duration>,
 }
 
-/// The rounds of one row.
+/// The results of all rounds of one row.
 #[derive(Clone, Debug, Serialize)]
-pub struct Measured {
-    /// The row.
+pub struct RowResults {
     pub row: Row,
-    /// Rounds of Ullage's metadata service; none if it was not there.
+    /// Empty if Ullage was not measured.
     pub ullage: Vec<Summary>,
-    /// Rounds of etcd.
     pub etcd: Vec<Summary>,
-    /// Rate by rate, round by round.
+    /// Ullage's rate divided by etcd's, for each round.
     pub ratios: Vec<f64>,
 }
 
-/// Everything measured.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// The machine's disk.
-    pub disk: Vec<DiskBound>,
-    /// What each sync of each node took longer than the disk.
+    pub disk: Vec<DiskBaseline>,
+    /// The delay that was added to every fsync on every node.
     pub slow_sync: Option<Duration>,
-    /// The rows.
-    pub rows: Vec<Measured>,
+    pub rows: Vec<RowResults>,
 }
 
-/// Measures the rows.
-///
-/// # Errors
-/// If a service does not come up, or operations fail.
+/// Runs the selected rows. Fails if a service does not start or an operation fails.
 pub async fn measure(options: &Options) -> anyhow::Result<Report> {
-    std::fs::create_dir_all(&options.directory).context("make the directory")?;
+    std::fs::create_dir_all(&options.directory).context("cannot create the data directory")?;
     let disk = disk::measure(&options.directory, &[300, 4 << 10], Duration::from_secs(1))?;
-    let wrapper = options.slow_sync.map(slowed).unwrap_or_default();
+    let wrapper = options.slow_sync.map(slow_sync_wrapper).unwrap_or_default();
     let etcd = match &options.etcd {
         Some(program) => {
             let etcd = etcd::Etcd::start(program, &options.directory, &wrapper).await?;
@@ -170,12 +157,12 @@ pub async fn measure(options: &Options) -> anyhow::Result<Report> {
         false => None,
     };
     let mut measured = Vec::new();
-    let rows = options.slow_sync.map_or_else(rows, |_| slow_rows());
+    let rows = options.slow_sync.map_or_else(rows, |_| slow_sync_rows());
     for row in rows {
         if !options.clients.is_empty() && !options.clients.contains(&row.clients) {
             continue;
         }
-        let mut result = Measured {
+        let mut result = RowResults {
             row,
             ullage: Vec::new(),
             etcd: Vec::new(),
@@ -196,8 +183,9 @@ pub async fn measure(options: &Options) -> anyhow::Result<Report> {
     })
 }
 
-impl Measured {
-    /// One after the other, so that neither takes the processor from the other; who begins alternates.
+impl RowResults {
+    /// Runs the two services one after the other, so that they do not compete for CPU. They take turns going
+    /// first.
     async fn round(
         &mut self,
         round: u32,
@@ -228,7 +216,6 @@ impl Measured {
     }
 }
 
-/// One run of a row.
 async fn run<S: Service>(service: &Arc<S>, row: Row, time: Duration) -> anyhow::Result<Summary> {
     let begin = Instant::now() + WARM_UP;
     let end = begin + time;
@@ -244,13 +231,13 @@ async fn run<S: Service>(service: &Arc<S>, row: Row, time: Duration) -> anyhow::
     let server = processor_times(&service.pids())?.saturating_sub(server_before);
     let client = processor_time(std::process::id())?.saturating_sub(client_before);
     let mut counts = Counts::default();
-    while let Some(counted) = clients.join_next().await {
-        counts.merge(counted.context("a client ended")?);
+    while let Some(client_counts) = clients.join_next().await {
+        counts.merge(client_counts.context("a client task failed")?);
     }
     let summary = Summary::new(service.label(), &counts, time, Some(server), client);
     ensure!(
         summary.errors == 0,
-        "{} of {} operations failed at {}: {}",
+        "{} of {} operations failed on {}: {}",
         summary.errors,
         summary.operations,
         summary.target,
@@ -259,7 +246,7 @@ async fn run<S: Service>(service: &Arc<S>, row: Row, time: Duration) -> anyhow::
     Ok(summary)
 }
 
-/// One client: an operation after the other, those counted that end within the time.
+/// Runs one client's operations back to back, and counts those that complete between `begin` and `end`.
 async fn work<S: Service>(
     service: &S,
     client: usize,
@@ -271,18 +258,18 @@ async fn work<S: Service>(
         latencies: Latencies::default(),
         ..Counts::default()
     };
-    // Keys far apart for each client, and other ones in each step.
+    // Spread the clients' keys far apart, and use a different key for each operation.
     let mut number = (client as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    while counts.errors < FAILURES {
+    while counts.errors < MAX_FAILURES {
         number = number.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         let key = (number >> 33) % KEYS;
         let started = Instant::now();
-        let done = match operation {
+        let result = match operation {
             Operation::Commit => service.commit(client, key).await,
             Operation::Read => service.read(client, key).await,
         };
         let now = Instant::now();
-        match done {
+        match result {
             Ok(()) if now < begin => {}
             Ok(()) if now <= end => {
                 counts.operations += 1;
@@ -302,20 +289,20 @@ async fn work<S: Service>(
 }
 
 impl Report {
-    /// As Markdown: medians over the rounds.
+    /// Formats the medians over all rounds as a Markdown table.
     #[must_use]
     pub fn table(&self) -> String {
         let mut text = String::from("Disk, one thread, append and fdatasync:");
-        for bound in &self.disk {
+        for baseline in &self.disk {
             text.push_str(&format!(
                 " {} bytes p50 {}, {};",
-                bound.write_bytes,
-                show_time(bound.p50_seconds),
-                show_rate(bound.writes_per_second, false)
+                baseline.write_bytes,
+                format_time(baseline.p50_seconds),
+                format_rate(baseline.writes_per_second, false)
             ));
         }
         if let Some(delay) = self.slow_sync {
-            text.push_str(&format!(" in the nodes each sync takes {delay:?} longer;"));
+            text.push_str(&format!(" every fsync on the nodes is delayed by {delay:?};"));
         }
         text.push_str("\n\n| clients | ullage | p50 | p99 | CPU | etcd | p50 | p99 | CPU | ratio | goal |\n");
         text.push_str("|---|---|---|---|---|---|---|---|---|---|---|\n");
@@ -346,9 +333,9 @@ fn cells(rounds: &[Summary]) -> String {
     let middle = |of: fn(&Summary) -> f64| median(&rounds.iter().map(of).collect::<Vec<_>>());
     format!(
         " {} | {} | {} | {} |",
-        show_rate(middle(|it| it.operations_per_second), false),
-        show_time(middle(|it| it.p50_seconds)),
-        show_time(middle(|it| it.p99_seconds)),
-        show_time(middle(|it| it.server_seconds_per_operation.unwrap_or_default())),
+        format_rate(middle(|it| it.operations_per_second), false),
+        format_time(middle(|it| it.p50_seconds)),
+        format_time(middle(|it| it.p99_seconds)),
+        format_time(middle(|it| it.server_seconds_per_operation.unwrap_or_default())),
     )
 }

@@ -1,4 +1,4 @@
-//! A snapshot of a large state: what it costs to make one, and to give it to a node that has nothing.
+//! Measures the cost of building a snapshot of a large state, and of transferring it to an empty node.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -12,74 +12,74 @@ use ullage_integration::process::anonymous_bytes;
 
 use super::metad::Metad;
 
-/// Bytes of log that the nodes keep, so that a new one must be given a snapshot.
-const KEEP_BYTES: u64 = 16 << 20;
-/// Bytes of log behind which the nodes make snapshots.
-const EVERY_BYTES: u64 = 64 << 20;
-/// How often memory is looked at.
-const LOOK: Duration = Duration::from_millis(5);
-/// How long a snapshot may be waited for after enough was written.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The amount of log that the nodes retain. It is small enough that a new node needs a snapshot.
+const KEEP_LOG_BYTES: u64 = 16 << 20;
+/// The nodes build a snapshot after this many bytes of log.
+const SNAPSHOT_AFTER_BYTES: u64 = 64 << 20;
+const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// How long to wait for a snapshot after enough log has been written.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What was measured.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// Objects of 300 bytes in the state.
+    /// The number of 300-byte objects in the state.
     pub keys: u64,
-    /// Bytes of the snapshot that the new node was given.
+    /// The size of the snapshot that the new node received.
     pub bytes: f64,
-    /// Seconds that each node took to make its last snapshot while commits went on.
+    /// The time that each node took to build its last snapshot while commits continued.
     pub made_seconds: Vec<f64>,
-    /// Seconds from the leader's offer until the new node had installed it.
+    /// The time from the leader's offer of the snapshot until the new node had installed it.
     pub given_seconds: f64,
-    /// Seconds from the start of the new node's process until it served.
+    /// The time from starting the new node's process until it was ready.
     pub ready_seconds: f64,
-    /// Anonymous memory of each old node before the new one was started.
+    /// Anonymous memory of each existing node before the new one was started.
     pub memory_before: Vec<u64>,
-    /// The most that each had until the new one served.
+    /// Peak anonymous memory of each existing node until the new one was ready.
     pub memory_most: Vec<u64>,
-    /// The most that the new node had until it served.
+    /// Peak anonymous memory of the new node until it was ready.
     pub memory_new: u64,
 }
 
-/// Fills three nodes with `keys` objects below `directory`, waits for a snapshot of all, and starts a fourth node.
-///
-/// # Errors
-/// If a node does not come up, a commit fails, or no snapshot comes.
+/// Stores `keys` objects on three nodes under `directory`, waits for a snapshot that contains them all, and
+/// starts a fourth node. Fails if a node does not start, a commit fails, or no snapshot is built.
 pub async fn measure(directory: &Path, keys: u64) -> anyhow::Result<Report> {
-    std::fs::create_dir_all(directory).context("make the directory")?;
-    let settings = format!("raft.keep_log_bytes = {KEEP_BYTES}\nraft.snapshot_after_bytes = {EVERY_BYTES}\n");
-    eprintln!("{keys} keys …");
+    std::fs::create_dir_all(directory).context("cannot create the data directory")?;
+    let settings = format!(
+        "raft.keep_log_bytes = {KEEP_LOG_BYTES}\nraft.snapshot_after_bytes = {SNAPSHOT_AFTER_BYTES}\n"
+    );
+    eprintln!("storing {keys} keys …");
     let mut metad = Metad::start_with(directory, &[], settings, keys).await?;
-    let before = built(metad.nodes()).await?;
-    eprintln!("a snapshot of all of them …");
-    let made_seconds = make(&mut metad, &before).await?;
-    eprintln!("a new node …");
-    give(metad.nodes(), keys, made_seconds).await
+    let before = snapshot_totals(metad.nodes()).await?;
+    eprintln!("waiting for a snapshot of all keys …");
+    let made_seconds = build_snapshots(&mut metad, &before).await?;
+    eprintln!("starting a new node …");
+    transfer_to_new_node(metad.nodes(), keys, made_seconds).await
 }
 
-/// How many snapshots each node has built, and the seconds of all of them.
-async fn built(cluster: &Cluster) -> anyhow::Result<Vec<(f64, f64)>> {
+/// Returns, for each node, the number of snapshots built and their total build time in seconds.
+async fn snapshot_totals(cluster: &Cluster) -> anyhow::Result<Vec<(f64, f64)>> {
     let mut all = Vec::new();
     for node in &cluster.metads {
         all.push((
-            figure(node, "ullage_metad_raft_snapshot_seconds_count").await?,
-            figure(node, "ullage_metad_raft_snapshot_seconds_sum").await?,
+            read_metric(node, "ullage_metad_raft_snapshot_seconds_count").await?,
+            read_metric(node, "ullage_metad_raft_snapshot_seconds_sum").await?,
         ));
     }
     Ok(all)
 }
 
-async fn figure(node: &Node, metric: &str) -> anyhow::Result<f64> {
+async fn read_metric(node: &Node, metric: &str) -> anyhow::Result<f64> {
     let page = node.daemon.metrics().await?;
-    metrics::sum(&page, metric, "").with_context(|| format!("{} does not tell {metric}", node.name))
+    metrics::sum(&page, metric, "")
+        .with_context(|| format!("{} does not export the metric {metric}", node.name))
 }
 
-/// Writes until every node has built a snapshot more than `before`; answers the mean seconds of those of each.
-async fn make(metad: &mut Metad, before: &[(f64, f64)]) -> anyhow::Result<Vec<f64>> {
-    let began = Instant::now();
+/// Writes until every node has built at least one more snapshot than in `before`. Returns each node's mean
+/// build time for the new snapshots, in seconds.
+async fn build_snapshots(metad: &mut Metad, before: &[(f64, f64)]) -> anyhow::Result<Vec<f64>> {
+    let started = Instant::now();
     loop {
-        let now = built(metad.nodes()).await?;
+        let now = snapshot_totals(metad.nodes()).await?;
         let new = || {
             before
                 .iter()
@@ -90,16 +90,20 @@ async fn make(metad: &mut Metad, before: &[(f64, f64)]) -> anyhow::Result<Vec<f6
             return Ok(new().map(|(count, seconds)| seconds / count).collect());
         }
         ensure!(
-            began.elapsed() < ready_deadline() + PATIENCE,
-            "no snapshots come: {now:?}"
+            started.elapsed() < ready_deadline() + SNAPSHOT_TIMEOUT,
+            "timed out waiting for snapshots: {now:?}"
         );
-        // 64 MiB of log are some 130,000 commits.
-        metad.store_some_keys(50_000).await?;
+        // 64 MiB of log is about 130,000 commits.
+        metad.store_keys(50_000).await?;
     }
 }
 
-/// Starts a node that has nothing, and looks at everybody's memory until it serves.
-async fn give(cluster: &mut Cluster, keys: u64, made_seconds: Vec<f64>) -> anyhow::Result<Report> {
+/// Starts an empty node, and samples the memory of all nodes until it is ready.
+async fn transfer_to_new_node(
+    cluster: &mut Cluster,
+    keys: u64,
+    made_seconds: Vec<f64>,
+) -> anyhow::Result<Report> {
     let memory = |nodes: &[Node]| -> anyhow::Result<Vec<u64>> {
         nodes
             .iter()
@@ -108,12 +112,12 @@ async fn give(cluster: &mut Cluster, keys: u64, made_seconds: Vec<f64>) -> anyho
     };
     let new = cluster.add_metad()?;
     let memory_before = memory(&cluster.metads[..new])?;
-    let began = Instant::now();
+    let started = Instant::now();
     cluster.metads[new].spawn()?;
-    let mut most = [memory_before.clone(), vec![0]].concat();
+    let mut peak = [memory_before.clone(), vec![0]].concat();
     let (old, added) = cluster.metads.split_at_mut(new);
     let Some(node) = added.first_mut() else {
-        bail!("there is no new node")
+        bail!("the new node is missing from the cluster")
     };
     let pid = node.daemon.pid()?;
     {
@@ -121,21 +125,25 @@ async fn give(cluster: &mut Cluster, keys: u64, made_seconds: Vec<f64>) -> anyho
         loop {
             tokio::select! {
                 ready = &mut ready => break ready?,
-                () = tokio::time::sleep(LOOK) => {
+                () = tokio::time::sleep(MEMORY_POLL_INTERVAL) => {
                     let now = [memory(old)?, vec![anonymous_bytes(pid)?]].concat();
-                    for (most, now) in most.iter_mut().zip(now) {
-                        *most = now.max(*most);
+                    for (peak, now) in peak.iter_mut().zip(now) {
+                        *peak = now.max(*peak);
                     }
                 }
             }
         }
     }
-    let ready_seconds = began.elapsed().as_secs_f64();
-    let bytes = figure(node, "ullage_metad_raft_snapshot_received_bytes_total").await?;
-    let installed = figure(node, "ullage_metad_raft_snapshot_received_seconds_count").await?;
-    ensure!(installed >= 1.0, "the new node was given log, and no snapshot");
-    let given_seconds = figure(node, "ullage_metad_raft_snapshot_received_seconds_sum").await? / installed;
-    let memory_new = most.pop().unwrap_or_default();
+    let ready_seconds = started.elapsed().as_secs_f64();
+    let bytes = read_metric(node, "ullage_metad_raft_snapshot_received_bytes_total").await?;
+    let installed = read_metric(node, "ullage_metad_raft_snapshot_received_seconds_count").await?;
+    ensure!(
+        installed >= 1.0,
+        "the new node caught up from the log instead of a snapshot"
+    );
+    let given_seconds =
+        read_metric(node, "ullage_metad_raft_snapshot_received_seconds_sum").await? / installed;
+    let memory_new = peak.pop().unwrap_or_default();
     Ok(Report {
         keys,
         bytes,
@@ -143,13 +151,12 @@ async fn give(cluster: &mut Cluster, keys: u64, made_seconds: Vec<f64>) -> anyho
         given_seconds,
         ready_seconds,
         memory_before,
-        memory_most: most,
+        memory_most: peak,
         memory_new,
     })
 }
 
 impl Report {
-    /// In a few lines.
     #[must_use]
     pub fn text(&self) -> String {
         let mb = |bytes: &[u64]| {
@@ -159,18 +166,19 @@ impl Report {
                 .collect();
             format!("{} MB", all.join(", "))
         };
-        let made: Vec<String> = self
+        let build_times: Vec<String> = self
             .made_seconds
             .iter()
             .map(|seconds| format!("{seconds:.2} s"))
             .collect();
         format!(
-            "{} keys, a snapshot of {:.0} MB\nmade in {} while commits went on, each node its own\n\
-             given to a new node and installed in {:.2} s; it served {:.2} s after its start\n\
-             anonymous memory of the old nodes: {} before, at most {}; of the new one at most {}",
+            "{} keys, snapshot size {:.0} MB\nbuild time on each node, with commits running: \
+             {}\ntransferred to a new node and installed in {:.2} s; the node was ready {:.2} s after it \
+             started\nanonymous memory of the existing nodes: {} before, peak {}; peak of the new node: \
+             {}",
             self.keys,
             self.bytes / 1e6,
-            made.join(", "),
+            build_times.join(", "),
             self.given_seconds,
             self.ready_seconds,
             mb(&self.memory_before),

@@ -1,4 +1,4 @@
-//! `ullage admin account`, and the key pairs that new accounts and users get.
+//! `ullage admin account`, and the key pairs for new accounts and users.
 
 use super::Credentials;
 use super::client::Client;
@@ -13,72 +13,73 @@ use ullage_model::units::parse_bytes;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AccountCommand {
-    /// Make an account, and an access key for its root user.
+    /// Create an account, and an access key for its root user.
     Create {
-        /// Its name, which S3 shows as that of an owner.
+        /// The account's name, which S3 shows as the owner's display name.
         name: String,
-        /// An address by which access control lists can name it.
+        /// An email address by which ACLs can refer to the account.
         #[arg(long)]
         email: Option<String>,
         #[command(flatten)]
         keys: NewKeys,
     },
-    /// All accounts, with the bytes that they store and their quotas.
+    /// List all accounts with their usage and quotas.
     List,
-    /// Limit the bytes that all buckets of an account may hold together. Writes beyond the quota fail with QuotaExceeded (403);
-    /// stored objects stay.
+    /// Limit the total size of all buckets in an account. Writes that exceed the quota fail with
+    /// QuotaExceeded (403); existing objects are kept.
     Quota {
         /// The account's number or name.
         account: String,
-        /// The limit for objects, old versions and parts of unfinished uploads, such as 500GB or 2TiB.
+        /// The limit, such as 500GB or 2TiB. It covers objects, noncurrent versions and parts of incomplete
+        /// uploads.
         #[arg(long, value_name = "SIZE", value_parser = parse_bytes, required_unless_present = "none")]
         bytes: Option<u64>,
         /// Remove the quota.
         #[arg(long, conflicts_with = "bytes")]
         none: bool,
     },
-    /// Give an account's root user a new access key; those that it had are refused from now on.
+    /// Replace the access key of an account's root user. Its previous keys stop working.
     ReplaceKey {
         /// The account's number or name.
         account: String,
         #[command(flatten)]
         keys: NewKeys,
     },
-    /// Delete an account that has no buckets, with its users, groups, roles and policies.
+    /// Delete an account with its users, groups, roles and policies. The account must have no buckets.
     Delete {
-        /// Its number or name.
+        /// The account's number or name.
         account: String,
     },
 }
 
 #[derive(Debug, Args)]
 pub(super) struct NewKeys {
-    /// Its access key; without one, keys are made and shown this once.
+    /// The access key. If omitted, a key pair is generated and shown only once.
     #[arg(long, requires = "secret_key")]
     access_key: Option<String>,
-    /// Its secret key.
+    /// The secret key.
     #[arg(long, requires = "access_key")]
     secret_key: Option<String>,
 }
 
 impl NewKeys {
-    /// Those that were given, or fresh ones.
+    /// Returns the keys from the command line, or generates a new pair.
     pub(super) fn pair(&self) -> anyhow::Result<Credentials> {
         Ok(match self.access_key.clone().zip(self.secret_key.clone()) {
             Some((access_key, secret_key)) => Credentials {
                 access_key,
                 secret_key,
             },
-            None => Credentials::fresh()?,
+            None => Credentials::generate()?,
         })
     }
 
-    /// The answer, with the secret if that is fresh.
-    pub(super) fn shown(&self, mut answer: Value, pair: Credentials) -> Value {
-        if let Some(made) = answer.as_object_mut().filter(|_| self.secret_key.is_none()) {
-            made.insert("secret_key".to_owned(), pair.secret_key.into());
+    /// Adds the secret key to the response if it was generated.
+    pub(super) fn with_generated_secret(&self, mut response: Value, pair: Credentials) -> Value {
+        if let Some(fields) = response.as_object_mut().filter(|_| self.secret_key.is_none()) {
+            fields.insert("secret_key".to_owned(), pair.secret_key.into());
         }
-        answer
+        response
     }
 }
 
@@ -104,7 +105,7 @@ pub(super) async fn run(client: &Client, command: &AccountCommand, out: Printer)
                 access_key: pair.access_key.clone(),
                 secret_key: pair.secret_key.clone(),
             };
-            keys.shown(client.call_raw(&CreateAccount { body }).await?.json, pair)
+            keys.with_generated_secret(client.call_raw(&CreateAccount { body }).await?.json, pair)
         }
         AccountCommand::ReplaceKey { account, keys } => {
             let pair = keys.pair()?;
@@ -113,7 +114,7 @@ pub(super) async fn run(client: &Client, command: &AccountCommand, out: Printer)
                 access_key: pair.access_key.clone(),
                 secret_key: pair.secret_key.clone(),
             };
-            keys.shown(client.call_raw(&ReplaceAccountKey { body }).await?.json, pair)
+            keys.with_generated_secret(client.call_raw(&ReplaceAccountKey { body }).await?.json, pair)
         }
     };
     out.facts(&response)

@@ -1,54 +1,58 @@
-//! What to do about an error whose own words do not say it.
+//! Suggests a next step for errors whose message does not include one.
 
 use super::Command;
-use super::client::{Refused, Unreachable};
+use super::client::{AdminApiError, GatewayUnreachable};
 use super::fat::FatCommand;
 use super::users::KeyCommand;
 use reqwest::StatusCode;
 
-/// `error`, with a line that says the next step if one is known.
-pub(super) fn advised(error: anyhow::Error, command: &Command) -> anyhow::Error {
-    match remedy(&error).or_else(|| where_to_look(&error, command)) {
-        Some(remedy) => anyhow::anyhow!("{}\nWhat to do: {remedy}", crate::told(&error)),
+/// Appends a suggested next step to `error`, if one is known.
+pub(super) fn with_advice(error: anyhow::Error, command: &Command) -> anyhow::Error {
+    match remedy(&error).or_else(|| not_found_remedy(&error, command)) {
+        Some(remedy) => anyhow::anyhow!("{}\nWhat to do: {remedy}", crate::format_error_chain(&error)),
         None => error,
     }
 }
 
-/// For what any command can meet.
+/// Returns advice for errors that any command can encounter.
 fn remedy(error: &anyhow::Error) -> Option<&'static str> {
-    if let Some(unreachable) = error.downcast_ref::<Unreachable>() {
+    if let Some(unreachable) = error.downcast_ref::<GatewayUnreachable>() {
         return Some(match unreachable.connected {
             true => {
-                "see that this is the admin port, and what the gateway's log says. A change may have been made all the same"
+                "check that this is the admin port, and check the gateway's log. The change may still have been applied"
             }
             false => {
-                "start the store, or say where it is: --data DIR of a standalone store, --endpoint HOST:PORT or ULLAGE_ADMIN_ENDPOINT"
+                "start the store, or specify its location with --data DIR (standalone store), --endpoint HOST:PORT or ULLAGE_ADMIN_ENDPOINT"
             }
         });
     }
-    Some(match error.downcast_ref::<Refused>()?.code.as_str() {
-        "" => "name the gateway's admin port with --endpoint: it is 9001 unless admin_listen says another",
+    Some(match error.downcast_ref::<AdminApiError>()?.code.as_str() {
+        "" => "set --endpoint to the gateway's admin port, which is 9001 unless admin_listen overrides it",
         "InvalidAccessKeyId" => {
-            "give keys of this store: --data DIR of a standalone store, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+            "use this store's credentials: pass --data DIR (standalone store), or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
         }
-        "SignatureDoesNotMatch" => "give the secret key that belongs to this access key",
-        "AccessDenied" => "take the root user's keys; `ullage admin` alone shows what yours may do",
-        "AuthorizationHeaderMalformed" => "give the gateway's region with --region or AWS_REGION",
-        "RequestTimeTooSkewed" => "set the clock of this machine or of the gateway right",
-        "NoRoom" => "`ullage admin vendor list` shows who has room",
-        "VendorFailed" => "`ullage admin vendor list` shows whether it is there; its log says more",
+        "SignatureDoesNotMatch" => "use the secret key that belongs to this access key",
+        "AccessDenied" => {
+            "use the root user's credentials; `ullage admin` without a subcommand shows what yours allow"
+        }
+        "AuthorizationHeaderMalformed" => "specify the gateway's region with --region or AWS_REGION",
+        "RequestTimeTooSkewed" => "correct the clock on this machine or on the gateway",
+        "NoRoom" => "run `ullage admin vendor list` to see which vendors have free space",
+        "VendorFailed" => {
+            "run `ullage admin vendor list` to see whether the vendor is online, and check its log"
+        }
         "Unavailable" | "ServiceUnavailable" | "SlowDown" => {
-            "try again; if it stays so, see that more than half of the metadata nodes run, and ask `ullage admin doctor`"
+            "try again; if the error persists, check that a majority of the metadata nodes are running, and run `ullage admin doctor`"
         }
-        "InternalError" => "see what the gateway's log says about this request",
+        "InternalError" => "check the gateway's log for this request",
         _ => return None,
     })
 }
 
-/// For a name that the store does not know.
-fn where_to_look(error: &anyhow::Error, command: &Command) -> Option<&'static str> {
-    let refused = error.downcast_ref::<Refused>()?;
-    if refused.status != StatusCode::NOT_FOUND || refused.message.contains("`ullage ") {
+/// Returns advice for a 404 error, unless its message already suggests a command.
+fn not_found_remedy(error: &anyhow::Error, command: &Command) -> Option<&'static str> {
+    let api_error = error.downcast_ref::<AdminApiError>()?;
+    if api_error.status != StatusCode::NOT_FOUND || api_error.message.contains("`ullage ") {
         return None;
     }
     Some(match command {
@@ -61,15 +65,17 @@ fn where_to_look(error: &anyhow::Error, command: &Command) -> Option<&'static st
         Command::Target(_) => "`ullage admin target list` shows the targets",
         Command::Metad(_) => "`ullage admin metad list` shows the nodes",
         Command::Vendor(_) => "`ullage admin vendor list --all` shows the vendors",
-        Command::Reserve(_) => "`ullage admin reserve list`, `class list` and `user list` show what there is",
+        Command::Reserve(_) => {
+            "`ullage admin reserve list`, `class list` and `user list` show the reservations, classes and users"
+        }
         Command::Replication(_) => {
-            "`ullage admin bucket list` shows the buckets, `aws s3api put-bucket-replication` gives one rules"
+            "`ullage admin bucket list` shows the buckets, and `aws s3api put-bucket-replication` adds replication rules to a bucket"
         }
         Command::Fat(FatCommand::WhatIf(_)) => {
-            "`ullage admin class list` and `vendor list` show what there is"
+            "`ullage admin class list` and `vendor list` show the classes and vendors"
         }
         Command::Fat(_) => {
-            "`ullage admin bucket list` shows the buckets, `aws s3 ls --recursive s3://BUCKET` their objects"
+            "`ullage admin bucket list` shows the buckets, and `aws s3 ls --recursive s3://BUCKET` shows their objects"
         }
         _ => return None,
     })

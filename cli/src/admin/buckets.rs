@@ -6,33 +6,34 @@ use clap::{Args, Subcommand};
 use ullage_admin_api::buckets::{Bucket, BucketQuota, GetBucket, ListBuckets, SetBucketQuota};
 use ullage_model::units::parse_bytes;
 
-/// What is done with buckets.
+/// Subcommands of `ullage admin bucket`.
 #[derive(Debug, Subcommand)]
 pub(super) enum BucketCommand {
-    /// All buckets with their exact usage and their quotas.
+    /// List all buckets with their exact usage and their quotas.
     List,
-    /// One bucket with its exact usage and its quota.
+    /// Show a bucket's exact usage and its quota.
     Show {
-        /// Its name.
+        /// The bucket's name.
         bucket: String,
     },
-    /// Set what a bucket may hold; a bound that is not given is taken away. Writes beyond it are refused with
-    /// QuotaExceeded (403); what is there stays.
+    /// Set a bucket's quota. Any limit that is omitted is removed. Writes that exceed the quota fail with
+    /// QuotaExceeded (403); existing objects are kept.
     Quota(NewQuota),
 }
 
-/// A quota to be set.
+/// Options of `ullage admin bucket quota`.
 #[derive(Debug, Args)]
 pub(super) struct NewQuota {
     /// The bucket's name.
     bucket: String,
-    /// Most bytes of all objects, old versions and parts of open uploads among them, such as 500MB or 2GiB.
+    /// Maximum total size, such as 500MB or 2GiB. It covers objects, noncurrent versions and parts of
+    /// incomplete uploads.
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes, required_unless_present_any = ["objects", "none"])]
     bytes: Option<u64>,
-    /// Most objects, old versions counted each.
+    /// Maximum number of objects. Each noncurrent version counts as one.
     #[arg(long)]
     objects: Option<u64>,
-    /// No bound at all.
+    /// Remove the quota.
     #[arg(long, conflicts_with_all = ["bytes", "objects"])]
     none: bool,
 }
@@ -47,7 +48,7 @@ pub(super) async fn run(client: &Client, command: &BucketCommand, out: Printer) 
         BucketCommand::Quota(quota) => {
             let request = SetBucketQuota {
                 bucket: quota.bucket.clone(),
-                // With --none neither is given.
+                // With --none, both limits are `None`.
                 body: BucketQuota {
                     bytes: quota.bytes,
                     objects: quota.objects,

@@ -1,5 +1,5 @@
-//! Warns an operator who defines a class that the current vendors cannot satisfy it. Health findings cover only classes
-//! that are in use.
+//! Warns the operator when the current vendors cannot satisfy a class that is being defined. Health findings
+//! cover only classes that are in use.
 
 use super::doctor::fault::Fault;
 use ullage_admin_api::classes::Class;
@@ -8,8 +8,8 @@ use ullage_model::fat::placement;
 use ullage_model::fat::site::Site;
 use ullage_model::fat::trust::{Limit, Limits};
 
-/// What a class lacks to have all its copies, if anything.
-pub(super) fn lacks(class: &Class, vendors: &[Vendor]) -> Option<Fault> {
+/// Returns the reason why the vendors cannot store all copies of the class, if there is one.
+pub(super) fn capacity_shortfall(class: &Class, vendors: &[Vendor]) -> Option<Fault> {
     let Class {
         name,
         copies,
@@ -19,49 +19,48 @@ pub(super) fn lacks(class: &Class, vendors: &[Vendor]) -> Option<Fault> {
         ..
     } = class;
     let device_class = class.device_class.as_deref().filter(|text| !text.is_empty());
-    let takes = |vendor: &&Vendor| {
-        let rooms = vendor.rooms.iter();
-        let mut rooms = rooms.filter(|it| device_class.is_none_or(|class| it.device_class == class));
+    let is_eligible = |vendor: &&Vendor| {
+        let spaces = vendor.rooms.iter();
+        let mut spaces = spaces.filter(|it| device_class.is_none_or(|class| it.device_class == class));
         vendor.state == "alive"
             && vendor.plan != "drain"
             && placement::is_in_region(regions, &vendor.region)
-            && max_price.is_none_or(|most| vendor.price <= most)
-            && rooms.any(|it| it.room.free >= class.chunk_bytes)
+            && max_price.is_none_or(|limit| vendor.price <= limit)
+            && spaces.any(|it| it.room.free >= class.chunk_bytes)
     };
-    let able: Vec<&Vendor> = vendors.iter().filter(takes).collect();
-    let mut named: Vec<&str> = able.iter().map(|vendor| vendor.zone.as_str()).collect();
-    named.retain(|zone| !zone.is_empty());
-    named.sort_unstable();
-    named.dedup();
-    let what = if able.len() < *copies as usize {
-        let mut terms = "are there with room".to_owned();
-        for term in [
+    let eligible: Vec<&Vendor> = vendors.iter().filter(is_eligible).collect();
+    let mut distinct_zones: Vec<&str> = eligible.iter().map(|vendor| vendor.zone.as_str()).collect();
+    distinct_zones.retain(|zone| !zone.is_empty());
+    distinct_zones.sort_unstable();
+    distinct_zones.dedup();
+    let problem = if eligible.len() < *copies as usize {
+        let mut criteria = "online vendors with free space".to_owned();
+        for criterion in [
             device_class.map(|class| format!(" on {class}")),
-            max_price.map(|price| format!(" for at most {price}")),
+            max_price.map(|price| format!(" at a price of at most {price}")),
             (!regions.is_empty()).then(|| format!(" in {}", regions.join(" or "))),
         ] {
-            terms.push_str(&term.unwrap_or_default());
+            criteria.push_str(&criterion.unwrap_or_default());
         }
         format!(
-            "class {name} wants {copies} copies, each at a vendor of its own, and {} {terms}",
-            able.len()
+            "class {name} needs {copies} copies, each on a different vendor, but the number of {criteria} is {}",
+            eligible.len()
         )
-    } else if named.len() < *zones as usize {
+    } else if distinct_zones.len() < *zones as usize {
         format!(
-            "class {name} wants its copies in {zones} zones, and the vendors that are there are in {}",
-            named.len()
+            "class {name} needs copies in {zones} zones, but the eligible vendors are only in {}",
+            distinct_zones.len()
         )
     } else {
-        return exceeds_limits(class, &able);
+        return exceeds_limits(class, &eligible);
     };
     let remedy = format!(
-        "start or invite more vendors (`ullage admin vendor list` shows who is there), or ask less: \
-         `ullage admin class set {name}`"
+        "start or invite more vendors (`ullage admin vendor list` shows which are online), or relax the class with `ullage admin class set {name}`"
     );
-    Some(Fault { what, remedy })
+    Some(Fault { problem, remedy })
 }
 
-/// The fault if the limit per owner or probation keeps `vendors` from holding all copies of `class`.
+/// Returns a fault if the per-owner limit or probation prevents `vendors` from storing all copies of `class`.
 fn exceeds_limits(class: &Class, vendors: &[&Vendor]) -> Option<Fault> {
     let mut sites = Vec::with_capacity(vendors.len());
     for vendor in vendors {
@@ -83,7 +82,7 @@ fn exceeds_limits(class: &Class, vendors: &[&Vendor]) -> Option<Fault> {
         }
     };
     Some(Fault {
-        what: format!(
+        problem: format!(
             "the vendors cannot hold all copies of class {}: {limit}",
             class.name
         ),
@@ -93,7 +92,7 @@ fn exceeds_limits(class: &Class, vendors: &[&Vendor]) -> Option<Fault> {
 
 #[cfg(test)]
 mod tests {
-    use super::lacks;
+    use super::capacity_shortfall;
     use crate::admin::client::decoded;
     use serde_json::{Value, json};
     use ullage_admin_api::classes::SetClass;
@@ -107,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_class_is_told_what_it_lacks() {
+    fn reports_why_vendors_cannot_satisfy_class() {
         let vendors = [
             vendor("a", "ssd", 100, "alive"),
             vendor("a", "ssd", 100, "alive"),
@@ -121,7 +120,7 @@ mod tests {
             for (name, value) in more.as_object().into_iter().flatten() {
                 class[name] = value.clone();
             }
-            lacks(&decoded::<SetClass>(class).typed, &vendors).map(|fault| fault.what)
+            capacity_shortfall(&decoded::<SetClass>(class).typed, &vendors).map(|fault| fault.problem)
         };
         assert_eq!(class(json!({})), None);
         assert_eq!(
@@ -130,14 +129,17 @@ mod tests {
         );
         let few = class(json!({"copies": 4})).unwrap();
         assert!(
-            few.contains("wants 4 copies") && few.contains("and 3 are there"),
+            few.contains("needs 4 copies") && few.contains("with free space is 3"),
             "{few}"
         );
         let disks = class(json!({"device_class": "hdd"})).unwrap();
-        assert!(disks.contains("1 are there with room on hdd"), "{disks}");
+        assert!(disks.contains("with free space on hdd is 1"), "{disks}");
         let zones = class(json!({"zones": 3})).unwrap();
         assert!(zones.contains("in 3 zones") && zones.ends_with("in 2"), "{zones}");
         let cheap = class(json!({"max_price": 9})).unwrap();
-        assert!(cheap.contains("0 are there with room for at most 9"), "{cheap}");
+        assert!(
+            cheap.contains("with free space at a price of at most 9 is 0"),
+            "{cheap}"
+        );
     }
 }

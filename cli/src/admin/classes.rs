@@ -1,6 +1,6 @@
-//! `ullage admin class`: the rules by which chunks are placed.
+//! `ullage admin class`: manages storage classes, the rules for placing chunks.
 
-use super::class_capacity::lacks;
+use super::class_capacity::capacity_shortfall;
 use super::client::{Client, Raw};
 use super::doctor::fault::Fault;
 use super::print::{Cell, Printer, Table, ToCell as _};
@@ -28,7 +28,7 @@ const CONSTRAINTS: [(&str, &str); 8] = [
 #[derive(Debug, Args)]
 #[command(mut_arg("copies", |copies| copies.required(true)))]
 pub(super) struct ClassRule {
-    /// Its name, which S3 clients give as the storage class.
+    /// The name of the class. S3 clients specify it as the storage class.
     name: String,
     #[command(flatten)]
     settings: Settings,
@@ -40,7 +40,8 @@ pub(super) struct ClassUpdate {
     name: String,
     #[command(flatten)]
     settings: Settings,
-    /// Remove these constraints, separated by commas. The write quorum (`least`) returns to more than half of the copies.
+    /// Remove these constraints (comma-separated). Clearing `least` resets the write quorum to a majority of
+    /// the copies.
     #[arg(long, value_delimiter = ',', value_name = "CONSTRAINT", value_parser = CONSTRAINTS.map(|(flag, _)| flag))]
     clear: Vec<String>,
 }
@@ -48,54 +49,57 @@ pub(super) struct ClassUpdate {
 /// The flags of `class set` and `class update`.
 #[derive(Debug, Args)]
 struct Settings {
-    /// Copies of each chunk, each at a vendor of its own.
+    /// Number of copies of each chunk (replication factor). Each copy is stored on a different vendor.
     #[arg(long)]
     copies: Option<u32>,
-    /// Copies with which a write succeeds while vendors are away; the others follow [`class set` default: more than half].
+    /// Write quorum: the number of copies that a write must store to succeed while vendors are offline. The
+    /// remaining copies are created later [`class set` default: a majority].
     #[arg(long)]
     least: Option<u32>,
-    /// Distinct zones the copies must lie in [`class set` default: 0].
+    /// Minimum number of distinct zones that the copies must span [`class set` default: 0].
     #[arg(long)]
     zones: Option<u32>,
-    /// Device class the copies must lie on.
+    /// Device class on which the copies must be stored.
     #[arg(long)]
     device_class: Option<String>,
-    /// Greatest price of a vendor: for a GiB and month, in millionths of the currency.
-    #[arg(long, value_name = "MILLIONTHS", value_parser = super::price)]
+    /// Maximum vendor price per GiB-month, in millionths of the currency.
+    #[arg(long, value_name = "MILLIONTHS", value_parser = super::parse_price)]
     max_price: Option<u64>,
     #[command(flatten)]
-    bounds: Bounds,
-    /// Least pieces that a vendor cuts a chunk into [`class set` default: 1].
+    bounds: PlacementConstraints,
+    /// Minimum number of pieces into which a vendor splits a chunk [`class set` default: 1].
     #[arg(long)]
     pieces: Option<u32>,
-    /// Plaintext of a chunk: a multiple of 32 KiB between 1 and 16 MiB [`class set` default: 4MiB].
+    /// Plaintext size of a chunk: a multiple of 32 KiB between 1 and 16 MiB [`class set` default: 4MiB].
     #[arg(long = "chunk", value_name = "SIZE", value_parser = parse_bytes)]
     chunk_bytes: Option<u64>,
 }
 
-/// Where vendors must be, and how good.
+/// Constraints on the vendors that may store copies.
 #[derive(Debug, Args)]
-pub(super) struct Bounds {
-    /// Regions that copies may lie in, with commas between them; `eu-*` stands for all that begin so.
+pub(super) struct PlacementConstraints {
+    /// Regions in which copies may be stored (comma-separated). `eu-*` matches every region that starts with
+    /// `eu-`.
     #[arg(long, value_delimiter = ',', value_name = "REGION")]
     pub(super) regions: Vec<String>,
-    /// Greatest round trip between the gateway that writes and a vendor, like 40ms.
+    /// Maximum round-trip time between the writing gateway and a vendor, such as 40ms.
     #[arg(long, value_name = "TIME", value_parser = units::parse_milliseconds)]
     pub(super) max_latency: Option<u64>,
-    /// For how much of the last days a vendor must have been there, like 99.9%.
+    /// Minimum availability of a vendor over the last 7 days, such as 99.9%.
     #[arg(long, value_name = "SHARE", value_parser = share)]
     pub(super) min_availability: Option<f64>,
-    /// The most copies of a chunk at vendors of one owner. Vendors without an assigned owner count as one owner.
+    /// Maximum number of copies of a chunk on vendors with the same owner. Vendors without an assigned owner
+    /// count as one owner.
     #[arg(long, value_name = "N")]
     pub(super) max_copies_per_owner: Option<u32>,
 }
 
-/// Parses a share or a percentage into a number from 0 to 1.
+/// Parses a fraction or a percentage into a number from 0 to 1.
 fn share(text: &str) -> Result<f64, String> {
     units::parse_share(text).map(units::as_share)
 }
 
-impl Bounds {
+impl PlacementConstraints {
     /// Returns `None` without `--regions`, so that the request omits the field.
     fn given_regions(&self) -> Option<Vec<String>> {
         (!self.regions.is_empty()).then(|| self.regions.clone())
@@ -109,29 +113,30 @@ pub(super) async fn list(client: &Client, out: Printer) -> anyhow::Result<()> {
         &[
             ("CLASS", |it| it.name.cell()),
             ("COPIES", |it| it.copies.cell()),
-            ("LEAST", |it| it.least.cell()),
+            ("WRITE QUORUM", |it| it.least.cell()),
             ("ZONES", |it| it.zones.cell()),
             ("DEVICE CLASS", |it| it.device_class.cell()),
             ("MAX PRICE", |it| it.max_price.cell()),
             ("REGIONS", |it| it.regions.cell()),
-            ("MAX ms", |it| {
+            ("MAX LATENCY ms", |it| {
                 Cell::with_unit(it.max_latency_ms.map(u64::from), Unit::Milliseconds)
             }),
-            ("MIN THERE", |it| availability_in_percent(it).cell()),
+            ("MIN AVAILABILITY", |it| availability_in_percent(it).cell()),
             ("MAX PER OWNER", |it| it.max_copies_per_owner.cell()),
             ("PIECES", |it| it.pieces.cell()),
-            ("CHUNK", |it| units::in_words(it.chunk_bytes).cell()),
+            ("CHUNK", |it| units::format_bytes(it.chunk_bytes).cell()),
         ],
     );
     out.table(&classes.json, &table)
 }
 
-/// Makes or changes a class.
+/// Creates a class, or replaces its rule.
 pub(super) async fn set(client: &Client, rule: &ClassRule, out: Printer) -> anyhow::Result<()> {
-    let (settings, bounds) = (&rule.settings, &rule.settings.bounds);
+    let (settings, constraints) = (&rule.settings, &rule.settings.bounds);
     let classes = client.call(&ListClasses {}).await?;
-    // The gateway keeps this limit unless the request names it. Gateways that do not list the field reject it.
-    let names_owner_limit = bounds.max_copies_per_owner.is_some()
+    // The gateway keeps this limit unless the request includes it. Gateways that do not list the field reject
+    // it.
+    let send_owner_limit = constraints.max_copies_per_owner.is_some()
         || classes.iter().any(|class| class.max_copies_per_owner.is_some());
     let body = api::ClassRule {
         // `class set` requires this flag.
@@ -142,17 +147,17 @@ pub(super) async fn set(client: &Client, rule: &ClassRule, out: Printer) -> anyh
         max_price: settings.max_price,
         pieces: settings.pieces.unwrap_or(1),
         chunk_bytes: settings.chunk_bytes.unwrap_or(CHUNK_BYTES_DEFAULT),
-        regions: bounds.given_regions(),
-        max_latency_ms: bounds.max_latency,
-        min_availability: bounds.min_availability,
-        max_copies_per_owner: names_owner_limit.then_some(bounds.max_copies_per_owner),
+        regions: constraints.given_regions(),
+        max_latency_ms: constraints.max_latency,
+        min_availability: constraints.min_availability,
+        max_copies_per_owner: send_owner_limit.then_some(constraints.max_copies_per_owner),
     };
     let name = rule.name.clone();
     let class = client.call_raw(&SetClass { name, body }).await?;
     match classes.iter().find(|class| class.name == rule.name) {
         Some(before) => eprint!("{}", differences(before, &class.typed)),
         None => eprintln!(
-            "{} is a new class: S3 clients name it as the storage class.",
+            "Created class {}. S3 clients select it by using its name as the storage class.",
             rule.name
         ),
     }
@@ -160,9 +165,9 @@ pub(super) async fn set(client: &Client, rule: &ClassRule, out: Printer) -> anyh
     print_class(&class, out)
 }
 
-/// Changes only the settings that were named.
+/// Changes only the settings that were given.
 pub(super) async fn update(client: &Client, update: &ClassUpdate, out: Printer) -> anyhow::Result<()> {
-    let (settings, bounds) = (&update.settings, &update.settings.bounds);
+    let (settings, constraints) = (&update.settings, &update.settings.bounds);
     let cleared = CONSTRAINTS
         .into_iter()
         .filter(|(flag, _)| update.clear.iter().any(|given| given == flag));
@@ -174,20 +179,20 @@ pub(super) async fn update(client: &Client, update: &ClassUpdate, out: Printer) 
         max_price: settings.max_price,
         pieces: settings.pieces,
         chunk_bytes: settings.chunk_bytes,
-        regions: bounds.given_regions(),
-        max_latency_ms: bounds.max_latency,
-        min_availability: bounds.min_availability,
-        max_copies_per_owner: bounds.max_copies_per_owner,
+        regions: constraints.given_regions(),
+        max_latency_ms: constraints.max_latency,
+        min_availability: constraints.min_availability,
+        max_copies_per_owner: constraints.max_copies_per_owner,
         clear: cleared.map(|(_, field)| field.to_owned()).collect(),
     };
     let name = update.name.clone();
     let class = client.call_raw(&UpdateClass { name, body }).await?;
-    let least = class.typed.least;
+    let write_quorum = class.typed.least;
     if let (Some(copies), None) = (settings.copies, settings.least)
-        && least < majority(copies)
+        && write_quorum < majority(copies)
     {
         eprintln!(
-            "Note: writes still succeed with {least} of {copies} copies. `--clear least` requires more than half."
+            "Note: writes still succeed with {write_quorum} of {copies} copies. Use `--clear least` to require a majority."
         );
     }
     warn_if_unsatisfiable(client, &class.typed).await;
@@ -210,7 +215,7 @@ pub(super) async fn delete(client: &Client, name: &str, out: Printer) -> anyhow:
     out.facts(&crate::progress::during("Checking that the class is unused", deleting).await?)
 }
 
-/// A line for each setting that `class set` dropped or changed.
+/// Returns a line for each setting that `class set` removed, changed or added.
 fn differences(before: &Class, after: &Class) -> String {
     let (mut lines, mut has_dropped) = (String::new(), false);
     for ((flag, old), (_, new)) in flag_values(before).into_iter().zip(flag_values(after)) {
@@ -227,14 +232,15 @@ fn differences(before: &Class, after: &Class) -> String {
     }
     if has_dropped {
         lines.push_str(
-            "Note: `class set` replaces the whole rule, so copies may now be placed where it did not allow them before. \
-             `ullage admin class update` restores a constraint and keeps the other settings.\n",
+            "Note: `class set` replaces the whole rule, so copies may now be placed on vendors that \
+             were excluded before. Use `ullage admin class update` to restore a constraint and keep the \
+             other settings.\n",
         );
     }
     lines
 }
 
-/// Returns each flag with the value that the class has for it, or `None` if it constrains nothing.
+/// Returns each flag with the class's value for it, or `None` if the constraint is not set.
 fn flag_values(class: &Class) -> [(&'static str, Option<String>); 11] {
     let per_owner = class.max_copies_per_owner.flatten();
     [
@@ -246,39 +252,41 @@ fn flag_values(class: &Class) -> [(&'static str, Option<String>); 11] {
         ("--regions", Some(class.regions.join(","))),
         ("--max-latency", class.max_latency_ms.map(|ms| format!("{ms}ms"))),
         ("--min-availability", availability_in_percent(class)),
-        ("--max-copies-per-owner", per_owner.map(|most| most.to_string())),
+        ("--max-copies-per-owner", per_owner.map(|limit| limit.to_string())),
         ("--pieces", Some(class.pieces.to_string())),
-        ("--chunk", Some(units::in_words(class.chunk_bytes))),
+        ("--chunk", Some(units::format_bytes(class.chunk_bytes))),
     ]
     .map(|(flag, value)| (flag, value.filter(|value| !value.is_empty())))
 }
 
 async fn warn_if_unsatisfiable(client: &Client, class: &Class) {
-    // The class is set: a question that fails now takes nothing back.
+    // The class has already been saved, so a failure of this advisory check is ignored.
     let Ok(vendors) = client.call(&ListVendors::default()).await else {
         return;
     };
-    if let Some(words) = unknown_device_class(class, &vendors) {
-        eprintln!("Note: {words}");
-    } else if let Some(Fault { what, remedy }) = lacks(class, &vendors) {
-        eprintln!("Note: {what}. Its objects may be refused until that changes.\nWhat to do: {remedy}");
+    if let Some(warning) = unknown_device_class(class, &vendors) {
+        eprintln!("Note: {warning}");
+    } else if let Some(Fault { problem, remedy }) = capacity_shortfall(class, &vendors) {
+        eprintln!(
+            "Note: {problem}. Writes to this class may be rejected until that changes.\nWhat to do: {remedy}"
+        );
     }
 }
 
-/// Says so if no vendor has the rule's device class, which is often a slip.
+/// Returns a warning if no vendor has the rule's device class, which is often a typo.
 fn unknown_device_class(rule: &Class, vendors: &[Vendor]) -> Option<String> {
     let wanted = rule.device_class.as_deref().filter(|class| !class.is_empty())?;
     let vendors = vendors.iter().filter(|vendor| vendor.state != "revoked");
     let devices = vendors.flat_map(|vendor| &vendor.devices);
-    let known: BTreeSet<&str> = devices.map(|device| device.class.as_str()).collect();
-    if known.is_empty() || known.contains(wanted) {
+    let available: BTreeSet<&str> = devices.map(|device| device.class.as_str()).collect();
+    if available.is_empty() || available.contains(wanted) {
         return None;
     }
     Some(format!(
-        "no vendor has devices of class {wanted}, so objects of class {} are refused.\n\
-         What to do: add such devices, or give --device-class one of those that there are: {}",
+        "no vendor has devices of class {wanted}, so writes to class {} will be rejected.\nWhat to do: \
+         add such devices, or set --device-class to an existing device class: {}",
         rule.name,
-        Vec::from_iter(known).join(", ")
+        Vec::from_iter(available).join(", ")
     ))
 }
 
@@ -287,7 +295,7 @@ fn print_class(class: &Raw<Class>, out: Printer) -> anyhow::Result<()> {
     let mut facts = class.json.clone();
     for (field, text) in [
         ("min_availability", availability_in_percent(&class.typed)),
-        ("chunk_bytes", Some(units::in_words(class.typed.chunk_bytes))),
+        ("chunk_bytes", Some(units::format_bytes(class.typed.chunk_bytes))),
     ] {
         if let Some(fact) = facts.get_mut(field) {
             *fact = text.into();

@@ -1,4 +1,4 @@
-//! HTTP to the admin API, signed with SigV4 for the service `ullage`.
+//! The HTTP client for the admin API. Requests are signed with SigV4 for the service `ullage`.
 
 use super::credentials::Credentials;
 use super::doctor::fault::causes;
@@ -13,21 +13,21 @@ use serde_json::Value;
 use std::path::Path;
 use std::time::Duration;
 use ullage_admin_api::status::{GetStatus, Status};
-use ullage_admin_api::{Encoded, ErrorBody, JsonRequest, PagedRequest, SERVICE};
+use ullage_admin_api::{EncodedRequest, ErrorBody, JsonRequest, PagedRequest, SERVICE};
 use ullage_s3_client::ServiceError;
 use ullage_s3_client::signing::{self, Signer};
 
-/// How long one request may take.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// How long an answer that streams may take.
-const STREAM_PATIENCE: Duration = Duration::from_secs(24 * 3600);
-/// How long a connection may take to be made: less, so that it is known then that nothing was sent.
-const CONNECT_PATIENCE: Duration = Duration::from_secs(30);
-/// The longest S3 response that is buffered: a page of deletion receipts is far shorter.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// The timeout for a streaming response.
+const STREAM_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// Shorter than the request timeout, so that a failure to connect is recognized as such and the request is
+/// known not to have been sent.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The largest S3 response that is buffered. A page of deletion receipts is far smaller.
 const S3_RESPONSE_BYTES_MAX: usize = 64 << 20;
-/// Characters of a foreign answer that an error quotes.
+/// The maximum number of characters that an error quotes from an unrecognized response.
 const QUOTED_MAX: usize = 200;
-/// Pages asked for at most: a bound on a server that never ends.
+/// Protects against a server whose listing never ends.
 const PAGES_MAX: usize = 1_000_000;
 /// The context of an error for JSON that does not have the route's response type.
 const UNEXPECTED_RESPONSE: &str =
@@ -43,31 +43,29 @@ pub struct Raw<T> {
     pub json: Value,
 }
 
-/// The gateway's answer to what it did not do.
+/// An error response from the gateway.
 #[derive(Debug, thiserror::Error)]
 #[error("{message} ({status})")]
-pub struct Refused {
-    /// Of the answer.
+pub struct AdminApiError {
     pub status: StatusCode,
-    /// What programs tell refusals apart by; empty if the answer had none.
+    /// The machine-readable error code. Empty if the response had none.
     pub code: String,
-    /// In words.
     pub message: String,
-    /// `summary`, `healthy` and `findings`, if the response has them: it does when no metadata leader responds.
+    /// `summary`, `healthy` and `findings`, which the response includes when no metadata leader responds.
     pub health: Option<Box<Raw<Status>>>,
 }
 
-/// No answer came.
+/// The gateway did not respond.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot reach the gateway's admin port at {endpoint}: {cause}")]
-pub struct Unreachable {
+pub struct GatewayUnreachable {
     endpoint: String,
     cause: String,
-    /// Whether the request may have arrived.
+    /// Whether the request may have reached the gateway.
     pub connected: bool,
 }
 
-/// The URL that `endpoint` means: itself, or with the scheme that gateways serve.
+/// Parses `endpoint` as a URL. The scheme defaults to `http`.
 pub(super) fn url(endpoint: &str) -> Result<Url, String> {
     let endpoint = endpoint.trim();
     let url = if endpoint.contains("://") {
@@ -84,12 +82,12 @@ pub(super) fn url(endpoint: &str) -> Result<Url, String> {
     };
     let url = url.map_err(|error| error.to_string())?;
     if !matches!(url.scheme(), "http" | "https") {
-        return Err(format!("{}:// is not what gateways speak", url.scheme()));
+        return Err(format!("unsupported URL scheme {}://", url.scheme()));
     }
     Ok(url)
 }
 
-/// A client of one gateway's admin port.
+/// A client for one gateway's admin port.
 #[derive(Clone, Debug)]
 pub struct Client {
     endpoint: Url,
@@ -99,18 +97,17 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client of `endpoint`.
     pub fn new(endpoint: &str, region: &str, credentials: Credentials) -> anyhow::Result<Self> {
         let endpoint = url(endpoint).map_err(|error| {
             crate::BadConfiguration(format!(
-                "--endpoint {endpoint}: {error}; give a URL like http://host:9001, or HOST:PORT"
+                "invalid --endpoint {endpoint}: {error}; expected a URL such as http://host:9001, or HOST:PORT"
             ))
         })?;
         let http = http::client(&endpoint, None)?
-            .connect_timeout(CONNECT_PATIENCE)
-            .timeout(PATIENCE)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .timeout(REQUEST_TIMEOUT)
             .no_proxy();
-        let http = http.build().context("cannot set up HTTP")?;
+        let http = http.build().context("cannot create the HTTP client")?;
         Ok(Self {
             endpoint,
             region: region.to_owned(),
@@ -119,19 +116,17 @@ impl Client {
         })
     }
 
-    /// The same client, signing with other keys.
+    /// Returns a copy of this client that signs with other credentials.
     pub fn signing_with(&self, credentials: Credentials) -> Self {
         let mut other = self.clone();
         other.credentials = credentials;
         other
     }
 
-    /// Where it asks.
     pub(super) fn endpoint(&self) -> &Url {
         &self.endpoint
     }
 
-    /// The access key that signs its requests.
     pub(super) fn access_key(&self) -> &str {
         &self.credentials.access_key
     }
@@ -148,7 +143,7 @@ impl Client {
     ) -> anyhow::Result<reqwest::Result<ullage_s3_client::Client>> {
         let endpoint = url(s3).map_err(|error| {
             crate::BadConfiguration(format!(
-                "--s3 {s3}: {error}; give a URL like https://s3.example.com, or HOST:PORT"
+                "invalid --s3 {s3}: {error}; expected a URL such as https://s3.example.com, or HOST:PORT"
             ))
         })?;
         let http = http::client(&endpoint, ca)?.no_proxy();
@@ -158,30 +153,30 @@ impl Client {
             access_key: self.credentials.access_key.clone(),
             secret_key: self.credentials.secret_key.clone().into(),
             session_token: None,
-            idle_timeout: PATIENCE,
+            idle_timeout: REQUEST_TIMEOUT,
             attempts,
             response_bytes_max: S3_RESPONSE_BYTES_MAX,
         };
         Ok(ullage_s3_client::Client::new(http, config))
     }
 
-    /// GET of a route that needs no signature, whatever it answers.
-    pub(super) async fn public(&self, path: &str) -> reqwest::Result<Response> {
+    /// Sends an unsigned GET, and returns the response regardless of its status.
+    pub(super) async fn get_unsigned(&self, path: &str) -> reqwest::Result<Response> {
         let mut url = self.endpoint.clone();
         url.set_path(path);
         self.http.get(url).send().await
     }
 
-    /// Fails unless an admin port answers. Needs no keys.
-    pub(super) async fn live(&self) -> anyhow::Result<()> {
-        let answer = self.public(ullage_transport::health::LIVE).await;
-        let status = answer.map_err(|error| self.unreachable(&error))?.status();
-        ensure!(status.is_success(), refused(status, b""));
+    /// Checks that an admin port responds at the endpoint. Needs no credentials.
+    pub(super) async fn check_live(&self) -> anyhow::Result<()> {
+        let response = self.get_unsigned(ullage_transport::health::LIVE).await;
+        let status = response.map_err(|error| self.unreachable(&error))?.status();
+        ensure!(status.is_success(), parse_error_response(status, b""));
         Ok(())
     }
 
-    fn unreachable(&self, error: &reqwest::Error) -> Unreachable {
-        Unreachable {
+    fn unreachable(&self, error: &reqwest::Error) -> GatewayUnreachable {
+        GatewayUnreachable {
             endpoint: self.endpoint.to_string(),
             cause: causes(error),
             connected: !error.is_connect(),
@@ -212,7 +207,7 @@ impl Client {
             let mut page = self.call_raw(&request).await?;
             match page.json.get_mut(R::ENTRIES).map(Value::take) {
                 Some(Value::Array(entries)) => json.extend(entries),
-                _ => bail!("the answer to {path} has no list of {}", R::ENTRIES),
+                _ => bail!("the response from {path} has no {} list", R::ENTRIES),
             }
             let (entries, cursor) = R::split(page.typed);
             typed.extend(entries);
@@ -220,31 +215,34 @@ impl Client {
                 let json = Value::Array(json);
                 return Ok(Raw { typed, json });
             };
-            progress.at(json.len() as u64);
+            progress.set_position(json.len() as u64);
             request.continue_at(cursor);
         }
-        bail!("{path} does not end after {PAGES_MAX} pages")
+        bail!("the listing of {path} did not end after {PAGES_MAX} pages")
     }
 
-    /// Sends `request` and returns the body of its response, which is JSON.
+    /// Sends `request` and returns the JSON body of its response.
     ///
     /// # Errors
-    /// [`Unreachable`], or [`Refused`] for an error status and for a response that is not JSON.
-    pub async fn send(&self, request: Encoded) -> anyhow::Result<Bytes> {
+    /// [`GatewayUnreachable`], or [`AdminApiError`] for an error status or a response that is not JSON.
+    pub async fn send(&self, request: EncodedRequest) -> anyhow::Result<Bytes> {
         let response = self.execute(self.signed(request)?).await?;
         let status = response.status();
-        let body = response.bytes().await.context("the answer broke off")?;
+        let body = response
+            .bytes()
+            .await
+            .context("cannot read the gateway's response body")?;
         let is_json = serde_json::from_slice::<IgnoredAny>(&body).is_ok();
-        ensure!(is_json, refused(status, &body));
+        ensure!(is_json, parse_error_response(status, &body));
         Ok(body)
     }
 
     /// Sends a request whose response streams for a long time.
-    pub(super) async fn stream(&self, request: Encoded) -> anyhow::Result<Response> {
-        self.execute(self.signed(request)?.timeout(STREAM_PATIENCE)).await
+    pub(super) async fn stream(&self, request: EncodedRequest) -> anyhow::Result<Response> {
+        self.execute(self.signed(request)?.timeout(STREAM_TIMEOUT)).await
     }
 
-    fn signed(&self, request: Encoded) -> anyhow::Result<RequestBuilder> {
+    fn signed(&self, request: EncodedRequest) -> anyhow::Result<RequestBuilder> {
         let mut url = self.endpoint.clone();
         url.set_path(&request.path);
         if !request.query.is_empty() {
@@ -270,22 +268,25 @@ impl Client {
         if status.is_success() {
             return Ok(response);
         }
-        let body = response.bytes().await.context("the answer broke off")?;
-        bail!(refused(status, &body))
+        let body = response
+            .bytes()
+            .await
+            .context("cannot read the gateway's response body")?;
+        bail!(parse_error_response(status, &body))
     }
 }
 
-/// Returns the error that a response with this status and body means.
-fn refused(status: StatusCode, body: &[u8]) -> Refused {
+/// Converts a response's status and body into an error.
+fn parse_error_response(status: StatusCode, body: &[u8]) -> AdminApiError {
     let Some(error) = ErrorBody::decode(body) else {
-        return Refused {
+        return AdminApiError {
             status,
             code: String::new(),
-            message: foreign(status, &String::from_utf8_lossy(body)),
+            message: describe_foreign_response(status, &String::from_utf8_lossy(body)),
             health: None,
         };
     };
-    Refused {
+    AdminApiError {
         status,
         code: error.code,
         message: escape::line(&error.message),
@@ -306,16 +307,16 @@ fn health(body: &[u8]) -> Option<Box<Raw<Status>>> {
     Some(Box::new(Raw { typed, json }))
 }
 
-/// What is said of an answer that is not the admin API's.
-fn foreign(status: StatusCode, text: &str) -> String {
+/// Describes a response that did not come from the admin API.
+fn describe_foreign_response(status: StatusCode, text: &str) -> String {
     if ServiceError::parse(status, text.as_bytes()).is_some_and(|error| !error.code.is_empty()) {
-        return "this is the port of S3, not of the admin API".to_owned();
+        return "this is the S3 port, not the admin API's port".to_owned();
     }
-    let beginning: String = text.trim().chars().take(QUOTED_MAX).collect();
-    let joint = if beginning.is_empty() { "" } else { ": " };
+    let excerpt: String = text.trim().chars().take(QUOTED_MAX).collect();
+    let separator = if excerpt.is_empty() { "" } else { ": " };
     format!(
-        "the answer is not the admin API's{joint}{}",
-        escape::line(&beginning)
+        "the response is not from the admin API{separator}{}",
+        escape::line(&excerpt)
     )
 }
 
@@ -331,7 +332,7 @@ mod tests {
     use super::url;
 
     #[test]
-    fn an_endpoint_may_lack_its_scheme() {
+    fn endpoint_scheme_is_optional() {
         for (endpoint, expected) in [
             ("http://127.0.0.1:9001", "http://127.0.0.1:9001/"),
             ("HTTPS://admin.example.com/", "https://admin.example.com/"),

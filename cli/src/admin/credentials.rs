@@ -1,5 +1,6 @@
-//! Where keys come from: flags, then the AWS environment variables, then a standalone store's credentials file, then the
-//! root user's keys as a gateway gets them, so that the command works beside one, then the file that the AWS variables name.
+//! Finds the credentials for `ullage admin`. The sources, in order, are: flags, the AWS environment
+//! variables, a standalone store's credentials file, a gateway's root key variables (so that the command
+//! works in a gateway's environment), and the file in `AWS_SHARED_CREDENTIALS_FILE`.
 
 use crate::service::secret;
 use crate::{BadConfiguration, text_file};
@@ -11,22 +12,19 @@ use ullage_model::text;
 
 /// Name of the credentials file in a standalone store's data directory.
 pub const CREDENTIALS_FILE: &str = "credentials";
-/// The profile of a credentials file that is meant if none is named.
+/// The profile to use if none is specified.
 const DEFAULT_PROFILE: &str = "default";
 
-/// What an environment variable says; one without content says nothing.
+/// Returns the trimmed value of an environment variable, or `None` if it is unset or empty.
 pub(super) fn variable(name: &str) -> Option<String> {
     let value = std::env::var(name).ok()?;
-    // Files with variables that were saved on Windows leave a line end.
+    // Environment files saved on Windows leave a trailing carriage return.
     Some(text::trimmed(&value).to_owned()).filter(|value| !value.is_empty())
 }
 
-/// A key pair.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Credentials {
-    /// Access key.
     pub access_key: String,
-    /// Secret key.
     pub secret_key: String,
 }
 
@@ -39,11 +37,8 @@ impl std::fmt::Debug for Credentials {
 }
 
 impl Credentials {
-    /// A pair that nobody has yet.
-    ///
-    /// # Errors
-    /// When the system has no random bytes.
-    pub fn fresh() -> anyhow::Result<Self> {
+    /// Generates a random key pair. Fails if the system's random number generator does.
+    pub fn generate() -> anyhow::Result<Self> {
         let (mut access_key, mut secret_key) = ([0; 10], [0; 20]);
         for bytes in [&mut access_key[..], &mut secret_key[..]] {
             OsRng
@@ -56,20 +51,20 @@ impl Credentials {
         })
     }
 
-    /// The pair of `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, if both are set.
-    pub(super) fn of_aws() -> Option<Self> {
+    /// Returns the pair from `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, if both are set.
+    pub(super) fn from_aws_env() -> Option<Self> {
         Some(Self {
             access_key: variable("AWS_ACCESS_KEY_ID")?,
             secret_key: variable("AWS_SECRET_ACCESS_KEY")?,
         })
     }
 
-    /// Finds keys: `given`, then the environment, then the file in `data`, then a gateway's, then a file that the environment
-    /// names. The AWS variables are left out if they are another store's (`elsewhere`).
+    /// Returns `given`, or else searches the other sources in the order that the module comment lists. Skips
+    /// the AWS variables if `aws_env_is_other_store` is set.
     pub fn find(
         given: Option<(String, String)>,
         data: Option<&Path>,
-        elsewhere: bool,
+        aws_env_is_other_store: bool,
     ) -> anyhow::Result<Self> {
         if let Some((access_key, secret_key)) = given {
             return Ok(Self {
@@ -77,37 +72,40 @@ impl Credentials {
                 secret_key,
             });
         }
-        if let Some(keys) = Self::of_aws().filter(|_| !elsewhere) {
+        if let Some(keys) = Self::from_aws_env().filter(|_| !aws_env_is_other_store) {
             return Ok(keys);
         }
         if let Some(data) = data {
             return Self::read(&data.join(CREDENTIALS_FILE)).context(
-                "--data must name the directory of a standalone store, and you must be allowed to read it",
+                "--data must be the data directory of a standalone store, and you need permission to read it",
             );
         }
-        if let (Some(access_key), Some(secret_key)) =
-            (of_gateway("ROOT_ACCESS_KEY")?, of_gateway("ROOT_SECRET_KEY")?)
-        {
+        if let (Some(access_key), Some(secret_key)) = (
+            from_gateway_env("ROOT_ACCESS_KEY")?,
+            from_gateway_env("ROOT_SECRET_KEY")?,
+        ) {
             return Ok(Self {
                 access_key,
                 secret_key,
             });
         }
-        if let Some(file) = variable("AWS_SHARED_CREDENTIALS_FILE").filter(|_| !elsewhere) {
+        if let Some(file) = variable("AWS_SHARED_CREDENTIALS_FILE").filter(|_| !aws_env_is_other_store) {
             let profile = variable("AWS_PROFILE");
             return Self::read_profile(Path::new(&file), profile.as_deref().unwrap_or(DEFAULT_PROFILE));
         }
-        if elsewhere {
+        if aws_env_is_other_store {
             anyhow::bail!(BadConfiguration(
-                "no keys for this store: the AWS variables are for the other store in this command. Give --access-key and \
-                 --secret-key, or --data, or set ULLAGE_ROOT_ACCESS_KEY_FILE and ULLAGE_ROOT_SECRET_KEY_FILE"
+                "no credentials found for this store: in this command, the AWS variables apply to the \
+                 other store. Pass --access-key and --secret-key, or --data, or set \
+                 ULLAGE_ROOT_ACCESS_KEY_FILE and ULLAGE_ROOT_SECRET_KEY_FILE"
                     .to_owned()
             ));
         }
         anyhow::bail!(BadConfiguration(
-            "no keys: give --access-key and --secret-key, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or name a \
-             standalone store's directory with --data, or a file with AWS_SHARED_CREDENTIALS_FILE. A gateway's ULLAGE_ROOT_ACCESS_KEY_FILE and \
-             ULLAGE_ROOT_SECRET_KEY_FILE are taken too"
+            "no credentials found: pass --access-key and --secret-key, set AWS_ACCESS_KEY_ID and \
+             AWS_SECRET_ACCESS_KEY, pass a standalone store's directory with --data, or set \
+             AWS_SHARED_CREDENTIALS_FILE. A gateway's ULLAGE_ROOT_ACCESS_KEY_FILE and \
+             ULLAGE_ROOT_SECRET_KEY_FILE also work"
                 .to_owned()
         ));
     }
@@ -129,7 +127,7 @@ impl Credentials {
         })
     }
 
-    /// The file's text.
+    /// Formats the keys as an AWS credentials file.
     pub fn to_text(&self) -> String {
         let Self {
             access_key,
@@ -138,14 +136,14 @@ impl Credentials {
         format!("[default]\naws_access_key_id = {access_key}\naws_secret_access_key = {secret_key}\n")
     }
 
-    fn parse(text: &str, wanted: &str) -> Result<Self, &'static str> {
+    fn parse(text: &str, wanted_profile: &str) -> Result<Self, &'static str> {
         let mut profile = "";
         let (mut access_key, mut secret_key) = (None, None);
         for line in text.lines().map(str::trim) {
             if let Some(name) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
                 profile = name.trim();
-            } else if let Some((name, value)) = line.split_once('=').filter(|_| profile == wanted) {
-                // As AWS' own tools read it.
+            } else if let Some((name, value)) = line.split_once('=').filter(|_| profile == wanted_profile) {
+                // Key names are case-insensitive, as in AWS's own tools.
                 match name.trim().to_ascii_lowercase().as_str() {
                     "aws_access_key_id" => access_key = Some(value.trim().to_owned()),
                     "aws_secret_access_key" => secret_key = Some(value.trim().to_owned()),
@@ -164,8 +162,9 @@ impl Credentials {
     }
 }
 
-/// A key as the variables of a gateway's settings give it: by itself, or by the file that holds it.
-fn of_gateway(setting: &str) -> anyhow::Result<Option<String>> {
+/// Reads a key from a gateway's environment variables: either directly, or from the file in the `_FILE`
+/// variable.
+fn from_gateway_env(setting: &str) -> anyhow::Result<Option<String>> {
     let file = variable(&format!("ULLAGE_{setting}_FILE")).map(PathBuf::from);
     let key = variable(&format!("ULLAGE_{setting}"));
     secret(&format!("ULLAGE_{setting}"), key.as_deref(), file.as_deref())
@@ -174,13 +173,13 @@ fn of_gateway(setting: &str) -> anyhow::Result<Option<String>> {
 #[cfg(test)]
 mod tests {
     use super::{Credentials, DEFAULT_PROFILE};
-    use crate::text_file::testing::saved;
+    use crate::text_file::testing::encodings;
 
     #[test]
-    fn a_file_is_read_however_it_was_saved() -> anyhow::Result<()> {
+    fn reads_credentials_file_in_any_supported_encoding() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let path = directory.path().join("credentials");
-        for (how, bytes) in saved("[default]\nAWS_ACCESS_KEY_ID = AK\naws_secret_access_key=s\n\n") {
+        for (how, bytes) in encodings("[default]\nAWS_ACCESS_KEY_ID = AK\naws_secret_access_key=s\n\n") {
             std::fs::write(&path, bytes)?;
             let keys = Credentials::read(&path)?;
             assert_eq!(
@@ -190,18 +189,18 @@ mod tests {
             );
         }
         std::fs::write(&path, b"[default]\n# K\xfche\n")?;
-        let refused = Credentials::read(&path)
-            .expect_err("another encoding")
+        let error = Credentials::read(&path)
+            .expect_err("an unsupported encoding must be rejected")
             .to_string();
         assert!(
-            refused.contains(&*path.to_string_lossy()) && refused.contains("line 2"),
-            "{refused}"
+            error.contains(&*path.to_string_lossy()) && error.contains("line 2"),
+            "{error}"
         );
         Ok(())
     }
 
     #[test]
-    fn what_is_written_is_read_again_and_other_profiles_are_passed_over() {
+    fn credentials_round_trip_and_other_profiles_are_ignored() {
         let keys = Credentials {
             access_key: "AK".to_owned(),
             secret_key: "s=k/+".to_owned(),

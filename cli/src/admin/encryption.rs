@@ -11,38 +11,38 @@ use ullage_admin_api::encryption::{
     ChangeKmsKey, GatewayKek, GetKek, Kek, KeyAction, KeyRequest, KmsKey, ListKmsKeys, RotateKek,
 };
 
-/// Between two requests of a rotation, each of which works for a second.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The delay between the requests of a rotation. Each request does one second of work.
+const ROTATION_STEP_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum KmsCommand {
-    /// Make a key. Clients name it alias/KEY, or by its id or ARN.
+    /// Create a key. Clients refer to it as alias/KEY, or by its ID or ARN.
     Create(NamedKey),
-    /// The keys of all accounts.
+    /// List the keys of all accounts.
     List,
-    /// Give a key new material for new objects. Stored objects stay readable.
+    /// Generate new key material for new objects. Existing objects remain readable.
     Rotate(NamedKey),
-    /// Refuse to read and store objects with a key, until it is enabled again.
+    /// Disable a key. Reads and writes of objects that use it are rejected until it is enabled again.
     Disable(NamedKey),
-    /// Make a disabled key usable again.
+    /// Enable a disabled key.
     Enable(NamedKey),
 }
 
 #[derive(Debug, Args)]
 pub(super) struct NamedKey {
-    /// Its name; of a key that is there also its id or ARN.
+    /// The key's name or, for an existing key, its ID or ARN.
     key: String,
-    /// Name or number of its account [default: the first account].
+    /// Name or number of the key's account [default: the first account].
     #[arg(long)]
     account: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum KekCommand {
-    /// Which key is in use, which gateways hold a new one, and how far a rotation is.
+    /// Show which key is in use, which gateways have a new key, and the progress of a rotation.
     Status,
-    /// Go over to the key that was added to every gateway's kek_file, and wrap all stored keys with it. If it is ended early,
-    /// the same command goes on.
+    /// Switch to the new key that was added to every gateway's kek_file, and rewrap all stored keys with it.
+    /// If interrupted, run the same command again to resume.
     Rotate,
 }
 
@@ -99,32 +99,32 @@ async fn rotate(client: &Client) -> anyhow::Result<Raw<Kek>> {
         if kek.rotation == "done" {
             ensure!(
                 kek.keys_damaged == 0,
-                "the rotation is over, but {} stored keys open under no key-encryption key; the gateway's log names them",
+                "the rotation finished, but {} stored keys cannot be unwrapped with any key-encryption key; see the gateway's log for the list",
                 kek.keys_damaged
             );
             return Ok(response);
         }
         let note = match kek.rotation == "waiting" {
-            true => "waiting for gateways to go over to the new key".to_owned(),
+            true => "waiting for gateways to switch to the new key".to_owned(),
             false => format!("{} rows read in pass {}", kek.rows_read, kek.pass),
         };
-        progress.noting(kek.keys_rewrapped, &note);
-        tokio::time::sleep(PAUSE).await;
+        progress.set_position_with_note(kek.keys_rewrapped, &note);
+        tokio::time::sleep(ROTATION_STEP_DELAY).await;
     }
 }
 
-/// How a rotation stands, in words.
+/// Describes the current key and the state of its rotation.
 fn kek_summary(kek: &Kek) -> String {
     let (pass, rows, keys) = (kek.pass, kek.rows_read, kek.keys_rewrapped);
     let rotation = match kek.rotation.as_str() {
-        "waiting" => "Its rotation waits for gateways to go over to it.".to_owned(),
+        "waiting" => "The rotation is waiting for gateways to switch to it.".to_owned(),
         "rewrapping" => {
-            format!("Its rotation has rewrapped {keys} keys so far, and read {rows} rows in pass {pass}.")
+            format!("The rotation has rewrapped {keys} keys so far, and has read {rows} rows in pass {pass}.")
         }
         "done" => format!(
-            "Its rotation is done: {keys} keys were rewrapped.\nGateways need no earlier key; backups from before the rotation do."
+            "The rotation is complete: {keys} keys were rewrapped.\nGateways no longer need the earlier keys, but backups from before the rotation still do."
         ),
-        _ => "It was never rotated.".to_owned(),
+        _ => "It has never been rotated.".to_owned(),
     };
     format!(
         "The key-encryption key is {}. {rotation}\n\n",

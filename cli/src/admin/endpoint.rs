@@ -1,5 +1,5 @@
-//! Which gateway is asked, and for which region: flags, then the environment, then what a standalone store has noted in its
-//! directory, then a gateway's defaults.
+//! Determines the gateway's admin endpoint and the signing region. The sources, in order, are: flags, the
+//! environment, the file that a standalone store writes to its data directory, and a gateway's defaults.
 
 use super::Options;
 use super::credentials::variable;
@@ -9,64 +9,63 @@ use std::cell::LazyCell;
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// Name of the file with a [`Served`] in a standalone store's data directory.
+/// The name of the file that contains a [`StandaloneEndpoint`] in a standalone store's data directory.
 pub const ENDPOINT_FILE: &str = "endpoint.toml";
-/// Region that requests are signed for if nobody says another: the gateway's own default.
+/// The gateway's default region.
 const DEFAULT_REGION: &str = "us-east-1";
-/// Port of the admin API if nobody says another: the gateway's own default.
+/// The gateway's default admin port.
 const DEFAULT_PORT: &str = "9001";
 
-/// How a standalone store was last started.
+/// The address and region with which a standalone store was last started.
 #[derive(Debug, Deserialize, Serialize)]
-pub struct Served {
-    /// The address that its admin listener got.
+pub struct StandaloneEndpoint {
+    /// The address that the admin listener was bound to.
     pub admin_listen: String,
-    /// Its region.
     pub region: String,
 }
 
-impl Served {
-    /// Stores of earlier releases have noted nothing.
+impl StandaloneEndpoint {
+    /// Returns `None` if the file is invalid or missing. Stores from earlier releases do not write it.
     fn read(data: &Path) -> Option<Self> {
         let file = data.join(ENDPOINT_FILE);
-        let why = match text_file::read(&file).map(|text| toml::from_str::<Self>(&text)) {
-            Ok(Ok(served)) => return Some(served),
+        let cause = match text_file::read(&file).map(|text| toml::from_str::<Self>(&text)) {
+            Ok(Ok(saved)) => return Some(saved),
             Ok(Err(error)) => toml_file::cause(&error),
             Err(error) if error.kind() == ErrorKind::NotFound => return None,
             Err(error) => error.to_string(),
         };
         eprintln!(
-            "Note: the store's address and region are not taken from {}: {why}",
+            "Note: cannot read the store's address and region from {}: {cause}",
             file.display()
         );
         None
     }
 }
 
-/// Endpoint and region. The AWS variables are left out if they are another store's (`elsewhere`).
-pub(super) fn find(options: &Options, elsewhere: bool) -> (String, String) {
-    let served = LazyCell::new(|| options.data.as_deref().and_then(Served::read));
+/// Returns the endpoint and the region. Skips the AWS variables if `aws_env_is_other_store` is set.
+pub(super) fn find(options: &Options, aws_env_is_other_store: bool) -> (String, String) {
+    let saved = LazyCell::new(|| options.data.as_deref().and_then(StandaloneEndpoint::read));
     let endpoint = options.endpoint.clone().unwrap_or_else(|| {
-        let listen = variable("ULLAGE_ADMIN_LISTEN").or_else(|| Some(served.as_ref()?.admin_listen.clone()));
-        beside_gateway(listen.as_deref())
+        let listen = variable("ULLAGE_ADMIN_LISTEN").or_else(|| Some(saved.as_ref()?.admin_listen.clone()));
+        local_gateway_url(listen.as_deref())
     });
-    let of_aws = |name| variable(name).filter(|_| !elsewhere);
+    let aws_variable = |name| variable(name).filter(|_| !aws_env_is_other_store);
     let region = options
         .region
         .clone()
-        .or_else(|| of_aws("AWS_REGION"))
-        .or_else(|| of_aws("AWS_DEFAULT_REGION"))
+        .or_else(|| aws_variable("AWS_REGION"))
+        .or_else(|| aws_variable("AWS_DEFAULT_REGION"))
         .or_else(|| variable("ULLAGE_REGION"))
-        .or_else(|| Some(served.as_ref()?.region.clone()));
+        .or_else(|| Some(saved.as_ref()?.region.clone()));
     (endpoint, region.unwrap_or_else(|| DEFAULT_REGION.to_owned()))
 }
 
-/// Where a gateway on this machine answers that was told to listen at `listen`.
-pub fn beside_gateway(listen: Option<&str>) -> String {
+/// Returns the URL of a gateway on this machine that is configured to listen on `listen`.
+pub fn local_gateway_url(listen: Option<&str>) -> String {
     let listen = listen.unwrap_or_default();
     let (host, port) = listen.rsplit_once(':').unwrap_or_default();
     let host = match host.trim_start_matches("http://") {
-        // All addresses.
+        // A wildcard address.
         "" | "0.0.0.0" | "[::]" => "127.0.0.1",
         host => host,
     };
@@ -76,10 +75,10 @@ pub fn beside_gateway(listen: Option<&str>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::beside_gateway;
+    use super::local_gateway_url;
 
     #[test]
-    fn a_gateway_is_asked_where_it_listens() {
+    fn derives_local_url_from_listen_address() {
         for (listen, endpoint) in [
             (None, "http://127.0.0.1:9001"),
             (Some("0.0.0.0:9101"), "http://127.0.0.1:9101"),
@@ -88,7 +87,7 @@ mod tests {
             (Some("127.0.3.1:9001"), "http://127.0.3.1:9001"),
             (Some("[::1]:9001"), "http://[::1]:9001"),
         ] {
-            assert_eq!(beside_gateway(listen), endpoint, "{listen:?}");
+            assert_eq!(local_gateway_url(listen), endpoint, "{listen:?}");
         }
     }
 }

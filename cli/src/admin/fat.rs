@@ -4,7 +4,7 @@ use super::client::Client;
 use super::names::{self, Names};
 use super::print::{Cell, Column, Printer, Table, ToCell as _};
 use super::units::Unit;
-use super::{named, proof, vendors, what_if, why};
+use super::{parse_object_path, proof, vendors, what_if, why};
 use clap::Subcommand;
 use ullage_admin_api::fat::{
     FatObject, GetFatObject, ListFatCopies, ListLeases, ListLostObjects, ListUserObjects, ListedObject,
@@ -17,51 +17,56 @@ const OBJECT_COLUMNS: [Column<ListedObject>; 6] = [
     ("VERSION", |object| object.version.cell()),
     ("BYTES", |object| Cell::bytes(object.length)),
     ("CLASS", |object| object.class.cell()),
-    ("WHERE", |object| object.place.cell()),
+    ("STORED AS", |object| object.place.cell()),
 ];
 
 #[derive(Debug, Subcommand)]
 pub(super) enum FatCommand {
-    /// Where an object's bytes are: chunks, copies, pieces, scores.
+    /// Show where an object is stored: its chunks, copies, pieces and vendor scores.
     #[command(disable_version_flag = true)]
     Show {
-        /// BUCKET/KEY.
+        /// The object, as BUCKET/KEY.
         object: String,
-        /// One of its old versions, or `null`; without it the current one.
+        /// A version ID, or `null` [default: the current version].
         #[arg(long)]
         version: Option<String>,
-        /// As it was then: "2026-12-20 14:00", "yesterday 9:30", 2h. Times without a zone are those of UTC.
+        /// Show the placement at an earlier time: "2026-12-20 14:00", "yesterday 9:30", 2h. A time without a
+        /// zone is in UTC.
         #[arg(long, value_name = "TIME")]
         at: Option<String>,
     },
-    /// The FAT of all objects that a user stored, old versions among them (yours, unless --user names another).
+    /// List the FAT entries of all objects that a user has stored, including old versions.
     List {
-        /// Whose objects; only the root user may ask for others'.
+        /// The user whose objects are listed [default: you]. Only the root user may list another user's
+        /// objects.
         #[arg(long)]
         user: Option<String>,
     },
-    /// Objects that cannot be read, including old versions: `lost` if a chunk has no copy left, `unreadable` if its copies are offline.
+    /// List objects that cannot be read, including old versions: `lost` if a chunk has no copy left,
+    /// `unreadable` if its copies are offline.
     Lost,
-    /// What happened to an object's copies in the last days: moves, losses, what became of their vendors.
+    /// Show the placement history of an object's copies in recent days: moves, losses and changes in their
+    /// vendors' state.
     #[command(disable_version_flag = true)]
     History {
-        /// BUCKET/KEY.
+        /// The object, as BUCKET/KEY.
         object: String,
-        /// One of its old versions, or `null`; without it the current one.
+        /// A version ID, or `null` [default: the current version].
         #[arg(long)]
         version: Option<String>,
     },
-    /// Why an object's copies lie where they do: what was found of each vendor when they were placed.
+    /// Explain an object's placement: how each vendor was evaluated when the copies were placed.
     #[command(disable_version_flag = true)]
-    Why(why::Why),
-    /// What would be if so much more were stored, a class had other bounds, or vendors left. Nothing is changed.
+    Why(why::ExplainOptions),
+    /// Estimate the effect of storing more data, changing a class's constraints or removing vendors. Nothing
+    /// is changed.
     WhatIf(what_if::WhatIf),
-    /// Have the vendors sign that they hold an object; `ullage verify` checks that without any cluster.
+    /// Request a signed proof that the vendors store an object. `ullage verify` checks the proof offline.
     #[command(disable_version_flag = true)]
     Proof(proof::Proof),
-    /// The copies that the FAT says a vendor holds.
+    /// List the copies that the FAT records for a vendor.
     Copies {
-        /// Its name or number, as `vendor list` shows them.
+        /// The vendor's name or number, as shown by `vendor list`.
         vendor: String,
     },
 }
@@ -69,7 +74,7 @@ pub(super) enum FatCommand {
 pub(super) async fn run(client: &Client, command: &FatCommand, out: Printer) -> anyhow::Result<()> {
     match command {
         FatCommand::Show { object, version, at } => {
-            let (bucket, key) = named(object)?;
+            let (bucket, key) = parse_object_path(object)?;
             let request = GetFatObject {
                 bucket,
                 key,
@@ -95,7 +100,7 @@ pub(super) async fn run(client: &Client, command: &FatCommand, out: Printer) -> 
             out.table(&objects.json, &Table::rows(&objects.typed, &columns))
         }
         FatCommand::History { object, version } => {
-            let (bucket, key) = named(object)?;
+            let (bucket, key) = parse_object_path(object)?;
             let request = GetHistory {
                 bucket,
                 key,
@@ -131,7 +136,7 @@ pub(super) async fn leases(client: &Client, out: Printer) -> anyhow::Result<()> 
             ("SESSION", |lease| lease.session.cell()),
             ("CLASS", |lease| lease.class.cell()),
             ("STATE", |lease| lease.state.cell()),
-            ("LEFT ms", |lease| {
+            ("TIME LEFT ms", |lease| {
                 Cell::with_unit(lease.left_ms, Unit::Milliseconds)
             }),
             ("VENDORS", |lease| {
@@ -140,7 +145,7 @@ pub(super) async fn leases(client: &Client, out: Printer) -> anyhow::Result<()> 
             ("LOCKED", |lease| {
                 Cell::joined(lease.rows.iter().map(|row| Cell::bytes(row.locked)))
             }),
-            ("SETTLED", |lease| {
+            ("COMMITTED", |lease| {
                 Cell::joined(lease.rows.iter().map(|row| Cell::bytes(row.settled)))
             }),
         ],
@@ -155,7 +160,7 @@ fn copies_table(object: &FatObject, names: &Names) -> Table {
     ]);
     if object.inline {
         table.push(vec![
-            "in the FAT itself".cell(),
+            "inline in the FAT".cell(),
             "0".cell(),
             Cell::bytes(object.length),
         ]);
@@ -183,12 +188,12 @@ fn history_table(history: &[HistoryEntry]) -> Table {
         history,
         &[
             ("CHUNK", |entry| entry.chunk.cell()),
-            ("WHEN", |entry| entry.at.cell()),
-            ("AGO s", |entry| Cell::with_unit(entry.ago_s, Unit::Seconds)),
-            ("WHAT", |entry| entry.event.cell()),
+            ("TIME", |entry| entry.at.cell()),
+            ("AGE s", |entry| Cell::with_unit(entry.ago_s, Unit::Seconds)),
+            ("EVENT", |entry| entry.event.cell()),
             ("FROM", |entry| entry.from.cell()),
             ("TO", |entry| entry.to.cell()),
-            ("WHY", |entry| entry.reason.cell()),
+            ("REASON", |entry| entry.reason.cell()),
         ],
     )
 }

@@ -1,12 +1,12 @@
 //! The health findings of `/v1/status`, as `status` and `doctor` print them.
 
-use super::client::{Raw, Refused};
+use super::client::{AdminApiError, Raw};
 use crate::escape;
 use serde_json::Value;
 use ullage_admin_api::status::Status;
 use ullage_model::health::Severity;
 
-/// A finding. Its texts can quote what vendors supply, so each is escaped to a single line.
+/// A health finding. Its text can quote vendor-supplied strings, so each field is escaped to a single line.
 #[derive(Debug)]
 pub(super) struct Finding<'a> {
     pub(super) code: String,
@@ -14,20 +14,24 @@ pub(super) struct Finding<'a> {
     pub(super) cause: String,
     pub(super) next_step: String,
     unhealthy: bool,
-    /// As the gateway returned it.
+    /// The finding as the gateway returned it.
     pub(super) json: &'a Value,
 }
 
 impl Finding<'_> {
-    /// Whether `doctor` fails because of it.
+    /// Returns whether this finding makes `doctor` fail.
     pub(super) fn is_fault(&self) -> bool {
         self.unhealthy || self.severity == Severity::Critical.name()
     }
 }
 
-/// The findings in a response of `/v1/status`, the most severe first.
+/// Returns the findings in a `/v1/status` response, the most severe first.
 pub(super) fn in_status(status: &Raw<Status>) -> Vec<Finding<'_>> {
-    let typed = status.typed.upkeep.iter().flat_map(|upkeep| &upkeep.findings);
+    let typed = status
+        .typed
+        .upkeep
+        .iter()
+        .flat_map(|repair_status| &repair_status.findings);
     let json = status.json["findings"].as_array().into_iter().flatten();
     let findings = typed.zip(json).map(|(finding, json)| Finding {
         code: escape::line(&finding.code),
@@ -40,12 +44,12 @@ pub(super) fn in_status(status: &Raw<Status>) -> Vec<Finding<'_>> {
     findings.collect()
 }
 
-/// The part of the status that an error response has when no metadata leader responds.
+/// Returns the partial status that an error response carries when no metadata leader responds.
 pub(super) fn in_error(error: &anyhow::Error) -> Option<&Raw<Status>> {
-    error.downcast_ref::<Refused>()?.health.as_deref()
+    error.downcast_ref::<AdminApiError>()?.health.as_deref()
 }
 
-/// The paragraph of `ullage admin status`; `None` without findings.
+/// Formats the findings section of `ullage admin status`. Returns `None` if there are no findings.
 pub(super) fn paragraph(status: &Raw<Status>) -> Option<String> {
     let lines = in_status(status).into_iter().map(|finding| {
         format!(
@@ -65,7 +69,7 @@ mod tests {
     use ullage_admin_api::status::GetStatus;
 
     #[test]
-    fn text_from_a_vendor_cannot_add_lines_or_control_the_terminal() {
+    fn vendor_text_cannot_add_lines_or_control_the_terminal() {
         let status = json!({"summary": "", "findings": [{
             "code": "device_failed", "severity": "warning", "cause": "a\nok\u{1b}[2J", "next_step": "Replace\rit.",
         }]});

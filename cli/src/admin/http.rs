@@ -1,28 +1,29 @@
-//! How `ullage admin` speaks HTTP.
+//! HTTP client setup for `ullage admin`.
 
 use crate::BadConfiguration;
 use reqwest::{Certificate, ClientBuilder, Url};
 use std::fmt::Display;
 use std::path::Path;
 
-/// Begins a client of `url`, which trusts the authorities in the file `ca`, or those that the system does.
+/// Returns a client builder for `url` that trusts the CA certificates in the file `ca`, or the system's if
+/// there is no file.
 ///
 /// # Errors
-/// `BadConfiguration` when `ca` has no certificates.
+/// `BadConfiguration` if `ca` cannot be read or contains no certificates.
 pub(super) fn client(url: &Url, ca: Option<&Path>) -> anyhow::Result<ClientBuilder> {
     let http = reqwest::Client::builder();
     let Some(ca) = ca else {
-        // Small systems have no certificates of authorities, and HTTP without TLS needs none.
+        // Minimal systems have no CA certificates, and plain HTTP needs none.
         return Ok(match url.scheme() {
             "http" => http.tls_certs_only([]),
             _ => http,
         });
     };
-    let wrong = |error: &dyn Display| BadConfiguration(format!("--ca {}: {error}", ca.display()));
-    let pem = std::fs::read(ca).map_err(|error| wrong(&error))?;
-    let authorities = Certificate::from_pem_bundle(&pem).map_err(|error| wrong(&error))?;
-    if authorities.is_empty() {
-        anyhow::bail!(wrong(&"there is no certificate in it"));
+    let invalid_ca = |error: &dyn Display| BadConfiguration(format!("--ca {}: {error}", ca.display()));
+    let pem = std::fs::read(ca).map_err(|error| invalid_ca(&error))?;
+    let certificates = Certificate::from_pem_bundle(&pem).map_err(|error| invalid_ca(&error))?;
+    if certificates.is_empty() {
+        anyhow::bail!(invalid_ca(&"the file contains no certificate"));
     }
-    Ok(http.tls_certs_only(authorities))
+    Ok(http.tls_certs_only(certificates))
 }

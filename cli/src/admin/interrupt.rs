@@ -1,9 +1,10 @@
-//! Whoever runs a command wants it to end: by Ctrl-C, by `kill`, or because the terminal closes.
+//! Signals that interrupt a command: Ctrl+C, `kill`, or a closed terminal.
 
 use anyhow::Context;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// The signals that end a command; from now on they do so only where they are waited for.
+/// Handlers for SIGINT, SIGTERM and SIGHUP. Once they are installed, these signals stop the command only
+/// where it waits for them.
 pub(super) struct Interrupts {
     interrupt: Signal,
     terminate: Signal,
@@ -19,7 +20,7 @@ impl Interrupts {
         })
     }
 
-    /// Waits for the next one.
+    /// Waits for the next signal.
     pub(super) async fn next(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}

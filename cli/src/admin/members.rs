@@ -1,6 +1,6 @@
-//! Who belongs to the cluster: metadata nodes that come and go, vendors that are invited.
+//! Cluster membership: adding and removing metadata nodes, and inviting vendors.
 
-use super::client::{Client, Raw, Refused};
+use super::client::{AdminApiError, Client, Raw};
 use super::print::{self, Cell, Printer, Table, ToCell as _};
 use super::units::Unit;
 use crate::progress;
@@ -13,83 +13,83 @@ use ullage_admin_api::members::{
 };
 use ullage_admin_api::vendors::{InviteVendor, NewInvitation};
 use ullage_model::address;
-use ullage_model::units::parse_time;
+use ullage_model::units::parse_duration;
 
-/// How long a change of the members waits for somebody to lead.
-const TAKE_OVER_WITHIN: Duration = Duration::from_secs(60);
-/// Pause before the members are looked at again.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+/// How long a membership change waits for a leader to be elected.
+const LEADER_ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
+/// Delay before a failed membership change is retried.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MetadCommand {
-    /// All nodes, and which one leads.
+    /// List all metadata nodes and show which one is the leader.
     List,
-    /// Make the node at an address a member. It must run, be empty, and have the cluster's secret.
+    /// Add the node at an address as a member. The node must be running, be empty and have the cluster
+    /// secret.
     Add(NewMember),
-    /// Remove members, one after the other. Refused when the others would be no majority that is there. A node that was
-    /// removed does not come back by itself while it has its data.
-    Remove(Leavers),
-    /// Hand the leadership over, e.g. before maintenance.
+    /// Remove members one at a time. A removal is rejected if the remaining members that are online would not
+    /// form a majority. A removed node does not rejoin automatically while it still has its data.
+    Remove(RemoveOptions),
+    /// Transfer leadership to another node, for example before maintenance.
     Transfer {
-        /// To which node; to any that has caught up, if none is named.
+        /// The new leader [default: any node that has caught up].
         node: Option<String>,
     },
 }
 
 #[derive(Debug, Args)]
 pub(super) struct NewMember {
-    /// HOST:PORT that the node advertises.
+    /// The HOST:PORT that the node advertises.
     address: String,
-    /// The member whose place it takes: removed in the same change. Name a node here that is lost, or whose
-    /// disk is.
+    /// A member to remove in the same change. Use this to replace a node that is lost or has lost its disk.
     #[arg(long, value_name = "NODE")]
     replaces: Option<String>,
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Leavers {
-    /// Their ids, or the HOST:PORT that they advertise, as `metad list` shows them.
-    #[arg(required = true, value_name = "NODE", value_parser = Named::parse)]
-    nodes: Vec<Named>,
-    /// Be content with one that is no member, or not any more.
+pub(super) struct RemoveOptions {
+    /// The ID or advertised HOST:PORT of each node, as shown by `metad list`.
+    #[arg(required = true, value_name = "NODE", value_parser = MemberSelector::parse)]
+    nodes: Vec<MemberSelector>,
+    /// Do not fail if a node is not a member or was already removed.
     #[arg(long)]
     if_there: bool,
 }
 
-/// How a member is named.
+/// Identifies a member on the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Named {
+enum MemberSelector {
     Id(NodeId),
     Address(String),
 }
 
-impl Named {
+impl MemberSelector {
     fn parse(text: &str) -> Result<Self, String> {
-        let address = address::secured(text)?;
+        let address = address::parse_tls(text)?;
         let port = address.rsplit_once(':').filter(|(host, _)| !host.is_empty());
         if port.is_some_and(|(_, port)| port.parse::<u16>().is_ok()) {
             return Ok(Self::Address(address.to_owned()));
         }
         NodeId::parse(address)
             .map(Self::Id)
-            .map_err(|_| "it is neither a metadata node's id nor HOST:PORT".to_owned())
+            .map_err(|_| "expected a metadata node ID or HOST:PORT".to_owned())
     }
 
-    /// The ids of those of `members` that are meant: at an address there may be one that was lost, and its successor.
+    /// Returns the IDs of the matching members. An address can match both a lost node and its replacement.
     fn find(&self, members: &Members) -> Vec<NodeId> {
         let found = members.members.iter().filter_map(|member| {
             let node = NodeId::parse(&member.node).ok()?;
-            let is_meant = match self {
+            let is_match = match self {
                 Self::Id(id) => node == *id,
-                Self::Address(address) => address::same(address, &member.address),
+                Self::Address(address) => address::is_same(address, &member.address),
             };
-            is_meant.then_some(node)
+            is_match.then_some(node)
         });
         found.collect()
     }
 }
 
-impl fmt::Display for Named {
+impl fmt::Display for MemberSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Id(id) => write!(f, "{:016x}", id.0),
@@ -100,14 +100,14 @@ impl fmt::Display for Named {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum InviteCommand {
-    /// Make a join token, good once, for a server that is to offer room. Prints it on standard output.
+    /// Create a single-use join token for a new vendor, and print it on standard output.
     Vendor(Invitation),
 }
 
 #[derive(Debug, Args)]
 pub(super) struct Invitation {
-    /// How long the token is good: 90m, 24h, 7d.
-    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = life)]
+    /// How long the token is valid, such as 90m, 24h or 7d.
+    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = ttl)]
     life: Duration,
     /// The vendor's owner, for placement and billing. It overrides the owner in the vendor's own settings.
     #[arg(long, value_name = "NAME")]
@@ -118,13 +118,15 @@ pub(super) struct Invitation {
     probation: Option<u32>,
 }
 
-/// A time in which a token can be used at all.
-fn life(text: &str) -> Result<Duration, String> {
-    let life = parse_time(text)?;
-    if life.is_zero() {
-        return Err(format!("{text:?} is no time at all"));
+/// Parses a token's TTL, which must not be zero.
+fn ttl(text: &str) -> Result<Duration, String> {
+    let ttl = parse_duration(text)?;
+    if ttl.is_zero() {
+        return Err(format!(
+            "{text:?} is too short: the duration must be greater than zero"
+        ));
     }
-    Ok(life)
+    Ok(ttl)
 }
 
 pub(super) async fn metad(client: &Client, command: &MetadCommand, out: Printer) -> anyhow::Result<()> {
@@ -137,7 +139,7 @@ pub(super) async fn metad(client: &Client, command: &MetadCommand, out: Printer)
             };
             progress::during("Adding the node", client.call_raw(&AddMember { body })).await?
         }
-        MetadCommand::Remove(leavers) => remove(client, leavers).await?,
+        MetadCommand::Remove(options) => remove(client, options).await?,
         MetadCommand::Transfer { node } => {
             let body = NewLeader { to: node.clone() };
             client.call_raw(&TransferLeadership { body }).await?
@@ -148,10 +150,10 @@ pub(super) async fn metad(client: &Client, command: &MetadCommand, out: Printer)
         &[
             ("NODE", |member| member.node.cell()),
             ("ADDRESS", |member| member.address.cell()),
-            ("VOTES", |member| member.voter.cell()),
-            ("LEADS", |member| member.leads.cell()),
-            ("HAS UP TO", |member| member.matched_index.cell()),
-            ("SILENT ms", |member| {
+            ("VOTER", |member| member.voter.cell()),
+            ("LEADER", |member| member.leads.cell()),
+            ("MATCH INDEX", |member| member.matched_index.cell()),
+            ("LAST SEEN ms", |member| {
                 Cell::with_unit(member.silent_ms, Unit::Milliseconds)
             }),
         ],
@@ -159,44 +161,46 @@ pub(super) async fn metad(client: &Client, command: &MetadCommand, out: Printer)
     out.table(&members.json, &table)
 }
 
-/// Removes them and answers who is left.
-async fn remove(client: &Client, leavers: &Leavers) -> anyhow::Result<Raw<Members>> {
-    for named in &leavers.nodes {
-        if !progress::during("Removing the node", leave(client, named)).await? {
-            if !leavers.if_there {
-                bail!("{named} is no member: see `ullage admin metad list`");
+/// Removes the selected nodes and returns the remaining members.
+async fn remove(client: &Client, options: &RemoveOptions) -> anyhow::Result<Raw<Members>> {
+    for selector in &options.nodes {
+        if !progress::during("Removing the node", remove_member(client, selector)).await? {
+            if !options.if_there {
+                bail!("{selector} is not a member: see `ullage admin metad list`");
             }
-            eprintln!("{named} is no member.");
+            eprintln!("{selector} is not a member.");
         }
     }
     client.call_raw(&ListMembers {}).await
 }
 
-/// Removes whoever is `named`; answers whether anybody was. While another node takes over, as after the removal of the leader,
-/// the answer may be that nobody knows what became of it: then the members tell.
-async fn leave(client: &Client, named: &Named) -> anyhow::Result<bool> {
-    let deadline = Instant::now() + TAKE_OVER_WITHIN;
-    // Whoever comes to the address later is somebody else.
-    let mut meant: Option<Vec<NodeId>> = None;
+/// Removes the members that match `selector`, and returns whether there were any. During a leader change,
+/// such as after the leader itself is removed, the outcome of a request may be unknown. The next attempt then
+/// learns it from the member list.
+async fn remove_member(client: &Client, selector: &MemberSelector) -> anyhow::Result<bool> {
+    let deadline = Instant::now() + LEADER_ELECTION_TIMEOUT;
+    // The targets are fixed on the first listing, because a node that joins at the same address later must
+    // not be removed.
+    let mut targets: Option<Vec<NodeId>> = None;
     loop {
         let attempt = async {
-            let there = named.find(&client.call(&ListMembers {}).await?);
-            let meant = meant.get_or_insert_with(|| there.clone());
-            for node in there.iter().filter(|node| meant.contains(node)) {
+            let current = selector.find(&client.call(&ListMembers {}).await?);
+            let targets = targets.get_or_insert_with(|| current.clone());
+            for node in current.iter().filter(|node| targets.contains(node)) {
                 client.call(&RemoveMember { node: *node }).await?;
             }
-            anyhow::Ok(!meant.is_empty())
+            anyhow::Ok(!targets.is_empty())
         };
         match attempt.await {
-            Ok(was_there) => return Ok(was_there),
+            Ok(was_member) => return Ok(was_member),
             Err(error) => {
-                let refused = error.downcast_ref::<Refused>();
+                let refused = error.downcast_ref::<AdminApiError>();
                 if !refused.is_some_and(|refused| refused.status.is_server_error())
                     || Instant::now() > deadline
                 {
-                    return Err(error.context(format!("{named} is not removed")));
+                    return Err(error.context(format!("cannot remove {selector}")));
                 }
-                tokio::time::sleep(LOOK_AGAIN).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
         }
     }
@@ -214,10 +218,11 @@ pub(super) async fn invite(client: &Client, invitation: &Invitation, out: Printe
         return print::json(&response.json);
     }
     let token = response.typed.token;
-    ensure!(!token.is_empty(), "the answer has no token");
+    ensure!(!token.is_empty(), "the gateway's response contains no token");
     eprintln!(
-        "This token lets one vendor in, once. Put it into a file at the vendor that only its agent can read, and \
-         name\nthe file by `join_token_file` in the agent's settings (or --join-token-file):\n"
+        "This token admits one vendor and can be used once. Save it on the vendor in a file that only \
+         the agent can read,\nand set `join_token_file` in the agent's settings (or --join-token-file) \
+         to that file:\n"
     );
     println!("{token}");
     eprintln!("\nOr send this command to the owner of the disk, who then needs no settings file:\n");
@@ -227,14 +232,14 @@ pub(super) async fn invite(client: &Client, invitation: &Invitation, out: Printe
 
 #[cfg(test)]
 mod tests {
-    use super::{Named, life};
+    use super::{MemberSelector, ttl};
     use crate::admin::client::decoded;
     use serde_json::json;
     use std::time::Duration;
     use ullage_admin_api::members::{ListMembers, NodeId};
 
     #[test]
-    fn a_member_is_named_by_its_id_or_its_address() {
+    fn selects_member_by_id_or_address() {
         let members = json!({"members": [
             {"node": "00000000000000af", "address": "metad-0:9310"},
             {"node": "9f00000000000001", "address": "[::1]:9310"},
@@ -252,7 +257,7 @@ mod tests {
             ("metad-1:9310", vec![]),
             ("b", vec![]),
         ] {
-            let found = Named::parse(text).map(|named| named.find(&members));
+            let found = MemberSelector::parse(text).map(|selector| selector.find(&members));
             let node = node.into_iter().map(|id| NodeId::parse(id).unwrap()).collect();
             assert_eq!(found, Ok(node), "{text}");
         }
@@ -265,22 +270,22 @@ mod tests {
             "http://metad-0:9310",
             "-1",
         ] {
-            assert!(Named::parse(text).is_err(), "{text}");
+            assert!(MemberSelector::parse(text).is_err(), "{text}");
         }
     }
 
     #[test]
-    fn a_life_is_a_time_with_its_unit() {
+    fn ttl_must_be_positive_and_have_a_unit() {
         for (text, seconds) in [
             ("90m", 5400),
             ("1h30m", 5400),
             ("30 min", 1800),
             ("7d", 7 * 24 * 3600),
         ] {
-            assert_eq!(life(text), Ok(Duration::from_secs(seconds)), "{text}");
+            assert_eq!(ttl(text), Ok(Duration::from_secs(seconds)), "{text}");
         }
         for text in ["", "h", "24", "-1h", "0s", "99999999999999999999d", "1é"] {
-            assert!(life(text).is_err(), "{text}");
+            assert!(ttl(text).is_err(), "{text}");
         }
     }
 }

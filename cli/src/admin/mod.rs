@@ -1,4 +1,5 @@
-//! `ullage admin`: asks the gateway's admin port and prints what it says. The API itself is the gateway's.
+//! `ullage admin`: sends requests to a gateway's admin port and prints the responses. The API itself is
+//! implemented in the gateway.
 
 mod accounts;
 mod advice;
@@ -46,10 +47,10 @@ use backup::Backup;
 use buckets::BucketCommand;
 use checkout::{Checkout, ReleaseCommand};
 use clap::{Args, Subcommand};
-use client::{Client, Refused};
+use client::{AdminApiError, Client};
 pub use credentials::{CREDENTIALS_FILE, Credentials};
 use doctor::Doctor;
-pub use endpoint::{ENDPOINT_FILE, Served, beside_gateway};
+pub use endpoint::{ENDPOINT_FILE, StandaloneEndpoint, local_gateway_url};
 use fat::FatCommand;
 use members::{InviteCommand, MetadCommand};
 use print::Printer;
@@ -61,38 +62,40 @@ use upgrade::UpgradeCommand;
 use users::{KeyCommand, UserCommand};
 use vendors::VendorCommand;
 
-/// Where `--help` lists the flags that all commands have: behind a command's own.
-const COMMON: usize = 100;
+/// The display order that makes `--help` list the global flags after a command's own flags.
+const GLOBAL_FLAG_ORDER: usize = 100;
 
 /// Options of `ullage admin`.
 #[derive(Debug, Args)]
 pub struct Options {
-    /// Where the gateway's admin API is: a URL or HOST:PORT [default: that of ULLAGE_ADMIN_LISTEN, else of
-    /// --data, else this machine, port 9001].
-    #[arg(long, global = true, display_order = COMMON, env = "ULLAGE_ADMIN_ENDPOINT")]
+    /// Address of the gateway's admin API, as a URL or HOST:PORT [default: from ULLAGE_ADMIN_LISTEN, then
+    /// from --data, then port 9001 on this machine].
+    #[arg(long, global = true, display_order = GLOBAL_FLAG_ORDER, env = "ULLAGE_ADMIN_ENDPOINT")]
     endpoint: Option<String>,
-    /// Data directory of a standalone store: its keys, address and region are taken from there.
-    #[arg(long, global = true, display_order = COMMON, value_name = "DIR")]
+    /// Data directory of a standalone store. The credentials, address and region are read from it.
+    #[arg(long, global = true, display_order = GLOBAL_FLAG_ORDER, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Access key; else AWS_ACCESS_KEY_ID, else --data, else a gateway's ULLAGE_ROOT_ACCESS_KEY or ULLAGE_ROOT_ACCESS_KEY_FILE, else
-    /// that of AWS_PROFILE in AWS_SHARED_CREDENTIALS_FILE.
+    /// Access key. If omitted, the first of these is used: AWS_ACCESS_KEY_ID, --data, a gateway's
+    /// ULLAGE_ROOT_ACCESS_KEY or ULLAGE_ROOT_ACCESS_KEY_FILE, the profile AWS_PROFILE in
+    /// AWS_SHARED_CREDENTIALS_FILE.
     #[arg(long, requires = "secret_key")]
     access_key: Option<String>,
-    /// Secret key; else AWS_SECRET_ACCESS_KEY, else --data, else a gateway's ULLAGE_ROOT_SECRET_KEY or ULLAGE_ROOT_SECRET_KEY_FILE.
+    /// Secret key. If omitted, the first of these is used: AWS_SECRET_ACCESS_KEY, --data, a gateway's
+    /// ULLAGE_ROOT_SECRET_KEY or ULLAGE_ROOT_SECRET_KEY_FILE.
     #[arg(long, requires = "access_key")]
     secret_key: Option<String>,
-    /// Region that requests are signed for; else AWS_REGION, else AWS_DEFAULT_REGION, else a gateway's ULLAGE_REGION, else
-    /// that of --data, else us-east-1.
+    /// Region used to sign requests. If omitted, the first of these is used: AWS_REGION, AWS_DEFAULT_REGION,
+    /// a gateway's ULLAGE_REGION, --data, us-east-1.
     #[arg(long)]
     region: Option<String>,
-    /// Print JSON for programs instead of tables for people.
-    #[arg(long, global = true, display_order = COMMON)]
+    /// Print JSON instead of tables.
+    #[arg(long, global = true, display_order = GLOBAL_FLAG_ORDER)]
     json: bool,
-    /// Print sizes and durations in tables as plain numbers, not rounded to units.
-    #[arg(long, global = true, display_order = COMMON)]
+    /// Print sizes and durations in tables as exact numbers, without rounding to units.
+    #[arg(long, global = true, display_order = GLOBAL_FLAG_ORDER)]
     exact: bool,
-    /// Round sizes and durations to units in a pipe or a file too, as on a terminal.
-    #[arg(long, global = true, conflicts_with = "exact", display_order = COMMON)]
+    /// Print sizes and durations in human-readable units even when the output is not a terminal.
+    #[arg(long, global = true, conflicts_with = "exact", display_order = GLOBAL_FLAG_ORDER)]
     human: bool,
     #[command(subcommand)]
     command: Option<Command>,
@@ -100,94 +103,97 @@ pub struct Options {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Make the store have the classes, policies, users and buckets that a document says. Deletes nothing, and changes
-    /// nothing the second time.
+    /// Create or update the classes, policies, users and buckets described in a YAML or JSON file.
+    /// Idempotent, and never deletes anything.
     Apply(Apply),
-    /// How the store does: copies, room, work in the background.
+    /// Show the store's health: replication, free space and background work.
     Status,
-    /// Try the store: store objects by S3, read them back, compare, delete them. Says what is wrong and what to do, and
-    /// exits with 1 then.
+    /// Run an end-to-end check: write objects through S3, read them back, compare and delete them. Reports
+    /// each problem with a suggested fix, and exits with status 1 if a check fails.
     Doctor(Doctor),
-    /// Save the metadata: with it, the vendors and the key-encryption key everything can be restored.
+    /// Back up the metadata. A full restore needs this backup, the vendors and the key-encryption key.
     Backup(Backup),
-    /// Servers that offer room.
+    /// Manage vendors (storage nodes), the servers that offer disk space.
     #[command(subcommand)]
     Vendor(VendorCommand),
-    /// Pause, resume or limit repair: rebuilding lost copies, drains, and moves after a class has changed.
+    /// Pause, resume or limit repair: re-replication of lost copies, drains, and moves after a class has
+    /// changed.
     #[command(subcommand)]
     Repair(move_controls::ControlCommand),
-    /// Pause, resume or limit rebalancing: moves from full vendors to empty ones.
+    /// Pause, resume or limit rebalancing, which moves data from full vendors to emptier ones.
     #[command(subcommand)]
     Rebalance(move_controls::ControlCommand),
-    /// Placement rules (storage classes).
+    /// Manage storage classes (placement rules).
     #[command(subcommand)]
     Class(ClassCommand),
-    /// Where chunks are.
+    /// Inspect the FAT (File Allocation Table), which records where chunks are stored.
     #[command(subcommand)]
     Fat(FatCommand),
-    /// Take an object back: fetch it to a file and, once that is whole on disk, delete it from the store and have the vendors
-    /// sign that their copies are erased. If it is ended early, the same command goes on.
+    /// Download an object and remove it from the store. Once the file is safely on disk, the object is
+    /// deleted and the vendors sign deletion receipts for their copies. If interrupted, run the same command
+    /// again to resume.
     #[command(disable_version_flag = true)]
     Checkout(Checkout),
-    /// What became of objects that were taken back.
+    /// Show the deletion status of checked-out objects.
     #[command(subcommand)]
     Release(ReleaseCommand),
-    /// Provisional FATs.
+    /// Inspect leases (provisional FATs): vendor space that is locked for a gateway's writes.
     #[command(subcommand)]
     Lease(LeaseCommand),
-    /// Room kept for a user ahead of time.
+    /// Manage reservations: space that is reserved for a user in advance.
     #[command(subcommand)]
     Reserve(ReserveCommand),
-    /// Paths from this gateway to the vendors: round trip, hops, throughput, score, and why one is discarded.
+    /// Show the network paths from this gateway to the vendors: round-trip time, hops, throughput, score, and
+    /// why a path is excluded.
     Path {
         #[command(subcommand)]
         command: Option<PathCommand>,
     },
-    /// What vendors are owed: how much they held for how long, at which price; what went to and from them, and whether they
-    /// were there.
+    /// Show what each vendor is owed: how much it stored, for how long and at what price, with its traffic
+    /// and availability.
     Settlement(Settlement),
-    /// The metadata service's own nodes.
+    /// Manage the metadata nodes.
     #[command(subcommand)]
     Metad(MetadCommand),
-    /// Going over to a new release.
+    /// Manage upgrades to a new release.
     #[command(subcommand)]
     Upgrade(UpgradeCommand),
-    /// Invitations.
+    /// Invite vendors to join the cluster.
     #[command(subcommand)]
     Invite(InviteCommand),
-    /// Accounts: owners of buckets, each with users of its own.
+    /// Manage accounts. An account owns buckets and has its own users.
     #[command(subcommand)]
     Account(AccountCommand),
-    /// Users of S3.
+    /// Manage S3 users.
     #[command(subcommand)]
     User(UserCommand),
-    /// Access keys.
+    /// Manage access keys.
     #[command(subcommand)]
     Key(KeyCommand),
-    /// Keys for SSE-KMS.
+    /// Manage SSE-KMS keys.
     #[command(subcommand)]
     Kms(encryption::KmsCommand),
-    /// The key-encryption key, and its rotation.
+    /// Inspect and rotate the key-encryption key (KEK).
     #[command(subcommand)]
     Kek(encryption::KekCommand),
-    /// Buckets: what they hold and what they may hold.
+    /// Show bucket usage and set bucket quotas.
     #[command(subcommand)]
     Bucket(BucketCommand),
-    /// Where buckets may send events and replicas.
+    /// Manage targets: the destinations for buckets' event notifications and replication.
     #[command(subcommand)]
     Target(targets::TargetCommand),
-    /// Replication of buckets to other stores.
+    /// Manage bucket replication to other stores.
     #[command(subcommand)]
     Replication(targets::ReplicationCommand),
 }
 
 #[derive(Debug, Subcommand)]
 enum ClassCommand {
-    /// All classes.
+    /// List all classes.
     List,
-    /// Make a class, or replace its rule.
+    /// Create a class, or replace its entire rule.
     Set(classes::ClassRule),
-    /// Change the named settings of a class, and keep all others.
+    /// Change the given settings of a class, and keep all others.
     Update(classes::ClassUpdate),
     /// Delete a class that no object, upload, reservation, lease or lifecycle rule uses.
     Delete {
@@ -198,30 +204,29 @@ enum ClassCommand {
 
 #[derive(Debug, Subcommand)]
 enum LeaseCommand {
-    /// Open and closing leases with their rows.
+    /// List open and closing leases with their rows.
     List,
 }
 
 #[derive(Debug, Subcommand)]
 enum PathCommand {
-    /// The same.
+    /// List the paths. This is the default.
     List,
 }
 
-/// Runs `ullage admin`.
 pub fn run(options: Options) -> anyhow::Result<()> {
     let out = Printer::new(&options);
     if let Some(Command::Backup(backup)) = &options.command
-        && let Some(result) = backup.offline(out)
+        && let Some(result) = backup.run_offline(out)
     {
         return result;
     }
-    let elsewhere = options.is_elsewhere();
+    let aws_env_is_other_store = options.targets_other_store();
     let given = options.access_key.clone().zip(options.secret_key.clone());
-    let credentials = Credentials::find(given, options.data.as_deref(), elsewhere);
-    let (endpoint, region) = endpoint::find(&options, elsewhere);
+    let credentials = Credentials::find(given, options.data.as_deref(), aws_env_is_other_store);
+    let (endpoint, region) = endpoint::find(&options, aws_env_is_other_store);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.context("cannot start the runtime")?;
+    let runtime = runtime.context("cannot start the async runtime")?;
     let Some(command) = &options.command else {
         let keys = credentials.as_ref().cloned().unwrap_or_default();
         let client = Client::new(&endpoint, &region, keys)?;
@@ -229,35 +234,34 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     };
     let client = Client::new(&endpoint, &region, credentials?)?;
     let result = runtime.block_on(dispatch(&client, command, out));
-    result.map_err(|error| advice::advised(with_source(error, &options), command))
+    result.map_err(|error| advice::with_advice(explain_credential_source(error, &options), command))
 }
 
 impl Options {
-    /// Whether the AWS variables are another store's.
-    fn is_elsewhere(&self) -> bool {
-        matches!(&self.command, Some(Command::Backup(backup)) if backup.is_elsewhere())
+    /// Returns whether the AWS environment variables refer to another store, as they do for a backup to S3.
+    fn targets_other_store(&self) -> bool {
+        matches!(&self.command, Some(Command::Backup(backup)) if backup.targets_other_store())
     }
 }
 
-/// Adds to an error about keys where they came from, if that was not `--data`.
-fn with_source(error: anyhow::Error, options: &Options) -> anyhow::Error {
-    let wins = options.data.is_some()
+/// Adds a hint to a 403 error if the AWS environment variables overrode the credentials from `--data`.
+fn explain_credential_source(error: anyhow::Error, options: &Options) -> anyhow::Error {
+    let env_overrides_data = options.data.is_some()
         && options.access_key.is_none()
-        && !options.is_elsewhere()
-        && Credentials::of_aws().is_some();
-    let about_keys = error
-        .downcast_ref::<Refused>()
-        .is_some_and(|refused| refused.status == StatusCode::FORBIDDEN);
-    if wins && about_keys {
+        && !options.targets_other_store()
+        && Credentials::from_aws_env().is_some();
+    let is_forbidden = error
+        .downcast_ref::<AdminApiError>()
+        .is_some_and(|api_error| api_error.status == StatusCode::FORBIDDEN);
+    if env_overrides_data && is_forbidden {
         return error.context(
-            "the keys are those of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, which win over --data: unset them to use the \
-             store's own",
+            "the credentials came from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, which take \
+             precedence over --data; unset them to use the store's own credentials",
         );
     }
     error
 }
 
-/// Runs the command and prints its result.
 async fn dispatch(client: &Client, command: &Command, out: Printer) -> anyhow::Result<()> {
     match command {
         Command::Apply(options) => apply::run(client, options, out).await,
@@ -292,19 +296,19 @@ async fn dispatch(client: &Client, command: &Command, out: Printer) -> anyhow::R
     }
 }
 
-/// A price as settings have it.
-fn price(text: &str) -> Result<u64, String> {
-    text.trim()
-        .parse()
-        .map_err(|_| "a price is a whole number of millionths: 10000 is 0.01 for a GiB and month".to_owned())
+/// Parses a price in the same format as the settings use.
+fn parse_price(text: &str) -> Result<u64, String> {
+    text.trim().parse().map_err(|_| {
+        "a price must be an integer in millionths of the currency: 10000 means 0.01 per GiB-month".to_owned()
+    })
 }
 
-/// Returns the bucket and the key in `BUCKET/KEY`.
-fn named(object: &str) -> anyhow::Result<(String, String)> {
+/// Splits `BUCKET/KEY` into the bucket and the key.
+fn parse_object_path(object: &str) -> anyhow::Result<(String, String)> {
     let object = object.strip_prefix("s3://").unwrap_or(object);
     let (bucket, key) = object
         .split_once('/')
         .filter(|(bucket, key)| !bucket.is_empty() && !key.is_empty())
-        .with_context(|| format!("{object} does not name an object: give BUCKET/KEY"))?;
+        .with_context(|| format!("invalid object path {object}: expected BUCKET/KEY"))?;
     Ok((bucket.to_owned(), key.to_owned()))
 }

@@ -4,15 +4,15 @@ use super::client::{Client, Raw};
 use super::print::{Printer, Table};
 use clap::Subcommand;
 use ullage_admin_api::moves::{GetRebalance, GetRepair, MoveChange, MoveState, SetRebalance, SetRepair};
-use ullage_model::units::in_words;
+use ullage_model::units::format_bytes;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ControlCommand {
     /// Show whether these moves are paused or limited, and how much has moved since the leader was elected.
     Status,
-    /// Start no more of these moves until `resume`. Moves in flight finish.
+    /// Stop starting these moves until `resume`. Moves that are in flight still finish.
     Pause,
-    /// End a pause. A rate limit stays in effect.
+    /// Resume these moves. A rate limit stays in effect.
     Resume,
     /// Limit the rate of these moves in the whole cluster.
     Limit {
@@ -56,7 +56,7 @@ pub(super) async fn rebalance(client: &Client, command: &ControlCommand, out: Pr
 fn show(name: &str, while_paused: &str, state: &Raw<MoveState>, out: Printer) -> anyhow::Result<()> {
     let control = &state.typed.control;
     let limit = match control.limit_bytes_per_second {
-        Some(rate) => format!("a limit of {}/s", in_words(rate)),
+        Some(rate) => format!("a limit of {}/s", format_bytes(rate)),
         None => "no rate limit".to_owned(),
     };
     let summary = if control.paused {

@@ -18,8 +18,10 @@ pub(super) type Names = BTreeMap<u64, String>;
 
 pub(super) async fn of_vendors(client: &Client, out: Printer) -> Names {
     let status = look_up(client, &GetStatus {}, "vendors", out).await;
-    let upkeep = status.and_then(|status| status.upkeep);
-    let vendors = upkeep.into_iter().flat_map(|upkeep| upkeep.vendors);
+    let repair_status = status.and_then(|status| status.upkeep);
+    let vendors = repair_status
+        .into_iter()
+        .flat_map(|repair_status| repair_status.vendors);
     vendors.map(|vendor| (vendor.vendor, vendor.name)).collect()
 }
 
@@ -43,7 +45,7 @@ async fn look_up<R: JsonRequest>(
         return None;
     }
     let Ok(Ok(response)) = tokio::time::timeout(LOOKUP_TIMEOUT, client.call(request)).await else {
-        eprintln!("Note: the store does not tell the names of {kind} now.");
+        eprintln!("Note: cannot look up the names of {kind} right now.");
         return None;
     };
     Some(response)

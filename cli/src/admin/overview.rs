@@ -1,17 +1,18 @@
-//! `ullage admin` without a command: how the store is, as far as the caller may know, and what to type next.
+//! `ullage admin` without a subcommand: summarizes the store's status, as far as the caller is permitted to
+//! see it, and suggests commands to run next.
 
-use super::client::{Client, Raw, Refused, Unreachable};
-use super::{CREDENTIALS_FILE, Options, advice, print, with_source};
+use super::client::{AdminApiError, Client, GatewayUnreachable, Raw};
+use super::{CREDENTIALS_FILE, Options, advice, explain_credential_source, print};
 use crate::{escape, progress};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::path::Path;
 use ullage_admin_api::status::{GetStatus, Status};
 
-/// Where `make run` keeps its store.
-const USUAL_DATA: &str = "./ullage-data";
+/// The data directory that `make run` uses.
+const DEFAULT_DATA_DIR: &str = "./ullage-data";
 
-/// What came of asking.
+/// The outcome of the status request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum State {
@@ -22,22 +23,23 @@ enum State {
     Unreachable,
 }
 
-/// A command to type, and what for.
+/// A suggested command and its purpose.
 type Step = (String, &'static str);
 
-/// Prints the overview. `no_keys` says why there are none; nothing is signed then.
+/// Prints the overview. `no_keys` is the reason why no credentials were found; if it is set, no signed
+/// request is sent.
 ///
 /// # Errors
-/// Unless the store has answered and knows the keys.
+/// Fails unless the store responds and accepts the credentials.
 pub(super) async fn run(
     client: &Client,
     options: &Options,
     no_keys: Option<anyhow::Error>,
 ) -> anyhow::Result<()> {
-    let (state, status) = progress::during("Asking the store", ask(client, no_keys)).await;
+    let (state, status) = progress::during("Querying the store", query_status(client, no_keys)).await;
     let (status, error) = match status {
         Ok(status) => (status, None),
-        Err(error) => (None, Some(with_source(error, options))),
+        Err(error) => (None, Some(explain_credential_source(error, options))),
     };
     let (status, status_json) = status
         .map(|status| (status.typed, status.json))
@@ -45,18 +47,18 @@ pub(super) async fn run(
     let endpoint = client.endpoint().origin().ascii_serialization();
     let summary = match state {
         State::Answered => match &status.upkeep {
-            Some(upkeep) => upkeep.summary.clone(),
-            None => "The store answers.".to_owned(),
+            Some(repair_status) => repair_status.summary.clone(),
+            None => "The store is reachable.".to_owned(),
         },
         State::NotRoot => {
-            "The store answers and knows your keys. Only the root user may ask how it does.".to_owned()
+            "The store is reachable and accepts your keys. Only the root user may view its status.".to_owned()
         }
-        State::NoKeys => "The store answers. To say how it does, it needs keys.".to_owned(),
-        State::Refused => format!("{endpoint} answers, but does not say how the store does."),
-        State::Unreachable => format!("No store answers at {endpoint}."),
+        State::NoKeys => "The store is reachable, but viewing its status requires access keys.".to_owned(),
+        State::Refused => format!("{endpoint} is reachable, but did not return the store's status."),
+        State::Unreachable => format!("No store is reachable at {endpoint}."),
     };
-    let is_there = !matches!(state, State::Refused | State::Unreachable);
-    let console = is_there.then(|| format!("{endpoint}/console/"));
+    let is_available = !matches!(state, State::Refused | State::Unreachable);
+    let console = is_available.then(|| format!("{endpoint}/console/"));
     let steps = steps(state, &status, options);
     if options.json {
         let next = steps
@@ -70,9 +72,9 @@ pub(super) async fn run(
         let s3 = status
             .s3
             .as_deref()
-            .map(|s3| super::doctor::s3::beside(client.endpoint(), Some(s3)));
-        let places = [("console", console), ("S3", s3)].into_iter();
-        let places: Vec<_> = places
+            .map(|s3| super::doctor::s3::resolve_endpoint(client.endpoint(), Some(s3)));
+        let urls = [("console", console), ("S3", s3)].into_iter();
+        let urls: Vec<_> = urls
             .filter_map(|(name, url)| Some(vec![name.to_owned(), url?]))
             .collect();
         let steps: Vec<_> = steps
@@ -81,38 +83,39 @@ pub(super) async fn run(
             .collect();
         print::paragraphs(&[
             escape::line(&summary),
-            print::aligned(&places),
+            print::aligned(&urls),
             format!("Next:\n{}", print::aligned(&steps)),
         ])?;
     }
     error.map_or(Ok(()), |error| {
-        Err(advice::advised(error, &super::Command::Status))
+        Err(advice::with_advice(error, &super::Command::Status))
     })
 }
 
-async fn ask(
+async fn query_status(
     client: &Client,
     no_keys: Option<anyhow::Error>,
 ) -> (State, anyhow::Result<Option<Raw<Status>>>) {
-    let asked = match no_keys {
-        Some(why) => client.live().await.map(|()| (State::NoKeys, Err(why))),
+    let result = match no_keys {
+        Some(why) => client.check_live().await.map(|()| (State::NoKeys, Err(why))),
         None => client
             .call_raw(&GetStatus {})
             .await
             .map(|status| (State::Answered, Ok(Some(status)))),
     };
-    asked.unwrap_or_else(|error| match error.downcast_ref::<Refused>() {
+    result.unwrap_or_else(|error| match error.downcast_ref::<AdminApiError>() {
         Some(refused) if refused.code == "AccessDenied" => (State::NotRoot, Ok(None)),
-        _ if error.is::<Unreachable>() => (State::Unreachable, Err(error)),
+        _ if error.is::<GatewayUnreachable>() => (State::Unreachable, Err(error)),
         _ => (State::Refused, Err(error)),
     })
 }
 
-/// Commands that can be pasted: they name the store as the caller did. Keys are never repeated.
+/// Returns commands that can be pasted into a shell. They select the store in the same way as the caller did,
+/// and never contain keys.
 fn steps(state: State, status: &Status, options: &Options) -> Vec<Step> {
-    let program = crate::program();
+    let program = crate::program_name();
     let data = options.data.as_ref().map(|data| data.to_string_lossy());
-    let of_environment = std::env::var("ULLAGE_ADMIN_ENDPOINT").ok();
+    let endpoint_from_env = std::env::var("ULLAGE_ADMIN_ENDPOINT").ok();
     let mut admin = format!("{program} admin");
     for (flag, value) in [
         (
@@ -120,98 +123,106 @@ fn steps(state: State, status: &Status, options: &Options) -> Vec<Step> {
             options
                 .endpoint
                 .as_deref()
-                .filter(|_| options.endpoint != of_environment),
+                .filter(|_| options.endpoint != endpoint_from_env),
         ),
         ("--data", data.as_deref().filter(|_| state != State::NoKeys)),
         ("--region", options.region.as_deref()),
     ] {
         admin.extend(value.map(|value| format!(" {flag} {}", escape::for_shell(value))));
     }
-    let step = |(words, why): (&str, &'static str)| (format!("{admin} {words}"), why);
-    let is_here = Path::new(USUAL_DATA).join(CREDENTIALS_FILE).exists();
-    let by_data = format!("--data {}", if is_here { USUAL_DATA } else { "DIR" });
+    let step = |(arguments, purpose): (&str, &'static str)| (format!("{admin} {arguments}"), purpose);
+    let default_dir_exists = Path::new(DEFAULT_DATA_DIR).join(CREDENTIALS_FILE).exists();
+    let data_flag = format!(
+        "--data {}",
+        if default_dir_exists {
+            DEFAULT_DATA_DIR
+        } else {
+            "DIR"
+        }
+    );
     let export = "export AWS_ACCESS_KEY_ID=KEY AWS_SECRET_ACCESS_KEY=SECRET".to_owned();
     let mut steps = match state {
-        State::Answered => for_root(status).into_iter().map(step).collect(),
+        State::Answered => root_steps(status).into_iter().map(step).collect(),
         State::NotRoot => vec![
-            step(("fat list", "what you have stored")),
-            step(("reserve list", "room that is kept for you")),
+            step(("fat list", "list your objects")),
+            step(("reserve list", "list your space reservations")),
         ],
         State::NoKeys => vec![
-            step((&by_data, "with the keys of a standalone store")),
-            (export, "or with any others"),
+            step((&data_flag, "use the keys of a standalone store")),
+            (export, "or supply other keys"),
         ],
         State::Refused => Vec::new(),
         State::Unreachable => {
-            let data = escape::for_shell(data.as_deref().unwrap_or(USUAL_DATA));
+            let data = escape::for_shell(data.as_deref().unwrap_or(DEFAULT_DATA_DIR));
             vec![
                 (format!("{program} standalone --data {data}"), "start a store"),
                 (
-                    format!("{program} admin {by_data}"),
-                    "ask a standalone store at its own port",
+                    format!("{program} admin {data_flag}"),
+                    "connect to a standalone store on its own port",
                 ),
                 (
                     format!("{program} admin --endpoint HOST:9001"),
-                    "ask a gateway elsewhere",
+                    "connect to a gateway at another address",
                 ),
             ]
         }
     };
-    steps.push((format!("{program} admin --help"), "all commands"));
+    steps.push((format!("{program} admin --help"), "list all commands"));
     steps
 }
 
-/// What the store's state calls for, the most urgent first; then what is always of use.
-fn for_root(status: &Status) -> Vec<(&'static str, &'static str)> {
-    let upkeep = status.upkeep.as_ref();
-    let chunks = upkeep.and_then(|upkeep| upkeep.chunks.as_ref());
+/// Returns suggestions for the root user: first those for current problems, the most urgent first, and then
+/// the general ones.
+fn root_steps(status: &Status) -> Vec<(&'static str, &'static str)> {
+    let repair_status = status.upkeep.as_ref();
+    let chunks = repair_status.and_then(|repair_status| repair_status.chunks.as_ref());
     let outbox = status.outbox.as_ref();
     let steps = [
         (
             chunks.is_some_and(|chunks| chunks.lost > 0 || chunks.unreadable > 0),
             "fat lost",
-            "objects that cannot be read now",
+            "list objects that are currently unreadable",
         ),
         (
-            upkeep.is_some_and(|upkeep| !upkeep.distrusted.is_empty()),
+            repair_status.is_some_and(|repair_status| !repair_status.distrusted.is_empty()),
             "vendor audits",
-            "who has failed audits, and how",
+            "show which vendors failed audits, and how",
         ),
         (
             status.room.capacity == 0,
             "invite vendor",
-            "no vendor offers room yet: let one in",
+            "no vendor offers space yet: add one",
         ),
         (
             outbox.is_some_and(|outbox| !outbox.failing.is_empty() || !outbox.full.is_empty()),
             "target list",
-            "why events or replicas wait",
+            "show why events or replicas are still queued",
         ),
-        (true, "doctor", "try the store, and hear what to mend"),
-        (true, "status", "copies, room and work in the background"),
-        (true, "vendor list", "who is there, with how much room"),
-        (true, "bucket list", "what is stored"),
+        (true, "doctor", "test the store and suggest fixes"),
+        (true, "status", "show copies, space and background work"),
+        (true, "vendor list", "list vendors and their space"),
+        (true, "bucket list", "list buckets"),
         (
-            upkeep.is_none_or(|upkeep| upkeep.last_backup.is_none()),
+            repair_status.is_none_or(|repair_status| repair_status.last_backup.is_none()),
             "backup DIR",
-            "the metadata have no backup yet: keep one on another disk",
+            "the metadata has no backup yet: save one on another disk",
         ),
     ];
     steps
         .into_iter()
-        .filter_map(|(applies, words, why)| applies.then_some((words, why)))
+        .filter_map(|(applies, arguments, purpose)| applies.then_some((arguments, purpose)))
         .collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::for_root;
+    use super::root_steps;
     use crate::admin::client::decoded;
     use serde_json::json;
     use ullage_admin_api::status::GetStatus;
 
     #[test]
-    fn the_first_step_is_about_what_is_wrong() {
+    fn first_suggestion_addresses_the_most_urgent_problem() {
         for (mut status, first) in [
             (json!({"chunks": {"lost": 0}}), "doctor"),
             (json!({"chunks": {"lost": 1}, "distrusted": ["v1"]}), "fat lost"),
@@ -224,7 +235,7 @@ mod tests {
                 status["room"] = json!({"capacity": 1});
             }
             let status = decoded::<GetStatus>(status);
-            assert_eq!(for_root(&status.typed)[0].0, first, "{}", status.json);
+            assert_eq!(root_steps(&status.typed)[0].0, first, "{}", status.json);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Answers as JSON for programs and as tables for people.
+//! Prints responses as JSON for programs or as tables for people.
 
 use super::units::{self, Unit};
 use crate::escape;
@@ -14,14 +14,13 @@ pub struct Printer {
     is_human: bool,
 }
 
-/// A table of text.
 #[derive(Debug, Default)]
 pub struct Table {
-    heads: Vec<Cell>,
+    headings: Vec<Cell>,
     rows: Vec<Vec<Cell>>,
 }
 
-/// How a table writes sizes and durations.
+/// How a table formats sizes and durations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Numbers {
     /// `4.0 MiB`.
@@ -30,11 +29,11 @@ pub enum Numbers {
     Exact,
 }
 
-/// A cell of a table. Its text is escaped already.
+/// A table cell. Its text is already escaped.
 #[derive(Debug)]
 pub struct Cell {
     exact: String,
-    /// `None` if it has no unit.
+    /// `None` if the value has no unit.
     in_units: Option<String>,
 }
 
@@ -93,8 +92,8 @@ impl Printer {
             return json(value);
         }
         print(above)?;
-        if table.rows.is_empty() && !table.heads.is_empty() {
-            eprintln!("There is nothing to show.");
+        if table.rows.is_empty() && !table.headings.is_empty() {
+            eprintln!("No results.");
         }
         print(&table.to_text(self.numbers()))?;
         print(below)
@@ -107,7 +106,7 @@ pub fn json(value: &Value) -> anyhow::Result<()> {
     print(&format!("{text}\n"))
 }
 
-/// Prints those of `texts` that are not empty, with empty lines between them.
+/// Prints the non-empty `texts`, separated by blank lines.
 pub fn paragraphs(texts: &[String]) -> anyhow::Result<()> {
     let texts = texts.iter().map(|text| text.trim_end());
     let texts: Vec<&str> = texts.filter(|text| !text.is_empty()).collect();
@@ -119,22 +118,22 @@ pub fn lines(texts: &[String]) -> String {
     texts.iter().map(|text| escape::line(text) + "\n").collect()
 }
 
-/// Prints CSV. It has no escapes, so files and programs get it as it is.
+/// Prints CSV. CSV has no escape sequences for control characters, so files and pipes receive it unchanged.
 pub fn csv(text: &str) -> anyhow::Result<()> {
     match std::io::stdout().is_terminal() {
-        true => print(ullage_model::text::unmarked(text)),
+        true => print(ullage_model::text::strip_byte_order_mark(text)),
         false => write(text),
     }
 }
 
-/// Prints `text` on standard output, with control characters written out.
+/// Prints `text` on standard output, with control characters escaped.
 pub fn print(text: &str) -> anyhow::Result<()> {
     write(&escape::lines(text))
 }
 
 fn write(text: &str) -> anyhow::Result<()> {
     match std::io::stdout().lock().write_all(text.as_bytes()) {
-        // The reader has seen enough.
+        // The reader closed the pipe, as `head` does.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
         other => Ok(other?),
     }
@@ -153,7 +152,7 @@ impl Table {
     /// Returns a table without rows, for rows that do not come from a single list.
     pub fn new(heads: &[&str]) -> Self {
         Self {
-            heads: heads.iter().map(|head| Cell::head(head)).collect(),
+            headings: heads.iter().map(|head| Cell::head(head)).collect(),
             rows: Vec::new(),
         }
     }
@@ -162,29 +161,29 @@ impl Table {
         self.rows.push(row);
     }
 
-    /// A line per field of the object `value`; fields of objects in it are named `outer.inner`.
+    /// Returns a table with one row for each field of the object `value`. Nested fields are named
+    /// `outer.inner`.
     pub fn facts(value: &Value) -> Self {
         let mut rows = Vec::new();
-        facts_of("", value, &mut rows);
+        add_field_rows("", value, &mut rows);
         Self {
-            heads: Vec::new(),
+            headings: Vec::new(),
             rows,
         }
     }
 
-    /// Adds the lines of [`Self::facts`] for one field.
+    /// Adds the rows that [`Self::facts`] would produce for one field.
     pub fn add_fact(&mut self, name: &str, value: &Value) {
-        facts_of(name, value, &mut self.rows);
+        add_field_rows(name, value, &mut self.rows);
     }
 
-    /// Whether it has no rows.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
-    /// Its lines, columns aligned.
+    /// Renders the table with aligned columns.
     pub fn to_text(&self, numbers: Numbers) -> String {
-        let heads = std::iter::once(&self.heads).filter(|heads| !heads.is_empty());
+        let heads = std::iter::once(&self.headings).filter(|heads| !heads.is_empty());
         let rows = heads.chain(&self.rows);
         let rows: Vec<Vec<&str>> = rows
             .map(|row| row.iter().map(|cell| cell.text(numbers)).collect())
@@ -223,7 +222,7 @@ impl Cell {
         }
     }
 
-    /// Joins cells with commas. Unlike an empty list, no cells at all are shown as nothing.
+    /// Joins cells with commas. No cells give an empty cell, whereas an empty list is shown as `-`.
     pub fn joined(cells: impl Iterator<Item = Self>) -> Self {
         let cells: Vec<Self> = cells.collect();
         let joined = |numbers| Vec::from_iter(cells.iter().map(|cell| cell.text(numbers))).join(", ");
@@ -243,24 +242,24 @@ impl Cell {
     fn head(text: &str) -> Self {
         Self {
             exact: text.to_owned(),
-            in_units: Some(units::head(text).to_owned()),
+            in_units: Some(units::heading_without_unit(text).to_owned()),
         }
     }
 
     /// Returns the cell for the field at `path`: `4194304 (4.0 MiB)`, or the number alone where the unit does not change it.
     fn fact(path: &str, value: &Value) -> Self {
         let exact = value.cell().exact;
-        let words =
-            units::in_units(path, value).filter(|words| words.split(' ').next() != Some(exact.as_str()));
+        let formatted = units::in_units(path, value)
+            .filter(|formatted| formatted.split(' ').next() != Some(exact.as_str()));
         Self {
-            in_units: words.map(|words| format!("{exact} ({words})")),
+            in_units: formatted.map(|formatted| format!("{exact} ({formatted})")),
             exact,
         }
     }
 
     fn text(&self, numbers: Numbers) -> &str {
         match (&self.in_units, numbers) {
-            (Some(words), Numbers::InUnits) => words,
+            (Some(formatted), Numbers::InUnits) => formatted,
             _ => &self.exact,
         }
     }
@@ -336,7 +335,7 @@ macro_rules! displayed_cells {
 
 displayed_cells!(bool, u8, u16, u32, u64, usize);
 
-/// A line for each row, its cells padded by the columns that they take on a terminal.
+/// Returns one line per row, with each cell padded according to its display width on a terminal.
 pub fn aligned<T: AsRef<str>>(rows: &[Vec<T>]) -> String {
     let mut widths = vec![0_usize; rows.iter().map(Vec::len).max().unwrap_or(0)];
     for row in rows {
@@ -357,7 +356,7 @@ pub fn aligned<T: AsRef<str>>(rows: &[Vec<T>]) -> String {
     text
 }
 
-fn facts_of(prefix: &str, value: &Value, rows: &mut Vec<Vec<Cell>>) {
+fn add_field_rows(prefix: &str, value: &Value, rows: &mut Vec<Vec<Cell>>) {
     let Some(fields) = value.as_object() else {
         rows.push(vec![Cell::plain(prefix), Cell::fact(prefix, value)]);
         return;
@@ -368,11 +367,12 @@ fn facts_of(prefix: &str, value: &Value, rows: &mut Vec<Vec<Cell>>) {
         } else {
             format!("{prefix}.{name}")
         };
-        facts_of(&name, value, rows);
+        add_field_rows(&name, value, rows);
     }
 }
 
-/// `text` without what would change the terminal or break the table: control characters and the like are escaped.
+/// Escapes backslashes, control characters and other characters that could affect the terminal or break the
+/// table.
 fn printable(text: &str) -> String {
     escape::line(&text.replace('\\', r"\\"))
 }

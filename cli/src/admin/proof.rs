@@ -1,7 +1,8 @@
-//! `ullage admin fat proof`: what the vendors of an object have signed, as a document for `ullage verify`.
+//! `ullage admin fat proof`: collects signed receipts from an object's vendors into a document for `ullage
+//! verify`.
 
 use super::client::Client;
-use super::{named, print};
+use super::{parse_object_path, print};
 use crate::progress::{Measure, Progress};
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
@@ -17,31 +18,33 @@ use ullage_protocol::proof_document::Object;
 /// Options of `ullage admin fat proof`.
 #[derive(Debug, Args)]
 pub struct Proof {
-    /// BUCKET/KEY.
+    /// The object, as BUCKET/KEY.
     object: String,
-    /// One of its old versions, or `null`; without it the current one.
+    /// A version ID, or `null` [default: the current version].
     #[arg(long)]
     version: Option<String>,
-    /// Leave out the data key: who has the document can check the vendors' word then, but neither read the object nor
-    /// compare a file with it.
+    /// Omit the data key. The recipient can still verify the vendors' signatures, but cannot read the object
+    /// or compare a file with it.
     #[arg(long)]
     without_key: bool,
-    /// A number that somebody else has chosen, who wants to be sure that the vendors are asked now [default: drawn].
+    /// A nonce chosen by a third party who wants to be sure that the proof is fresh [default: random].
     #[arg(long, value_name = "64 HEX DIGITS")]
     nonce: Option<String>,
 }
 
-/// Writes the document, a page of the object at a time.
+/// Prints the document, fetching one page of the object at a time.
 pub(super) async fn print(client: &Client, options: &Proof) -> anyhow::Result<()> {
     let nonce = match &options.nonce {
         Some(nonce) => nonce.trim().to_ascii_lowercase(),
         None => {
             let mut nonce = [0; 32];
-            OsRng.try_fill_bytes(&mut nonce).context("cannot draw a number")?;
+            OsRng
+                .try_fill_bytes(&mut nonce)
+                .context("cannot generate a random nonce")?;
             hex::encode(nonce)
         }
     };
-    let (bucket, key) = named(&options.object)?;
+    let (bucket, key) = parse_object_path(&options.object)?;
     let mut request = GetProof {
         offset: None,
         nonce,
@@ -55,51 +58,51 @@ pub(super) async fn print(client: &Client, options: &Proof) -> anyhow::Result<()
     loop {
         let offset = request.offset.unwrap_or(0);
         let body = client.send(request.encode()?).await?;
-        let answer = GetProof::decode_response(&body).context("the gateway's answer is no proof")?;
-        // On a terminal the document itself shows that it goes on.
+        let response =
+            GetProof::decode_response(&body).context("the gateway's response is not a storage proof")?;
+        // On a terminal, the output of the document already shows progress.
         if !std::io::stdout().is_terminal() {
-            let all = Measure::Bytes(Some(answer.object.bytes));
+            let total = Measure::Bytes(Some(response.object.bytes));
             progress
-                .get_or_insert_with(|| Progress::new("Asking vendors", all))
-                .at(offset);
+                .get_or_insert_with(|| Progress::new("Collecting receipts", total))
+                .set_position(offset);
         }
-        let begins = object.is_none();
+        let is_first_page = object.is_none();
         match &object {
             Some(first) => ensure!(
-                *first == answer.object,
-                "the object was replaced while its vendors were asked; try again"
+                *first == response.object,
+                "the object was replaced while the proof was being collected; try again"
             ),
             None => {
-                let head = serde_json::to_string(&answer.object)?;
+                let head = serde_json::to_string(&response.object)?;
                 print::print(&format!(
                     "{{\"ullage\":\"storage proof\",\"version\":1,\n\"object\":{head},\n\"pages\":["
                 ))?;
-                // The same one, should another become the current one.
-                request.version = Some(answer.object.version.clone());
-                object = Some(answer.object);
+                // Pin the version, in case a newer one becomes current.
+                request.version = Some(response.object.version.clone());
+                object = Some(response.object);
             }
         }
-        keys.extend(answer.keys);
-        missing += answer.proved.missing.len();
-        if !answer.proved.page.spans.is_empty() {
-            let comma = if begins { "\n" } else { ",\n" };
-            print::print(&format!("{comma}{}", serde_json::to_string(&answer.proved)?))?;
+        keys.extend(response.keys);
+        missing += response.proved.missing.len();
+        if !response.proved.page.spans.is_empty() {
+            let comma = if is_first_page { "\n" } else { ",\n" };
+            print::print(&format!("{comma}{}", serde_json::to_string(&response.proved)?))?;
         }
-        match answer.next {
+        match response.next {
             Some(next) if next > offset => request.offset = Some(next),
-            Some(_) => bail!("the gateway does not get on with its answer"),
+            Some(_) => bail!("the gateway returned an invalid proof page: its next offset does not advance"),
             None => break,
         }
     }
     drop(progress);
     print::print(&format!("],\n\"keys\":{}}}\n", json!(keys)))?;
     if missing > 0 {
-        eprintln!("Note: {missing} copies are not signed for; `ullage verify` says why.");
+        eprintln!("Note: {missing} copies have no signed receipt; run `ullage verify` to see why.");
     }
     if !keys.is_empty() && !std::io::stdout().is_terminal() {
         eprintln!(
-            "Note: the document has the object's data key. To pass it on to somebody who may not read the object, make it with \
-             --without-key."
+            "Note: the document contains the object's data key. To share a proof without granting access to the object, create it with --without-key."
         );
     }
     Ok(())

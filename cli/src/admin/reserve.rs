@@ -10,37 +10,37 @@ use ullage_admin_api::reservations::{
     ListReservations, NewLimit, Reservation, ReservationLimit, ReservedSpace, ReturnReservation,
     SetReservationLimit,
 };
-use ullage_model::units::{in_words, parse_bytes, parse_time};
+use ullage_model::units::{format_bytes, parse_bytes, parse_duration};
 
-/// What is done with reservations.
+/// Manage space reservations.
 #[derive(Debug, Subcommand)]
 pub(super) enum ReserveCommand {
-    /// Have vendors keep room for a user until a time.
+    /// Reserve space on vendors for a user for a limited time.
     Create(NewReservation),
-    /// All reservations, those that ended within the last week too. Users see their own.
+    /// List reservations, including those that ended within the last week. Users see only their own.
     List,
-    /// One reservation: what is used, what is left, and which vendors keep how much.
+    /// Show a reservation: the space used and remaining, and how much each vendor has reserved.
     Show {
-        /// Its id.
+        /// The reservation's ID.
         reservation: String,
     },
-    /// Move its end; never to an earlier time.
+    /// Extend a reservation. It cannot be shortened.
     Extend {
-        /// Its id.
+        /// The reservation's ID.
         reservation: String,
-        /// How long it lasts from now on, such as 12h or 7d.
-        #[arg(long = "for", value_name = "TIME", value_parser = parse_time)]
+        /// The new duration, counted from now, such as 12h or 7d.
+        #[arg(long = "for", value_name = "TIME", value_parser = parse_duration)]
         life: Duration,
     },
-    /// Return it: what is left of it is free for everybody. What was stored under it stays.
+    /// End a reservation early and free its unused space. Objects that were stored under it are kept.
     Return {
-        /// Its id.
+        /// The reservation's ID.
         reservation: String,
     },
     /// Show how much users may reserve for themselves; with a LIMIT, change it. The root keys can always reserve more for them.
     Limit {
-        /// A size (2TiB), a share of the free space (25%), `none` for no limit, or `inherit` to remove the own limit of an
-        /// account or user. Without --account and --user, this sets the store's default.
+        /// A size (2TiB), a share of the free space (25%), `none` for no limit, or `inherit` to remove an
+        /// account's or user's own limit. Without --account and --user, this sets the store's default.
         limit: Option<String>,
         /// Set the limit that the users and roles of this account share.
         #[arg(long, requires = "limit")]
@@ -51,22 +51,22 @@ pub(super) enum ReserveCommand {
     },
 }
 
-/// A reservation to be made.
+/// Options of `ullage admin reserve create`.
 #[derive(Debug, Args)]
 pub(super) struct NewReservation {
-    /// How much is to be stored, such as 500GB or 2TiB: bytes of objects, whatever their copies take.
+    /// The amount of object data to reserve space for, such as 500GB or 2TiB, before replication.
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
     size: u64,
-    /// How long it lasts, such as 12h or 7d.
-    #[arg(long = "for", value_name = "TIME", value_parser = parse_time)]
+    /// How long the reservation lasts, such as 12h or 7d.
+    #[arg(long = "for", value_name = "TIME", value_parser = parse_duration)]
     life: Duration,
-    /// Storage class of what will be stored [default: STANDARD].
+    /// Storage class of the objects that will be stored [default: STANDARD].
     #[arg(long)]
     class: Option<String>,
-    /// Greatest price of a vendor, beside what the class says.
-    #[arg(long, value_name = "MILLIONTHS", value_parser = super::price)]
+    /// Maximum vendor price, in addition to the constraints of the class.
+    #[arg(long, value_name = "MILLIONTHS", value_parser = super::parse_price)]
     max_price: Option<u64>,
-    /// Name of the user who will store [default: you].
+    /// The user for whom the space is reserved [default: you].
     #[arg(long)]
     user: Option<String>,
 }
@@ -140,8 +140,8 @@ async fn list(client: &Client, out: Printer) -> anyhow::Result<()> {
             ("CLASS", |it| it.class.cell()),
             ("SIZE", |it| Cell::bytes(it.bytes)),
             ("USED", |it| Cell::bytes(it.used)),
-            ("LEFT", |it| Cell::bytes(it.left)),
-            ("SHORT", |it| Cell::bytes(it.short)),
+            ("REMAINING", |it| Cell::bytes(it.left)),
+            ("SHORTFALL", |it| Cell::bytes(it.short)),
             ("UNTIL", |it| it.until.cell()),
         ],
     );
@@ -165,32 +165,34 @@ async fn limits(client: &Client, new: Option<NewLimit>, out: Printer) -> anyhow:
     out.table(&limits.json, &table)
 }
 
-/// What stands above the table, for one reservation.
+/// Returns the text that is printed above the table of one reservation.
 fn summary(command: &ReserveCommand, reservation: &Reservation) -> String {
     let name = escape::line(&reservation.reservation);
     let (owner, until) = (escape::line(&reservation.owner), escape::line(&reservation.until));
-    let mut words = match reservation.state.as_str() {
-        state @ ("expired" | "returned") => format!("{name} of {owner} ended at {until} ({state})"),
-        _ => format!("{name} of {owner} lasts until {until}"),
+    let mut text = match reservation.state.as_str() {
+        state @ ("expired" | "returned") => {
+            format!("Reservation {name} for {owner} ended at {until} ({state})")
+        }
+        _ => format!("Reservation {name} for {owner} lasts until {until}"),
     };
-    words.push_str(&format!(
+    text.push_str(&format!(
         ": {} in class {}, {} used, {} left",
-        in_words(reservation.bytes),
+        format_bytes(reservation.bytes),
         escape::line(&reservation.class),
-        in_words(reservation.used),
-        in_words(reservation.left)
+        format_bytes(reservation.used),
+        format_bytes(reservation.left)
     ));
     if reservation.short > 0 {
-        words.push_str(&format!(
+        text.push_str(&format!(
             "\nIt is short by {}: a vendor is offline, leaving or full, and no other has free space. Add capacity or delete objects.",
-            in_words(reservation.short)
+            format_bytes(reservation.short)
         ));
     }
     if matches!(command, ReserveCommand::Create(_)) {
-        words.push_str(&format!(
-            "\nStore under it with the header x-ullage-reservation: {name}"
+        text.push_str(&format!(
+            "\nTo use it, send uploads with the header x-ullage-reservation: {name}"
         ));
     }
-    words.push_str("\n\n");
-    words
+    text.push_str("\n\n");
+    text
 }

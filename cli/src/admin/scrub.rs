@@ -1,6 +1,6 @@
 //! `ullage admin vendor scrub`: starts a scrub, optionally waits for it, and describes the result.
 
-use super::client::{Client, Raw, Refused};
+use super::client::{AdminApiError, Client, Raw};
 use super::print::{Cell, Printer, Table, ToCell as _};
 use crate::escape;
 use crate::progress::{Measure, Progress};
@@ -13,10 +13,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the store may fail to report progress, as during a leader change, before the command stops waiting.
 const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Starts a scrub. With `waits`, it fails if a device could not be read to its end.
-pub(super) async fn run(client: &Client, vendor: VendorId, waits: bool, out: Printer) -> anyhow::Result<()> {
+/// Starts a scrub. With `should_wait`, waits for the result and fails if a device could not be read
+/// completely.
+pub(super) async fn run(
+    client: &Client,
+    vendor: VendorId,
+    should_wait: bool,
+    out: Printer,
+) -> anyhow::Result<()> {
     let started = client.call_raw(&StartScrub { vendor }).await?;
-    if !waits {
+    if !should_wait {
         let summary = format!(
             "Started a scrub of {}. `ullage admin status` reports damage while the scrub runs.\n\n",
             escape::line(&started.typed.name)
@@ -58,7 +64,7 @@ async fn wait(client: &Client, started: &StartedScrub) -> anyhow::Result<Raw<Scr
                 }
             }
             Err(error) => {
-                let refused = error.downcast_ref::<Refused>();
+                let refused = error.downcast_ref::<AdminApiError>();
                 let is_temporary = refused.is_some_and(|refused| refused.status.is_server_error());
                 if !is_temporary || reported.elapsed() > UNAVAILABLE_TIMEOUT {
                     return Err(error.context(format!("stopped waiting for the scrub of {name}")));
@@ -67,7 +73,7 @@ async fn wait(client: &Client, started: &StartedScrub) -> anyhow::Result<Raw<Scr
             }
         };
         if let Some(progress) = &mut progress {
-            progress.noting(read, &note);
+            progress.set_position_with_note(read, &note);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -77,7 +83,7 @@ fn sum(scrub: &Scrub, field: fn(&ScrubbedDevice) -> u64) -> u64 {
     scrub.devices.iter().map(field).sum()
 }
 
-/// The text above the table.
+/// Returns the text that is printed above the table.
 fn summary(scrub: &Scrub) -> String {
     let name = escape::line(&scrub.name);
     let copies = sum(scrub, |device| device.copies);

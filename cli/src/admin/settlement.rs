@@ -1,4 +1,5 @@
-//! `ullage admin settlement`: what is owed to whom, as a table, as JSON, and as CSV for spreadsheets.
+//! `ullage admin settlement`: the amounts owed to vendors according to their ledgers, as a table, JSON or
+//! CSV.
 
 use super::client::Client;
 use super::csv;
@@ -9,49 +10,53 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use ullage_admin_api::settlement::{ListSettlement, SettlementLine};
 use ullage_s3_protocol::time::UnixMs;
-use ullage_s3_protocol::time::written::parse_when;
+use ullage_s3_protocol::time::human::parse_time_span;
 
 #[derive(Debug, Args)]
 pub(super) struct Settlement {
-    /// The first day, such as 2026-12-01, 2026-12 or yesterday. Days are those of UTC.
+    /// The first day to include, such as 2026-12-01, 2026-12 or yesterday. Days are in UTC.
     #[arg(long, value_name = "DAY")]
     from: Option<String>,
-    /// The last day; 2026-12 stands for the whole month.
+    /// The last day to include. 2026-12 includes the whole month.
     #[arg(long, value_name = "DAY")]
     to: Option<String>,
-    /// Only what is owed to this owner of vendors.
+    /// Include only the vendors of this owner.
     #[arg(long)]
     owner: Option<String>,
-    /// Add accounts up.
+    /// Sum the ledger entries by vendor, owner or day.
     #[arg(long, value_enum)]
-    by: Option<By>,
-    /// Print CSV, which spreadsheets open.
+    by: Option<GroupBy>,
+    /// Print CSV for spreadsheets.
     #[arg(long, conflicts_with = "json")]
     csv: bool,
 }
 
-/// What accounts are added up by.
+/// The key by which ledger entries are grouped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum By {
+enum GroupBy {
     Vendor,
     Owner,
     Day,
 }
 
-/// What is summed up until all of it is there.
+/// Accumulates storage usage over ledger entries. The average can be computed only after all entries have
+/// been added.
 #[derive(Debug, Default)]
-struct Held {
+struct UsageAccumulator {
     byte_ms: u128,
-    /// First moment and the one behind the last, in ms since 1970.
+    /// Start (inclusive) and end (exclusive), in milliseconds since the Unix epoch.
     span: Option<(u64, u64)>,
 }
 
-impl Held {
-    fn add(&mut self, account: &SettlementLine) -> anyhow::Result<()> {
-        let more: u128 = account.byte_ms.parse().context("byte_ms is no number")?;
+impl UsageAccumulator {
+    fn add(&mut self, entry: &SettlementLine) -> anyhow::Result<()> {
+        let more: u128 = entry
+            .byte_ms
+            .parse()
+            .context("byte_ms in the gateway's response is not a number")?;
         self.byte_ms = self.byte_ms.saturating_add(more);
-        let time = |text: &str| parse_when(text, UnixMs(0)).map_err(anyhow::Error::msg);
-        let (from, to) = (time(&account.from)?.first.0, time(&account.to)?.first.0);
+        let time = |text: &str| parse_time_span(text, UnixMs(0)).map_err(anyhow::Error::msg);
+        let (from, to) = (time(&entry.from)?.first.0, time(&entry.to)?.first.0);
         let (first, last) = self.span.unwrap_or((from, to));
         self.span = Some((first.min(from), last.max(to)));
         Ok(())
@@ -78,7 +83,8 @@ pub(super) async fn run(client: &Client, options: &Settlement, out: Printer) -> 
     out.in_units().table(&Value::Array(json), &table(&lines, by))
 }
 
-/// Returns the accounts that `options` select, sorted by day and vendor name, both decoded and as the gateway sent them.
+/// Returns the ledger entries that `options` select, sorted by day and vendor name, both decoded and as the
+/// gateway sent them.
 async fn fetch(client: &Client, options: &Settlement) -> anyhow::Result<(Vec<SettlementLine>, Vec<Value>)> {
     let request = ListSettlement {
         from: options.from.clone(),
@@ -87,47 +93,49 @@ async fn fetch(client: &Client, options: &Settlement) -> anyhow::Result<(Vec<Set
     };
     let response = client.pages(request).await?;
     let json = response.json.as_array().into_iter().flatten().cloned();
-    let mut accounts: Vec<(SettlementLine, Value)> = response.typed.into_iter().zip(json).collect();
+    let mut entries: Vec<(SettlementLine, Value)> = response.typed.into_iter().zip(json).collect();
     if let Some(owner) = &options.owner {
-        accounts.retain(|(account, _)| account.owner == *owner);
+        entries.retain(|(entry, _)| entry.owner == *owner);
     }
-    // The sort is stable, so one vendor's accounts stay in the order of time. Names are compared as quoted JSON strings.
-    accounts.sort_by_cached_key(|(account, _)| (account.day.clone(), json!(account.name).to_string()));
-    Ok(accounts.into_iter().unzip())
+    // The sort is stable, so each vendor's entries stay in chronological order. Names are compared as quoted
+    // JSON strings.
+    entries.sort_by_cached_key(|(entry, _)| (entry.day.clone(), json!(entry.name).to_string()));
+    Ok(entries.into_iter().unzip())
 }
 
-/// Adds up the accounts. In a sum, only the fields that [`sum_as_json`] lists are meaningful.
-fn sums(accounts: &[SettlementLine], by: By) -> anyhow::Result<Vec<SettlementLine>> {
-    let mut sums: BTreeMap<(&str, u64), (Held, SettlementLine)> = BTreeMap::new();
-    // One that has several device classes has several lines, but was heard once.
-    let mut heard = BTreeSet::new();
-    for account in accounts {
+/// Sums the ledger entries. In a sum, only the fields that [`sum_as_json`] lists are meaningful.
+fn sums(entries: &[SettlementLine], by: GroupBy) -> anyhow::Result<Vec<SettlementLine>> {
+    let mut sums: BTreeMap<(&str, u64), (UsageAccumulator, SettlementLine)> = BTreeMap::new();
+    // A vendor with several device classes has several entries per period, but its uptime must be counted
+    // only once.
+    let mut uptime_counted = BTreeSet::new();
+    for entry in entries {
         let key = match by {
-            By::Vendor => ("", account.vendor),
-            By::Owner => (account.owner.as_str(), 0),
-            By::Day => (account.day.as_str(), 0),
+            GroupBy::Vendor => ("", entry.vendor),
+            GroupBy::Owner => (entry.owner.as_str(), 0),
+            GroupBy::Day => (entry.day.as_str(), 0),
         };
-        let (held, sum) = sums.entry(key).or_default();
+        let (usage, sum) = sums.entry(key).or_default();
         match by {
-            // As it was called last.
-            By::Vendor => (sum.vendor, sum.name) = (account.vendor, account.name.clone()),
-            By::Owner => sum.owner.clone_from(&account.owner),
-            By::Day => sum.day.clone_from(&account.day),
+            // The vendor's most recent name wins.
+            GroupBy::Vendor => (sum.vendor, sum.name) = (entry.vendor, entry.name.clone()),
+            GroupBy::Owner => sum.owner.clone_from(&entry.owner),
+            GroupBy::Day => sum.day.clone_from(&entry.day),
         }
-        held.add(account)?;
-        if heard.insert((account.vendor, account.from.as_str())) {
-            sum.heard_ms = sum.heard_ms.saturating_add(account.heard_ms);
-            sum.of_ms = sum.of_ms.saturating_add(account.of_ms);
+        usage.add(entry)?;
+        if uptime_counted.insert((entry.vendor, entry.from.as_str())) {
+            sum.heard_ms = sum.heard_ms.saturating_add(entry.heard_ms);
+            sum.of_ms = sum.of_ms.saturating_add(entry.of_ms);
         }
-        add_counts(sum, account);
+        add_counts(sum, entry);
     }
-    let told = |(held, sum): (Held, SettlementLine)| SettlementLine {
-        byte_ms: held.byte_ms.to_string(),
-        // From the beginning of the first account to the end of the last one.
-        average_bytes: held.average(),
+    let finish = |(usage, sum): (UsageAccumulator, SettlementLine)| SettlementLine {
+        byte_ms: usage.byte_ms.to_string(),
+        // Averaged from the start of the first entry to the end of the last.
+        average_bytes: usage.average(),
         ..sum
     };
-    Ok(sums.into_values().map(told).collect())
+    Ok(sums.into_values().map(finish).collect())
 }
 
 fn add_counts(sum: &mut SettlementLine, more: &SettlementLine) {
@@ -147,7 +155,7 @@ fn add_counts(sum: &mut SettlementLine, more: &SettlementLine) {
     }
 }
 
-fn sum_as_json(sum: &SettlementLine, by: By) -> Value {
+fn sum_as_json(sum: &SettlementLine, by: GroupBy) -> Value {
     let mut json = json!({
         "byte_ms": sum.byte_ms,
         "average_bytes": sum.average_bytes,
@@ -161,24 +169,24 @@ fn sum_as_json(sum: &SettlementLine, by: By) -> Value {
         "audits": sum.audits,
     });
     match by {
-        By::Vendor => {
+        GroupBy::Vendor => {
             json["vendor"] = json!(sum.vendor);
             json["name"] = json!(sum.name);
         }
-        By::Owner => json["owner"] = json!(sum.owner),
-        By::Day => json["day"] = json!(sum.day),
+        GroupBy::Owner => json["owner"] = json!(sum.owner),
+        GroupBy::Day => json["day"] = json!(sum.day),
     }
     json
 }
 
-/// Returns the accounts, or their sums if `by` is set, as CSV.
-fn as_csv(lines: &[SettlementLine], by: Option<By>) -> anyhow::Result<String> {
+/// Returns the ledger entries, or their sums if `by` is set, as CSV.
+fn as_csv(lines: &[SettlementLine], by: Option<GroupBy>) -> anyhow::Result<String> {
     type Column = csv::Column<SettlementLine>;
     let day: Column = ("day", |it| it.day.clone());
     let vendor: Column = ("vendor", |it| it.vendor.to_string());
-    let name: Column = ("name", |it| csv::kept_text(&it.name));
-    let owner: Column = ("owner", |it| csv::kept_text(&it.owner));
-    let of_account: [Column; 9] = [
+    let name: Column = ("name", |it| csv::escape_text(&it.name));
+    let owner: Column = ("owner", |it| csv::escape_text(&it.owner));
+    let entry_columns: [Column; 9] = [
         day,
         ("from", |it| csv::time(&it.from)),
         ("to", |it| csv::time(&it.to)),
@@ -187,7 +195,7 @@ fn as_csv(lines: &[SettlementLine], by: Option<By>) -> anyhow::Result<String> {
         name,
         owner,
         ("device_class", |it| {
-            csv::kept_text(it.device_class.as_deref().unwrap_or_default())
+            csv::escape_text(it.device_class.as_deref().unwrap_or_default())
         }),
         ("price_micro", |it| it.price_micro.to_string()),
     ];
@@ -208,35 +216,35 @@ fn as_csv(lines: &[SettlementLine], by: Option<By>) -> anyhow::Result<String> {
         ("audits_cannot_tell", |it| it.audits.cannot_tell.to_string()),
     ];
     let mut columns = match by {
-        None => of_account.to_vec(),
-        Some(By::Vendor) => vec![vendor, name],
-        Some(By::Owner) => vec![owner],
-        Some(By::Day) => vec![day],
+        None => entry_columns.to_vec(),
+        Some(GroupBy::Vendor) => vec![vendor, name],
+        Some(GroupBy::Owner) => vec![owner],
+        Some(GroupBy::Day) => vec![day],
     };
     columns.extend(figures);
-    csv::of(lines, &columns)
+    csv::format(lines, &columns)
 }
 
-/// Returns the accounts, or their sums if `by` is set, as a table.
-fn table(lines: &[SettlementLine], by: Option<By>) -> Table {
+/// Returns the ledger entries, or their sums if `by` is set, as a table.
+fn table(lines: &[SettlementLine], by: Option<GroupBy>) -> Table {
     let all: [(bool, Column<SettlementLine>); 12] = [
-        (by.is_none(), ("DAY", |it| day_of_account(it).cell())),
-        (by == Some(By::Day), ("DAY", |it| it.day.cell())),
+        (by.is_none(), ("DAY", |it| day_label(it).cell())),
+        (by == Some(GroupBy::Day), ("DAY", |it| it.day.cell())),
         (
-            matches!(by, None | Some(By::Vendor)),
+            matches!(by, None | Some(GroupBy::Vendor)),
             ("VENDOR", |it| it.name.cell()),
         ),
         (
-            matches!(by, None | Some(By::Owner)),
+            matches!(by, None | Some(GroupBy::Owner)),
             ("OWNER", |it| it.owner.cell()),
         ),
         (by.is_none(), ("DEVICES", |it| it.device_class.cell())),
-        (true, ("HELD", |it| Cell::bytes(it.average_bytes))),
-        (by.is_none(), ("PRICE", |it| in_currency(it.price_micro).cell())),
-        (true, ("AMOUNT", |it| in_currency(it.amount_micro).cell())),
+        (true, ("STORED", |it| Cell::bytes(it.average_bytes))),
+        (by.is_none(), ("PRICE", |it| format_amount(it.price_micro).cell())),
+        (true, ("AMOUNT", |it| format_amount(it.amount_micro).cell())),
         (true, ("WRITTEN", |it| Cell::bytes(it.written_bytes))),
         (true, ("READ", |it| Cell::bytes(it.read_bytes))),
-        (true, ("THERE", |it| share(it).cell())),
+        (true, ("AVAILABILITY", |it| availability(it).cell())),
         (true, ("FAILED AUDITS", |it| failed_audits(it).cell())),
     ];
     let shown = all
@@ -245,10 +253,10 @@ fn table(lines: &[SettlementLine], by: Option<By>) -> Table {
     Table::rows(lines, &Vec::from_iter(shown))
 }
 
-fn day_of_account(account: &SettlementLine) -> String {
-    match account.settled {
-        true => account.day.clone(),
-        false => format!("{} so far", account.day),
+fn day_label(entry: &SettlementLine) -> String {
+    match entry.settled {
+        true => entry.day.clone(),
+        false => format!("{} so far", entry.day),
     }
 }
 
@@ -256,29 +264,30 @@ fn failed_audits(line: &SettlementLine) -> u64 {
     line.audits.offline + line.audits.slow + line.audits.wrong
 }
 
-/// Micro-units as an amount of the currency: `5.00`, `0.0004`.
-fn in_currency(micro: u64) -> String {
+/// Formats millionths of the currency as an amount: `5.00`, `0.0004`.
+fn format_amount(micro: u64) -> String {
     let text = format!("{}.{:06}", micro / 1_000_000, micro % 1_000_000);
     let cents = text.len() - 4;
     let (cents, rest) = text.split_at(cents);
     format!("{cents}{}", rest.trim_end_matches('0'))
 }
 
-/// For how much of the time a vendor was heard, in percent, rounded down: 100 means always.
-fn share(line: &SettlementLine) -> Option<String> {
-    let share = (u128::from(line.heard_ms) * 10_000).checked_div(line.of_ms.into())?;
-    Some(format!("{}.{:02} %", share / 100, share % 100))
+/// Returns the percentage of time that the vendor was online. It is rounded down, so 100 means no downtime at
+/// all.
+fn availability(line: &SettlementLine) -> Option<String> {
+    let availability = (u128::from(line.heard_ms) * 10_000).checked_div(line.of_ms.into())?;
+    Some(format!("{}.{:02} %", availability / 100, availability % 100))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{By, as_csv, sum_as_json, sums, table};
+    use super::{GroupBy, as_csv, sum_as_json, sums, table};
     use crate::admin::client::decoded;
     use crate::admin::print::Numbers;
     use serde_json::{Value, json};
     use ullage_admin_api::settlement::{ListSettlement, SettlementLine};
 
-    fn account(day: &str, vendor: u64, owner: &str, device_class: &str, byte_ms: &str) -> Value {
+    fn ledger_entry(day: &str, vendor: u64, owner: &str, device_class: &str, byte_ms: &str) -> Value {
         json!({
             "day": day, "from": format!("{day}T00:00:00.000Z"), "to": format!("{day}T00:00:00.002Z"), "settled": true,
             "vendor": vendor, "name": format!("v{vendor}"), "owner": owner, "device_class": device_class,
@@ -289,33 +298,33 @@ mod tests {
         })
     }
 
-    fn accounts() -> Vec<SettlementLine> {
-        let accounts = json!([
-            account(
+    fn ledger_entries() -> Vec<SettlementLine> {
+        let ledger_entries = json!([
+            ledger_entry(
                 "2026-12-20",
                 1,
                 "ann",
                 "hdd",
                 "340282366920938463463374607431768211"
             ),
-            account("2026-12-20", 1, "ann", "ssd", "1"),
-            account("2026-12-20", 2, "=bob, \"B\"", "hdd", "5"),
-            account("2026-12-21", 1, "ann", "hdd", "6"),
+            ledger_entry("2026-12-20", 1, "ann", "ssd", "1"),
+            ledger_entry("2026-12-20", 2, "=bob, \"B\"", "hdd", "5"),
+            ledger_entry("2026-12-21", 1, "ann", "hdd", "6"),
         ]);
-        decoded::<ListSettlement>(json!({ "accounts": accounts }))
+        decoded::<ListSettlement>(json!({ "accounts": ledger_entries }))
             .typed
             .accounts
     }
 
     #[test]
-    fn accounts_are_added_up_to_the_byte() -> anyhow::Result<()> {
-        let by = |by: By| -> anyhow::Result<Value> {
-            Ok(sums(&accounts(), by)?
+    fn sums_ledger_entries_without_losing_precision() -> anyhow::Result<()> {
+        let by = |by: GroupBy| -> anyhow::Result<Value> {
+            Ok(sums(&ledger_entries(), by)?
                 .iter()
                 .map(|sum| sum_as_json(sum, by))
                 .collect())
         };
-        let owners = by(By::Owner)?;
+        let owners = by(GroupBy::Owner)?;
         assert_eq!(owners[1]["byte_ms"], "340282366920938463463374607431768218");
         assert_eq!(owners[1]["amount_micro"], 4_500_000);
         assert_eq!(
@@ -324,15 +333,15 @@ mod tests {
         );
         assert_eq!(owners[1]["audits"]["wrong"], 3);
         assert!(owners[1].get("day").is_none());
-        assert_eq!(by(By::Day)?[1]["byte_ms"], "6");
-        assert_eq!(by(By::Day)?[1]["average_bytes"], 3);
-        assert_eq!(by(By::Vendor)?[1]["name"], "v2");
+        assert_eq!(by(GroupBy::Day)?[1]["byte_ms"], "6");
+        assert_eq!(by(GroupBy::Day)?[1]["average_bytes"], 3);
+        assert_eq!(by(GroupBy::Vendor)?[1]["name"], "v2");
         Ok(())
     }
 
     #[test]
-    fn a_spreadsheet_gets_text_as_text() -> anyhow::Result<()> {
-        let csv = as_csv(&accounts(), None)?;
+    fn csv_escapes_text_that_spreadsheets_would_evaluate() -> anyhow::Result<()> {
+        let csv = as_csv(&ledger_entries(), None)?;
         let lines: Vec<&str> = csv.lines().collect();
         assert!(
             lines[0].starts_with("day,from,to,settled,vendor,name,owner,device_class,price_micro,byte_ms,")
@@ -343,15 +352,15 @@ mod tests {
     }
 
     #[test]
-    fn csv_of_sums_omits_the_columns_of_single_accounts() -> anyhow::Result<()> {
-        let csv = as_csv(&sums(&accounts(), By::Vendor)?, Some(By::Vendor))?;
+    fn csv_of_sums_omits_per_entry_columns() -> anyhow::Result<()> {
+        let csv = as_csv(&sums(&ledger_entries(), GroupBy::Vendor)?, Some(GroupBy::Vendor))?;
         assert!(csv.starts_with("vendor,name,byte_ms,"), "{csv}");
         Ok(())
     }
 
     #[test]
-    fn the_table_says_money_in_the_currency() {
-        let text = table(&accounts(), None).to_text(Numbers::InUnits);
+    fn table_shows_amounts_in_currency_units() {
+        let text = table(&ledger_entries(), None).to_text(Numbers::InUnits);
         assert!(
             text.contains(" 1.50 ") && text.contains(" 0.005 ") && text.contains("50.00 %"),
             "{text}"

@@ -1,14 +1,16 @@
-//! `ullage admin status` for people: a sentence, then the fields in groups, what matters most first.
+//! The human-readable output of `ullage admin status`: a summary sentence, then groups of fields, the most
+//! important first.
 
 use super::client::{Client, Raw};
 use super::findings;
 use super::print::{self, Cell, Numbers, Printer, Table, ToCell as _};
 use crate::escape;
 use serde_json::Value;
+use ullage_admin_api::repair::RepairOverview;
 use ullage_admin_api::status::{GetStatus, Status};
-use ullage_admin_api::upkeep::Upkeep;
 
-/// Titles, and the JSON fields below them. All other fields come last, including those of a newer gateway.
+/// Section titles and the JSON fields in each. All other fields come last, including any that a newer gateway
+/// adds.
 const GROUPS: [(&str, &[&str]); 4] = [
     (
         "Store",
@@ -30,7 +32,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
         ],
     ),
     (
-        "Room",
+        "Space",
         &[
             "room.capacity",
             "room.used",
@@ -41,7 +43,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
         ],
     ),
     (
-        "Work in the background",
+        "Background work",
         &[
             "repair",
             "rebalance",
@@ -70,10 +72,10 @@ pub(super) async fn run(client: &Client, out: Printer) -> anyhow::Result<()> {
     }
 }
 
-/// All of `status`.
+/// Formats the whole status as a list of paragraphs.
 fn paragraphs(status: &Raw<Status>, numbers: Numbers) -> Vec<String> {
-    let upkeep = status.typed.upkeep.as_ref();
-    let mut tables = Vec::from_iter(upkeep.into_iter().flat_map(under_way));
+    let repair_status = status.typed.upkeep.as_ref();
+    let mut tables = Vec::from_iter(repair_status.into_iter().flat_map(activity_tables));
     let mut rest = status.json.clone();
     for shown in ["summary", "findings", "vendors", "moves", "waiting"] {
         take(&mut rest, shown);
@@ -90,17 +92,17 @@ fn paragraphs(status: &Raw<Status>, numbers: Numbers) -> Vec<String> {
     tables.push(("Metadata service", Table::facts(&rest)));
     let tables = tables.iter().filter(|(_, table)| !table.is_empty());
     let tables = tables.map(|(title, table)| format!("{title}:\n{}", table.to_text(numbers)));
-    upkeep
-        .map(|upkeep| escape::line(&upkeep.summary))
+    repair_status
+        .map(|repair_status| escape::line(&repair_status.summary))
         .into_iter()
         .chain(findings::paragraph(status))
         .chain(tables)
         .collect()
 }
 
-/// Tables that have rows only while something is going on.
-fn under_way(upkeep: &Upkeep) -> [(&'static str, Table); 3] {
-    let vendors = upkeep.vendors.iter().filter(|vendor| {
+/// Returns the tables that have rows only while there is activity to report.
+fn activity_tables(repair_status: &RepairOverview) -> [(&'static str, Table); 3] {
+    let vendors = repair_status.vendors.iter().filter(|vendor| {
         let is_quiet = vendor.plan == "stay" && vendor.note.is_empty() && vendor.strain.is_none();
         !is_quiet && vendor.plan != "removed"
     });
@@ -111,21 +113,21 @@ fn under_way(upkeep: &Upkeep) -> [(&'static str, Table); 3] {
             ("PLAN", |vendor| vendor.plan.cell()),
             ("USED", |vendor| Cell::bytes(vendor.used)),
             ("TIME LEFT", |vendor| vendor.time_left.cell()),
-            ("STRAIN", |vendor| vendor.strain.cell()),
+            ("PRESSURE", |vendor| vendor.strain.cell()),
             ("NOTE", |vendor| vendor.note.cell()),
         ],
     );
     let waiting = Table::rows(
-        &upkeep.waiting,
+        &repair_status.waiting,
         &[
             ("CHUNKS", |waiting| waiting.chunks.cell()),
-            ("WHY", |waiting| waiting.reason.cell()),
+            ("REASON", |waiting| waiting.reason.cell()),
         ],
     );
     let moves = Table::rows(
-        &Vec::from_iter(upkeep.moves.iter().filter(|moves| moves.in_flight != 0)),
+        &Vec::from_iter(repair_status.moves.iter().filter(|moves| moves.in_flight != 0)),
         &[
-            ("WHY", |moves| moves.reason.cell()),
+            ("REASON", |moves| moves.reason.cell()),
             ("IN FLIGHT", |moves| moves.in_flight.cell()),
             ("DONE", |moves| moves.copies.cell()),
             ("BYTES", |moves| Cell::bytes(moves.bytes)),
@@ -134,12 +136,12 @@ fn under_way(upkeep: &Upkeep) -> [(&'static str, Table); 3] {
     );
     [
         ("Vendors to watch", vendors),
-        ("Chunks that wait", waiting),
-        ("Copies on their way", moves),
+        ("Chunks waiting to move", waiting),
+        ("Moves in progress", moves),
     ]
 }
 
-/// Takes the field `outer.inner` out.
+/// Removes and returns the field at a dotted path such as `outer.inner`.
 fn take(value: &mut Value, field: &str) -> Option<Value> {
     match field.split_once('.') {
         Some((outer, inner)) => take(value.get_mut(outer)?, inner),

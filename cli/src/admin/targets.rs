@@ -12,91 +12,93 @@ use ullage_admin_api::targets::{
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TargetCommand {
-    /// Make a target, and show the ARN by which buckets name it.
+    /// Add a notification or replication target, and show the ARN that buckets use to refer to it.
     Add(Box<NewTarget>),
-    /// All targets with their queues.
+    /// List all targets and their queues.
     List,
-    /// Remove a target that no bucket names and for which nothing waits.
+    /// Remove a target. No bucket may refer to it, and its queue must be empty.
     Remove {
-        /// Its name.
+        /// The target's name.
         name: String,
-        /// Remove it all the same: events that wait are lost, and replicas that wait fail.
+        /// Remove the target even if it is in use. Queued events are lost, and queued replications fail.
         #[arg(long)]
         force: bool,
     },
-    /// Send a test event now, or ask a store whether its bucket keeps versions. Exits with 1 if that fails.
+    /// Send a test event now, or check that an S3 target's bucket has versioning enabled. Exits with status 1
+    /// on failure.
     Test {
-        /// Its name.
+        /// The target's name.
         name: String,
     },
 }
 
 #[derive(Debug, Args)]
 pub(super) struct NewTarget {
-    /// What it is.
+    /// The kind of target.
     kind: Kind,
-    /// What ARNs call it.
+    /// The target's name, as used in its ARN.
     name: String,
-    /// Where it is: http:// or https://; nats:// or tls:// for NATS.
+    /// The target's URL: http:// or https://, or nats:// or tls:// for NATS.
     url: String,
-    /// Name or number of the account whose buckets may name it [default: the first account].
+    /// Name or number of the account whose buckets may use the target [default: the first account].
     #[arg(long)]
     account: Option<String>,
-    /// File with a webhook's bearer token, the token or password for NATS, or a store's secret key.
+    /// File that contains the webhook's bearer token, the NATS token or password, or the S3 secret key.
     #[arg(long, value_name = "FILE", required_if_eq("kind", "s3"))]
     secret_file: Option<PathBuf>,
-    /// File with the certificates to trust for https://, in place of the system's.
+    /// File with the CA certificates to trust for https://, instead of the system's.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// How many entries may wait [default: 1000000].
+    /// Maximum number of queued entries [default: 1000000].
     #[arg(long, value_name = "ENTRIES")]
     queue_limit: Option<u64>,
-    /// Change the target of this name, keeping its queue. Give all its options again.
+    /// Replace the existing target with this name, keeping its queue. All options must be given again.
     #[arg(long)]
     replace: bool,
-    /// NATS: the subject of events.
+    /// NATS: the subject on which events are published.
     #[arg(long, required_if_eq("kind", "nats"))]
     subject: Option<String>,
-    /// NATS: an event is delivered only when a JetStream stream has stored it.
+    /// NATS: consider an event delivered only after a JetStream stream has stored it.
     #[arg(long)]
     jetstream: bool,
-    /// NATS: the user whose password the secret is.
+    /// NATS: the user name. The secret file then contains this user's password.
     #[arg(long, requires = "secret_file")]
     user: Option<String>,
-    /// S3: the bucket that gets the replicas.
+    /// S3: the destination bucket.
     #[arg(long, required_if_eq("kind", "s3"))]
     bucket: Option<String>,
-    /// S3: that store's region [default: us-east-1].
+    /// S3: the destination's region [default: us-east-1].
     #[arg(long)]
     region: Option<String>,
-    /// S3: the access key at that store.
+    /// S3: the access key for the destination.
     #[arg(long, required_if_eq("kind", "s3"))]
     access_key: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Kind {
-    /// Events are posted to it.
+    /// An HTTP endpoint to which events are posted.
     Webhook,
-    /// Events are published there.
+    /// A NATS server on which events are published.
     Nats,
-    /// Objects are replicated to it.
+    /// An S3 bucket to which objects are replicated.
     S3,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ReplicationCommand {
-    /// Send the versions that are older than the bucket's rules, and those that have failed. It goes on in the background.
+    /// Replicate the versions that predate the bucket's rules, and retry those that failed. The resync runs
+    /// in the background.
     Resync {
-        /// The bucket here.
+        /// The source bucket in this store.
         bucket: String,
-        /// Send every version again, to a destination that has lost them.
+        /// Replicate every version again, for a destination that has lost its data.
         #[arg(long)]
         all: bool,
     },
-    /// How a bucket's targets and its resync stand.
+    /// Show the status of a bucket's replication targets and of its resync.
     Status {
-        /// The bucket here.
+        /// The source bucket in this store.
         bucket: String,
     },
 }
@@ -141,7 +143,7 @@ async fn list(client: &Client, out: Printer) -> anyhow::Result<()> {
             ("KIND", |it| it.kind.cell()),
             ("URL", |it| it.url.cell()),
             ("STATE", |it| it.state.cell()),
-            ("WAITING", |it| it.waiting.cell()),
+            ("QUEUED", |it| it.waiting.cell()),
             ("DELIVERED", |it| it.delivered.cell()),
             ("FAILED", |it| it.failed.cell()),
             ("ERROR", |it| it.error.cell()),
@@ -177,7 +179,7 @@ impl NewTarget {
     }
 }
 
-/// The text of a file without white space around it; `None` if none is named.
+/// Returns the file's contents without surrounding whitespace, or `None` if no file is given.
 fn read(flag: &str, file: Option<&Path>) -> Result<Option<String>, BadConfiguration> {
     let Some(file) = file else { return Ok(None) };
     let text = text_file::read(file)

@@ -1,11 +1,12 @@
-//! Numbers of the admin API as people read them. Where a table lists every field of a response, the field's name determines its unit.
+//! Formats the admin API's numbers with human-readable units. Where a table lists every field of a response,
+//! the field's name determines its unit.
 
 use serde_json::Value;
-use ullage_model::units::in_words;
+use ullage_model::units::format_bytes;
 use ullage_s3_protocol::time::UnixMs;
 
-/// Fields that count bytes though their names do not end in `_bytes`.
-const SIZES: &[&str] = &[
+/// Fields that count bytes although their names do not end in `_bytes`.
+const BYTE_FIELDS: &[&str] = &[
     "bytes",
     "capacity",
     "erasing",
@@ -37,8 +38,8 @@ impl Unit {
     /// Returns `number` rounded to a suitable multiple of this unit.
     pub(super) fn format(self, number: u64) -> String {
         match self {
-            Self::Bytes => in_words(number),
-            Self::BytesPerSecond => format!("{}/s", in_words(number)),
+            Self::Bytes => format_bytes(number),
+            Self::BytesPerSecond => format!("{}/s", format_bytes(number)),
             Self::Microseconds => duration(number),
             Self::Milliseconds => duration(number.saturating_mul(1000)),
             Self::Seconds => duration(number.saturating_mul(1_000_000)),
@@ -46,7 +47,8 @@ impl Unit {
     }
 }
 
-/// The number in the field at `path` (`/room/free`, `room.free`) with its unit; `None` if it has none.
+/// Formats the number in the field at `path` (`/room/free`, `room.free`) with its unit. Returns `None` if it
+/// has no unit.
 pub(super) fn in_units(path: &str, value: &Value) -> Option<String> {
     let number = value.as_u64().or_else(|| value.as_f64().map(whole))?;
     let field = path.rsplit(['/', '.']).next()?;
@@ -57,7 +59,7 @@ pub(super) fn in_units(path: &str, value: &Value) -> Option<String> {
         (_, "us") => Unit::Microseconds,
         (_, "ms") => Unit::Milliseconds,
         (_, "s") => Unit::Seconds,
-        (_, last) if last == "bytes" || SIZES.contains(&field) => Unit::Bytes,
+        (_, last) if last == "bytes" || BYTE_FIELDS.contains(&field) => Unit::Bytes,
         _ => return None,
     };
     Some(unit.format(number))
@@ -65,7 +67,7 @@ pub(super) fn in_units(path: &str, value: &Value) -> Option<String> {
 
 #[expect(
     clippy::cast_possible_truncation,
-    reason = "the gateway rounds what it measures"
+    reason = "the gateway rounds its measurements"
 )]
 pub(super) fn whole(measured: f64) -> u64 {
     measured as u64
@@ -75,8 +77,8 @@ pub(super) fn percent(ratio: f64) -> String {
     format!("{:.0} %", ratio * 100.0)
 }
 
-/// A column's head without the unit, which its cells say.
-pub(super) fn head(exact: &str) -> &str {
+/// Returns a column heading without its unit suffix, for tables whose cells show the unit.
+pub(super) fn heading_without_unit(exact: &str) -> &str {
     match exact.rsplit_once(' ') {
         Some(("MAX", "ms")) => "MAX LATENCY",
         Some((name, "s" | "ms" | "us")) => name,
@@ -84,7 +86,8 @@ pub(super) fn head(exact: &str) -> &str {
     }
 }
 
-/// In the greatest unit that it fills, rounded down, with a tenth where there is one digit.
+/// Formats a duration in the largest unit that fits, rounded down. Values below 10 get one decimal unless it
+/// is zero.
 fn duration(us: u64) -> String {
     const UNITS: [(u64, &str); 6] = [
         (86_400_000_000, "d"),
@@ -109,8 +112,8 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_field_s_name_says_its_unit() {
-        for (path, value, words) in [
+    fn field_name_determines_unit() {
+        for (path, value, expected) in [
             ("/room/free", json!(3_u64 << 30), Some("3.0 GiB")),
             ("/bytes_per_second", json!(2048.0), Some("2.0 KiB/s")),
             ("/rtt_us", json!(999.0), Some("999 us")),
@@ -121,7 +124,7 @@ mod tests {
             ("/quota_bytes", json!(null), None),
             ("/sessions", json!(5000), None),
         ] {
-            assert_eq!(in_units(path, &value).as_deref(), words, "{path}");
+            assert_eq!(in_units(path, &value).as_deref(), expected, "{path}");
         }
     }
 }

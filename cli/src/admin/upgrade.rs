@@ -1,4 +1,5 @@
-//! Going over to a new release: how far it is, and the step after which there is no way back.
+//! `ullage admin upgrade`: shows the progress of a rolling upgrade, and finalizes it, after which it cannot
+//! be rolled back.
 
 use super::client::Client;
 use super::print::{Printer, Table, ToCell as _};
@@ -7,10 +8,10 @@ use ullage_admin_api::upgrade::{FinalizeUpgrade, GetUpgrade, Upgrade};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum UpgradeCommand {
-    /// The cluster's format level, and which one each metadata node knows.
+    /// Show the cluster's format level and the highest level that each metadata node supports.
     Status,
-    /// Raise the format level to what every metadata node knows, when you are content with the new release: from then
-    /// on the cluster's data cannot be opened by the release before.
+    /// Raise the format level to the highest that all metadata nodes support. Do this only when you are
+    /// satisfied with the new release: afterwards, the previous release cannot open the cluster's data.
     Finalize,
 }
 
@@ -25,7 +26,7 @@ pub(super) async fn run(client: &Client, command: &UpgradeCommand, out: Printer)
             ("NODE", |member| member.node.cell()),
             ("ADDRESS", |member| member.address.cell()),
             ("RELEASE", |member| member.release.cell()),
-            ("KNOWS LEVEL", |member| member.format_level.cell()),
+            ("MAX FORMAT", |member| member.format_level.cell()),
         ],
     );
     out.report(
@@ -36,24 +37,27 @@ pub(super) async fn run(client: &Client, command: &UpgradeCommand, out: Printer)
     )
 }
 
-/// What the answer means, in words.
+/// Describes the state of the upgrade and the next step.
 fn summary(upgrade: &Upgrade) -> String {
-    let (is, may_be) = (upgrade.format_level, upgrade.known_by_all);
-    if may_be > is {
+    let (current, supported) = (upgrade.format_level, upgrade.known_by_all);
+    if supported > current {
         format!(
-            "The cluster is at format level {is}, and every metadata node knows {may_be}. Until you type\n\n    \
-             ullage admin upgrade finalize\n\neach part can go back to the release before; afterwards none can.\n"
+            "The cluster is at format level {current}, and all metadata nodes support level \
+             {supported}. Until you run\n\n    ullage admin upgrade finalize\n\nevery component can be \
+             rolled back to the previous release; afterwards none can.\n"
         )
     } else {
         let levels = upgrade.members.iter().filter_map(|member| member.format_level);
-        let newest = levels.max().unwrap_or(is);
-        if newest > is {
+        let newest = levels.max().unwrap_or(current);
+        if newest > current {
             format!(
-                "The cluster is at format level {is}, and some metadata nodes know {newest}. When all run the new release, \
-                 it can be finalized.\n"
+                "The cluster is at format level {current}, and some metadata nodes support level \
+                 {newest}. The upgrade can be finalized once all of them run the new release.\n"
             )
         } else {
-            format!("The cluster is at format level {is}, the newest that its metadata nodes know.\n")
+            format!(
+                "The cluster is at format level {current}, the highest that its metadata nodes support.\n"
+            )
         }
     }
 }
@@ -69,12 +73,18 @@ mod tests {
     }
 
     #[test]
-    fn the_next_command_is_named_when_there_is_one() {
-        let half_way = summary(json!({"format_level": 1, "known_by_all": 2}));
-        assert!(half_way.contains("ullage admin upgrade finalize"), "{half_way}");
+    fn suggests_finalize_only_when_all_nodes_are_upgraded() {
+        let finalizable = summary(json!({"format_level": 1, "known_by_all": 2}));
+        assert!(
+            finalizable.contains("ullage admin upgrade finalize"),
+            "{finalizable}"
+        );
         let mixed = json!({"format_level": 1, "known_by_all": 1, "members": [{"format_level": 2}, {"format_level": null}]});
-        let waits = summary(mixed);
-        assert!(waits.contains("some metadata nodes know 2"), "{waits}");
+        let partial = summary(mixed);
+        assert!(
+            partial.contains("some metadata nodes support level 2"),
+            "{partial}"
+        );
         let done = summary(json!({"format_level": 2, "known_by_all": 2}));
         assert!(
             done.contains("level 2") && !done.contains("ullage admin"),

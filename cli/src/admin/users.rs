@@ -16,43 +16,45 @@ use ullage_admin_api::users::{
 
 #[derive(Debug, Subcommand)]
 pub(super) enum UserCommand {
-    /// Make a user with an access key.
+    /// Create a user with an access key.
     Create(NewUser),
-    /// Delete a user with its access keys and policies. Refused while it owns buckets or reservations.
+    /// Delete a user with its access keys and policies. Fails while the user owns buckets or reservations.
     Delete {
-        /// The user's name, as `user list` shows it.
+        /// The user's name, as shown by `user list`.
         name: String,
     },
-    /// All users.
+    /// List all users.
     List,
-    /// What a user may do; with a policy, change it.
+    /// Show a user's permissions, or change them if a policy is given.
     Policy {
         /// The user's name.
         name: String,
-        /// `readwrite`, `readonly`, `none` (nothing but what buckets grant), or a file with a policy document.
+        /// `readwrite`, `readonly`, `none` (only the access that buckets grant), or a file that contains a
+        /// policy document.
         policy: Option<String>,
     },
 }
 
 #[derive(Debug, Args)]
 pub(super) struct NewUser {
-    /// Its name.
+    /// The user's name.
     name: String,
-    /// Number or name of its account [default: the first].
+    /// Name or number of the user's account [default: the first account].
     #[arg(long)]
     account: Option<String>,
     #[command(flatten)]
     keys: NewKeys,
-    /// `readwrite`, `readonly`, `none` (nothing but what buckets grant), or a file with a policy document.
+    /// `readwrite`, `readonly`, `none` (only the access that buckets grant), or a file that contains a policy
+    /// document.
     #[arg(long, default_value = "readwrite")]
     policy: String,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum KeyCommand {
-    /// All access keys with their users.
+    /// List all access keys and their users.
     List,
-    /// Delete an access key: requests signed with it are refused from now on.
+    /// Delete an access key. Requests signed with it are rejected from now on.
     Delete {
         /// The access key.
         access_key: String,
@@ -83,7 +85,7 @@ pub(super) async fn run(client: &Client, command: &UserCommand, out: Printer) ->
             let response = match policy {
                 None => client.call_raw(&GetUserPolicy { user }).await?,
                 Some(policy) => {
-                    let policy = policy_named(policy)?;
+                    let policy = load_policy(policy)?;
                     let body = NewPolicy { user, policy };
                     client.call_raw(&SetUserPolicy { body }).await?
                 }
@@ -127,7 +129,7 @@ async fn create(client: &Client, user: &NewUser) -> anyhow::Result<Value> {
         name: user.name.clone(),
         access_key: keys.access_key.clone(),
         secret_key: keys.secret_key.clone(),
-        policy: policy_named(&user.policy)?,
+        policy: load_policy(&user.policy)?,
     };
     let mut created = client.call_raw(&CreateUser { body }).await?.json;
     let (policy, rights) = match user.policy.as_str() {
@@ -140,42 +142,44 @@ async fn create(client: &Client, user: &NewUser) -> anyhow::Result<Value> {
         fields.insert("policy".to_owned(), policy.into());
         fields.insert("rights".to_owned(), rights.into());
     }
-    Ok(user.keys.shown(created, keys))
+    Ok(user.keys.with_generated_secret(created, keys))
 }
 
-/// A policy's name, or the document in a file, as it is written there.
-fn policy_named(policy: &str) -> anyhow::Result<Box<RawValue>> {
+/// Returns a built-in policy's name as JSON, or else the verbatim contents of the policy file at that path.
+fn load_policy(policy: &str) -> anyhow::Result<Box<RawValue>> {
     if matches!(policy, "readwrite" | "readonly" | "none") {
         return Ok(serde_json::value::to_raw_value(policy)?);
     }
-    let wrong = |error: &dyn std::fmt::Display| {
+    let invalid_policy = |error: &dyn std::fmt::Display| {
         crate::BadConfiguration(format!(
-            "--policy {policy}: neither readwrite, readonly or none, nor a file with a policy: {error}"
+            "--policy {policy}: expected readwrite, readonly, none, or a file that contains a policy document: {error}"
         ))
     };
-    let text = text_file::read(Path::new(policy)).map_err(|error| wrong(&error))?;
-    Ok(RawValue::from_string(text).map_err(|error| wrong(&error))?)
+    let text = text_file::read(Path::new(policy)).map_err(|error| invalid_policy(&error))?;
+    Ok(RawValue::from_string(text).map_err(|error| invalid_policy(&error))?)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::policy_named;
-    use crate::text_file::testing::saved;
+    use super::load_policy;
+    use crate::text_file::testing::encodings;
 
     #[test]
-    fn a_policy_is_read_however_it_was_saved() -> anyhow::Result<()> {
+    fn reads_policy_file_in_any_supported_encoding() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let path = directory.path().join("policy.json");
         let name = path.to_string_lossy().into_owned();
-        for (how, bytes) in saved("{\"Sid\": \"Kühe\"}\n") {
+        for (encoding, bytes) in encodings("{\"Sid\": \"Kühe\"}\n") {
             std::fs::write(&path, bytes)?;
-            assert_eq!(policy_named(&name)?.get(), "{\"Sid\": \"Kühe\"}", "{how}");
+            assert_eq!(load_policy(&name)?.get(), "{\"Sid\": \"Kühe\"}", "{encoding}");
         }
         std::fs::write(&path, b"{\"Sid\": \"K\xfche\"}")?;
-        let refused = policy_named(&name).expect_err("another encoding").to_string();
+        let message = load_policy(&name)
+            .expect_err("an unsupported encoding must be rejected")
+            .to_string();
         assert!(
-            refused.contains(&name) && refused.contains("Windows-1252"),
-            "{refused}"
+            message.contains(&name) && message.contains("Windows-1252"),
+            "{message}"
         );
         Ok(())
     }

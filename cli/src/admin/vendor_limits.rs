@@ -1,45 +1,46 @@
-//! A vendor's traffic limits, and its own time before it is declared lost, on the command line.
+//! Parses and formats a vendor's traffic limits and its `--lost-after` timeout.
 
 use ullage_admin_api::vendors::Vendor;
-use ullage_model::units::{in_words, parse_time, rate_in_words};
+use ullage_model::units::{format_bytes, format_rate, parse_duration};
 
-/// Reads the value of `--lost-after` in ms; 0 stands for the cluster's timeout. A number needs a unit.
+/// Parses the value of `--lost-after` into milliseconds; 0 selects the cluster's timeout. Other numbers need
+/// a unit.
 pub(super) fn parse_lost_after(text: &str) -> Result<u64, String> {
     if matches!(text.trim(), "default" | "0") {
         return Ok(0);
     }
-    Ok(u64::try_from(parse_time(text)?.as_millis()).unwrap_or(u64::MAX))
+    Ok(u64::try_from(parse_duration(text)?.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// The column `LIMITS` for an entry of `/v1/vendors`; `None` if the vendor has none.
+/// Returns the `LIMITS` column for an entry of `/v1/vendors`, or `None` if the vendor has no limits.
 pub(super) fn in_table(vendor: &Vendor) -> Option<String> {
     let mut parts = Vec::new();
     if let Some(traffic) = &vendor.traffic {
         parts.extend(
             traffic
                 .upload_rate
-                .map(|rate| format!("up {}", rate_in_words(rate))),
+                .map(|rate| format!("up {}", format_rate(rate))),
         );
         parts.extend(
             traffic
                 .download_rate
-                .map(|rate| format!("down {}", rate_in_words(rate))),
+                .map(|rate| format!("down {}", format_rate(rate))),
         );
         if let Some(limit) = traffic.monthly_limit {
-            let used = in_words(traffic.sent_bytes.saturating_add(traffic.received_bytes));
-            parts.push(format!("{used} of {} this month", in_words(limit)));
+            let used = format_bytes(traffic.sent_bytes.saturating_add(traffic.received_bytes));
+            parts.push(format!("{used} of {} this month", format_bytes(limit)));
         }
     }
     parts.extend(
         vendor
             .lost_after_ms
-            .map(|ms| format!("lost after {}", time(ms / 1000))),
+            .map(|ms| format!("lost after {}", format_duration(ms / 1000))),
     );
     (!parts.is_empty()).then(|| parts.join(", "))
 }
 
-/// In the largest unit that gives a whole number.
-fn time(seconds: u64) -> String {
+/// Formats a duration in the largest unit that gives a whole number.
+fn format_duration(seconds: u64) -> String {
     let mut units = [(86_400, "d"), (3600, "h"), (60, "min")].into_iter();
     let (length, unit) = units
         .find(|(length, _)| seconds.is_multiple_of(*length))

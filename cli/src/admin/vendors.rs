@@ -1,4 +1,4 @@
-//! `ullage admin vendor`: what is said of vendors, by their names or numbers.
+//! `ullage admin vendor`: inspects and manages vendors, which are selected by name or number.
 
 use super::client::Client;
 use super::print::{Cell, Printer, Table, ToCell as _};
@@ -12,96 +12,100 @@ use ullage_admin_api::fat::{ListLocalCopies, LocalCopy};
 use ullage_admin_api::prices::{
     Approval, ApprovePrice, GetPriceApproval, NewPriceApproval, SetPriceApproval,
 };
-use ullage_admin_api::trust::{ListAudits, NewOwner, NewProbation, SetOwner, SetProbation, VendorAudits};
-use ullage_admin_api::upkeep::{
-    CancelVendorPlan, DrainVendor, RemoveVendor, SetLostAfter, StartMaintenance, Terms,
+use ullage_admin_api::repair::{
+    CancelVendorPlan, DrainVendor, RemoveVendor, SetLostAfter, StartMaintenance, VendorPlanOptions,
 };
+use ullage_admin_api::trust::{ListAudits, NewOwner, NewProbation, SetOwner, SetProbation, VendorAudits};
 use ullage_admin_api::vendors::{ListVendors, RevokeVendor, Vendor};
-use ullage_model::fat::names::{self, Named};
+use ullage_model::fat::names::{self, VendorIdentifiers};
 use ullage_model::ids::VendorId;
-use ullage_model::units::{in_words, parse_milliseconds};
+use ullage_model::units::{format_bytes, parse_milliseconds};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum VendorCommand {
-    /// All vendors with their devices and room.
+    /// List vendors with their devices and space.
     List {
-        /// Those that were removed too. JSON has them always.
+        /// Include removed vendors. JSON output always includes them.
         #[arg(long)]
         all: bool,
     },
-    /// How often each vendor could prove that it has what it is to have.
+    /// Show each vendor's storage audit results.
     Audits,
-    /// Empty a vendor: its copies go to others, and it can be switched off when it has none.
+    /// Move all copies off a vendor. It can be shut down once it is empty.
     Drain {
-        /// Its name or number, as `vendor list` shows them.
+        /// The vendor's name or number, as shown by `vendor list`.
         vendor: String,
-        /// Even if a class cannot have all its copies without it.
+        /// Drain the vendor even if a class cannot keep its full number of copies without it.
         #[arg(long)]
         force: bool,
-        /// Wait until it is empty, and show how far it is. Ctrl+C ends only the waiting.
+        /// Wait until the vendor is empty, and show progress. Ctrl+C stops waiting, but the drain continues.
         #[arg(long)]
         wait: bool,
     },
-    /// Read and verify all copies of a vendor now. Damaged copies are repaired. A scrub that is running starts over.
+    /// Read and verify all of a vendor's copies now. Damaged copies are repaired. A scrub that is already
+    /// running starts over.
     Scrub {
-        /// Its name or number.
+        /// The vendor's name or number.
         vendor: String,
-        /// Wait until the scrub has ended, and show its progress and result. Ctrl+C ends only the waiting.
+        /// Wait until the scrub finishes, and show its progress and result. Ctrl+C stops waiting, but the
+        /// scrub continues.
         #[arg(long)]
         wait: bool,
     },
-    /// Keep a vendor after all: ends its draining and its maintenance.
+    /// Cancel a vendor's drain or maintenance.
     Cancel {
-        /// Its name or number.
+        /// The vendor's name or number.
         vendor: String,
     },
-    /// Announce that a vendor will be away for a while: its copies are not made again until then.
+    /// Announce planned downtime for a vendor. Its chunks are not re-replicated during that time.
     Maintenance {
-        /// Its name or number.
+        /// The vendor's name or number.
         vendor: String,
-        /// For how long, from now on.
+        /// Duration of the maintenance, counted from now.
         #[arg(long = "for", value_name = "TIME", value_parser = parse_milliseconds)]
         for_ms: u64,
     },
     /// Change a vendor's settings.
     Set {
-        /// Its name or number.
+        /// The vendor's name or number.
         vendor: String,
-        /// How long it may be offline before it is declared lost, such as 14h, or `default` for the cluster's timeout.
-        /// Chunks on their last copy do not wait for this, so it helps only classes with three or more copies.
+        /// How long the vendor may be offline before it is declared lost, such as 14h, or `default` for the
+        /// cluster's timeout. Chunks on their last copy do not wait for this, so it helps only classes with
+        /// three or more copies.
         #[arg(long = "lost-after", value_name = "TIME", value_parser = vendor_limits::parse_lost_after)]
         lost_after_ms: u64,
     },
-    /// Take out a vendor that never comes back: its copies are made again elsewhere.
+    /// Permanently remove a vendor that will not return. Its chunks are re-replicated to other vendors.
     Remove {
-        /// Its name or number.
+        /// The vendor's name or number.
         vendor: String,
-        /// Even if it is there and has copies.
+        /// Remove the vendor even if it is online and stores copies.
         #[arg(long)]
         force: bool,
     },
-    /// Shut a vendor out, for good: nothing is stored at it or read from it any more, and its copies are made again
-    /// elsewhere. As `remove --force`.
+    /// Permanently revoke a vendor: nothing more is written to it or read from it, and its chunks are
+    /// re-replicated to other vendors. Equivalent to `remove --force`.
     Revoke {
-        /// Its name or number.
+        /// The vendor's name or number.
         vendor: String,
     },
-    /// Let all vendors erase what they keep of the time before a restore or a recovery and the metadata do not know. What a
-    /// later backup might still know of is gone then.
+    /// Delete the quarantined copies on all vendors: copies from before a restore or recovery that are not in
+    /// the metadata. Data that a newer backup might still refer to is then lost.
     EraseQuarantined {
-        /// Do it.
+        /// Confirm the deletion.
         #[arg(long, required = true)]
         yes: bool,
-        /// Even while chunks are lost. Their last copies may be among what is erased.
+        /// Delete them even while chunks are lost. The last copies of those chunks may be among the deleted
+        /// ones.
         #[arg(long)]
         force: bool,
     },
     /// Approve a vendor's price increase: the higher price applies to billing and placement from now on.
     ApprovePrice {
-        /// Its name or number.
+        /// The vendor's name or number.
         vendor: String,
         /// Approve only this price. Required if the vendor has raised its price more than once since the last approval.
-        #[arg(long, value_name = "MILLIONTHS", value_parser = super::price)]
+        #[arg(long, value_name = "MILLIONTHS", value_parser = super::parse_price)]
         price: Option<u64>,
     },
     /// Show or configure whether price increases wait for `approve-price`.
@@ -112,18 +116,18 @@ pub(super) enum VendorCommand {
     },
     /// Assign a vendor's owner. It overrides the vendor's own claim, and copies move if a class limits copies per owner.
     SetOwner {
-        /// Its name or number.
+        /// The vendor's name or number.
         vendor: String,
         /// The owner's name.
         #[arg(required_unless_present = "clear")]
         owner: Option<String>,
-        /// Withdraw the assignment.
+        /// Remove the assignment.
         #[arg(long, conflicts_with = "owner")]
         clear: bool,
     },
     /// Start or end a vendor's probation. All vendors on probation together hold at most one copy of a chunk.
     Probation {
-        /// Its name or number.
+        /// The vendor's name or number.
         vendor: String,
         /// Start a probation, which ends when the vendor has passed this many more audits.
         #[arg(long, value_name = "N", required_unless_present = "end")]
@@ -132,25 +136,25 @@ pub(super) enum VendorCommand {
         #[arg(long, conflicts_with = "audits")]
         end: bool,
     },
-    /// The copies that a vendor says it holds: its local FAT.
+    /// List the copies that a vendor reports in its local FAT.
     LocalFat {
-        /// Its name or number.
+        /// The vendor's name or number.
         vendor: String,
     },
-    /// Ask whether the last of numbered vendors can go: exits with 1 if one called PREFIX and a number from N on holds
-    /// anything, and says how to empty it.
+    /// Check that the highest-numbered vendors are empty before scaling down. Exits with status 1, and shows
+    /// how to drain them, if any vendor named PREFIX followed by a number of at least N stores data.
     CheckEmpty {
-        /// What their names begin with: `store-` for store-0, store-1 and so on.
+        /// The prefix of the vendors' names: `store-` for store-0, store-1 and so on.
         prefix: String,
-        /// The first of them that is to go.
+        /// The lowest number that will be removed.
         #[arg(long, value_name = "N")]
         from: u64,
     },
 }
 
 pub(super) async fn run(client: &Client, command: &VendorCommand, out: Printer) -> anyhow::Result<()> {
-    let forced = |forced: bool| Terms { forced, for_ms: None };
-    let lasting = |ms: u64| Terms {
+    let forced = |forced: bool| VendorPlanOptions { forced, for_ms: None };
+    let for_duration = |ms: u64| VendorPlanOptions {
         forced: false,
         for_ms: Some(ms),
     };
@@ -178,25 +182,31 @@ pub(super) async fn run(client: &Client, command: &VendorCommand, out: Printer) 
         }
         VendorCommand::Drain { vendor, force, wait } => {
             let (vendor, body) = (name_or_number(client, vendor).await?, forced(*force));
-            let began = client.call_raw(&DrainVendor { vendor, body }).await?;
+            let started = client.call_raw(&DrainVendor { vendor, body }).await?;
             match wait {
-                true => drain::wait(client, &began.typed).await?.json,
-                false => began.json,
+                true => drain::wait(client, &started.typed).await?.json,
+                false => started.json,
             }
         }
         VendorCommand::Cancel { vendor } => {
-            let (vendor, body) = (name_or_number(client, vendor).await?, Terms::default());
+            let (vendor, body) = (
+                name_or_number(client, vendor).await?,
+                VendorPlanOptions::default(),
+            );
             client.call_raw(&CancelVendorPlan { vendor, body }).await?.json
         }
         VendorCommand::Maintenance { vendor, for_ms } => {
-            let (vendor, body) = (name_or_number(client, vendor).await?, lasting(*for_ms));
+            let (vendor, body) = (name_or_number(client, vendor).await?, for_duration(*for_ms));
             client.call_raw(&StartMaintenance { vendor, body }).await?.json
         }
         VendorCommand::Set {
             vendor,
             lost_after_ms,
         } => {
-            let (vendor, body) = (name_or_number(client, vendor).await?, lasting(*lost_after_ms));
+            let (vendor, body) = (
+                name_or_number(client, vendor).await?,
+                for_duration(*lost_after_ms),
+            );
             client.call_raw(&SetLostAfter { vendor, body }).await?.json
         }
         VendorCommand::Remove { vendor, force } => {
@@ -237,27 +247,28 @@ pub(super) async fn run(client: &Client, command: &VendorCommand, out: Printer) 
 /// Returns the ID of the vendor with this name or, if there is none, with this number.
 async fn name_or_number(client: &Client, vendor: &str) -> anyhow::Result<VendorId> {
     let vendors = client.call(&ListVendors::default()).await?;
-    names::find(named(&vendors), vendor).with_context(|| unknown(vendor))
+    names::find(name_entries(&vendors), vendor).with_context(|| not_found_message(vendor))
 }
 
-fn unknown(vendor: &str) -> String {
+fn not_found_message(vendor: &str) -> String {
     format!("there is no vendor {vendor}: see `ullage admin vendor list --all`")
 }
 
-/// The number of the vendor of this number or name, for commands that took numbers alone once: a number means what it
-/// meant then, whatever others are called.
+/// Returns the ID of the vendor with this number or, if there is none, with this name. The number takes
+/// precedence for compatibility with scripts that pass numbers, even if another vendor has that number as its
+/// name.
 ///
 /// # Errors
-/// When there is none, or the gateway does not answer.
+/// No vendor matches, or the request to the gateway fails.
 pub(super) async fn number_or_name(client: &Client, vendor: &str) -> anyhow::Result<VendorId> {
     let vendors = client.call(&ListVendors::default()).await?;
-    names::by_number(named(&vendors), vendor)
-        .or_else(|| names::find(named(&vendors), vendor))
-        .with_context(|| unknown(vendor))
+    names::by_number(name_entries(&vendors), vendor)
+        .or_else(|| names::find(name_entries(&vendors), vendor))
+        .with_context(|| not_found_message(vendor))
 }
 
-fn named(vendors: &[Vendor]) -> impl Iterator<Item = Named<'_>> + Clone {
-    vendors.iter().map(|row| Named {
+fn name_entries(vendors: &[Vendor]) -> impl Iterator<Item = VendorIdentifiers<'_>> + Clone {
+    vendors.iter().map(|row| VendorIdentifiers {
         vendor: VendorId(row.vendor),
         name: &row.name,
         is_removed: is_removed(row),
@@ -268,38 +279,38 @@ fn is_removed(row: &Vendor) -> bool {
     row.state == "revoked"
 }
 
-/// Refuses if a vendor whose name is `prefix` and a number from `from` on holds something.
+/// Fails if a vendor whose name is `prefix` followed by a number of at least `from` has used or leased space.
 fn check_empty(vendors: &[Vendor], prefix: &str, from: u64) -> anyhow::Result<Value> {
-    let (mut empty, mut full) = (Vec::new(), Vec::new());
+    let (mut empty, mut not_empty) = (Vec::new(), Vec::new());
     for row in vendors.iter().filter(|row| !is_removed(row)) {
         let name = row.name.as_str();
         let digits = name.strip_prefix(prefix).unwrap_or_default();
-        let is_meant = digits.bytes().all(|digit| digit.is_ascii_digit())
+        let is_selected = digits.bytes().all(|digit| digit.is_ascii_digit())
             && digits.parse::<u64>().is_ok_and(|number| number >= from);
-        if !is_meant {
+        if !is_selected {
             continue;
         }
         match (row.room.used, row.room.leased) {
             (0, 0) => empty.push(name),
-            (0, _) => full.push((name, "is empty, but gateways may still store there".to_owned())),
-            (used, _) => full.push((name, format!("holds {}", in_words(used)))),
+            (0, _) => not_empty.push((name, "is empty, but gateways may still write to it".to_owned())),
+            (used, _) => not_empty.push((name, format!("stores {}", format_bytes(used)))),
         }
     }
-    if full.is_empty() {
+    if not_empty.is_empty() {
         return Ok(json!({ "empty": true, "vendors": empty }));
     }
-    let lines: Vec<String> = full
+    let lines: Vec<String> = not_empty
         .iter()
-        .map(|(name, why)| format!("{name} {why}:\n    ullage admin vendor drain {name}"))
+        .map(|(name, reason)| format!("{name} {reason}:\n    ullage admin vendor drain {name}"))
         .collect();
     bail!(
-        "not all of them are empty. Have their copies moved, wait until `ullage admin vendor list` shows nothing used or \
-         leased, and ask again.\n{}",
+        "some of these vendors are not empty. Drain them, wait until `ullage admin vendor list` shows \
+         no used or leased space, and run this command again.\n{}",
         lines.join("\n")
     )
 }
 
-/// Returns the table of `vendor list`. It has removed vendors only with `all`.
+/// Returns the table of `vendor list`. Removed vendors are included only with `all`.
 fn table(vendors: &[Vendor], all: bool) -> Table {
     Table::rows(
         &Vec::from_iter(vendors.iter().filter(|row| all || !is_removed(row))),
@@ -325,7 +336,7 @@ fn table(vendors: &[Vendor], all: bool) -> Table {
             ("RESERVED", |row| Cell::bytes(row.room.reserved)),
             ("LEASED", |row| Cell::bytes(row.room.leased)),
             ("USED", |row| Cell::bytes(row.room.used)),
-            ("ERASING", |row| Cell::bytes(row.room.erasing)),
+            ("DELETING", |row| Cell::bytes(row.room.erasing)),
             ("QUARANTINED", |row| Cell::bytes(row.quarantined_bytes)),
             ("LIMITS", |row| vendor_limits::in_table(row).cell()),
             ("OWNER", |row| owner(row).cell()),
@@ -362,13 +373,15 @@ fn audits_table(audits: &[VendorAudits]) -> Table {
             ("WRONG", |row| row.wrong.cell()),
             ("SLOW", |row| row.slow.cell()),
             ("OFFLINE", |row| row.offline.cell()),
-            ("CANNOT TELL", |row| row.cannot_tell.cell()),
-            ("LAST AGO s", |row| Cell::with_unit(row.last_ago_s, Unit::Seconds)),
-            ("WRONG AGO s", |row| {
+            ("INCONCLUSIVE", |row| row.cannot_tell.cell()),
+            ("SINCE LAST AUDIT s", |row| {
+                Cell::with_unit(row.last_ago_s, Unit::Seconds)
+            }),
+            ("SINCE LAST WRONG s", |row| {
                 Cell::with_unit(row.last_wrong_ago_s, Unit::Seconds)
             }),
             ("DISTRUSTED", |row| row.distrusted.cell()),
-            ("TAKES PART", |row| row.takes_part.cell()),
+            ("AUDITABLE", |row| row.takes_part.cell()),
         ],
     )
 }
@@ -387,7 +400,7 @@ fn copies_table(copies: &[LocalCopy]) -> Table {
 
 #[cfg(test)]
 mod tests {
-    use super::{check_empty, named, table};
+    use super::{check_empty, name_entries, table};
     use crate::admin::client::decoded;
     use crate::admin::print::Numbers;
     use serde_json::json;
@@ -395,13 +408,13 @@ mod tests {
     use ullage_model::fat::names;
 
     fn vendor(number: u64, name: &str, state: &str, used: u64, leased: u64) -> Vendor {
-        let room = json!({ "free": 3_u64 << 30, "leased": leased, "used": used, "erasing": 0 });
-        let vendor = json!({ "vendor": number, "name": name, "state": state, "plan": "stay", "leaving": null, "room": room });
+        let space = json!({ "free": 3_u64 << 30, "leased": leased, "used": used, "erasing": 0 });
+        let vendor = json!({ "vendor": number, "name": name, "state": state, "plan": "stay", "leaving": null, "room": space });
         decoded::<ListVendors>(json!([vendor])).typed.remove(0)
     }
 
     #[test]
-    fn a_name_means_the_vendor_that_has_it_now() {
+    fn name_resolves_to_the_vendor_that_currently_has_it() {
         let vendors = [
             vendor(1, "a", "revoked", 0, 0),
             vendor(2, "a", "alive", 0, 0),
@@ -409,10 +422,10 @@ mod tests {
             vendor(4, "b", "revoked", 0, 0),
             vendor(5, "1", "alive", 0, 0),
         ];
-        let find = |asked: &str| names::find(named(&vendors), asked).map(|vendor| vendor.0);
-        let by_number = |asked: &str| names::by_number(named(&vendors), asked).map(|vendor| vendor.0);
-        for (asked, number) in [("a", 2), ("2", 2), ("3", 3), ("b", 4), ("1", 5)] {
-            assert_eq!(find(asked), Some(number), "{asked}");
+        let find = |query: &str| names::find(name_entries(&vendors), query).map(|vendor| vendor.0);
+        let by_number = |query: &str| names::by_number(name_entries(&vendors), query).map(|vendor| vendor.0);
+        for (query, number) in [("a", 2), ("2", 2), ("3", 3), ("b", 4), ("1", 5)] {
+            assert_eq!(find(query), Some(number), "{query}");
         }
         assert_eq!(find("c"), None);
         assert_eq!(by_number("1"), Some(1));
@@ -420,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_to_go_has_to_be_empty() -> anyhow::Result<()> {
+    fn check_empty_considers_only_the_selected_vendors() -> anyhow::Result<()> {
         let mut vendors = [
             vendor(1, "v-0", "alive", 7, 7),
             vendor(2, "v-1", "alive", 7, 0),
@@ -433,20 +446,20 @@ mod tests {
         let checked = check_empty(&vendors, "v-", 2)?;
         assert_eq!(checked["vendors"], json!(["v-2"]));
         check_empty(&vendors, "w-", 0)?;
-        let refused = check_empty(&vendors, "v-", 1);
-        let refused = refused.expect_err("v-1 has copies").to_string();
+        let result = check_empty(&vendors, "v-", 1);
+        let result = result.expect_err("v-1 has copies").to_string();
         assert!(
-            refused.contains("vendor drain v-1") && !refused.contains("v-0"),
-            "{refused}"
+            result.contains("vendor drain v-1") && !result.contains("v-0"),
+            "{result}"
         );
         vendors[2] = vendor(3, "v-2", "alive", 0, 5);
-        let refused = check_empty(&vendors, "v-", 2);
-        assert!(refused.is_err_and(|error| error.to_string().contains("v-2 is empty, but")));
+        let result = check_empty(&vendors, "v-", 2);
+        assert!(result.is_err_and(|error| error.to_string().contains("v-2 is empty, but")));
         Ok(())
     }
 
     #[test]
-    fn the_table_leaves_out_removed_vendors() {
+    fn table_omits_removed_vendors_by_default() {
         let mut leaving = vendor(2, "b", "alive", 5 << 20, 0);
         leaving.leaving = Some("it may end now".to_owned());
         let vendors = [vendor(1, "a", "revoked", 0, 0), leaving];

@@ -1,6 +1,7 @@
-//! `ullage admin fat what-if`: what would come of more bytes, of other bounds, of vendors that leave.
+//! `ullage admin fat what-if`: estimates the effect of more data, different class constraints, or the removal
+//! of vendors.
 
-use super::classes::Bounds;
+use super::classes::PlacementConstraints;
 use super::client::Client;
 use super::print::{self, Cell, Printer, Table, ToCell as _};
 use crate::progress;
@@ -10,30 +11,30 @@ use ullage_model::units::money;
 
 #[derive(Debug, Args)]
 pub(super) struct WhatIf {
-    /// The class in question; one that is not there is supposed if --copies is given.
+    /// The storage class to evaluate. With --copies, it may be a class that does not exist yet.
     #[arg(long, default_value = "STANDARD")]
     class: String,
-    /// So much would be stored, like 10TiB: where would it lie, and what would it cost?
+    /// Estimate the placement and cost of this much additional data, such as 10TiB.
     #[arg(long, value_name = "SIZE")]
     bytes: Option<String>,
-    /// These vendors would leave, by name or number, with commas between them.
+    /// Assume that these vendors are removed: a comma-separated list of names or numbers.
     #[arg(long, value_name = "VENDOR", value_delimiter = ',')]
     without: Vec<String>,
-    /// The class would have so many copies.
+    /// Assume that the class has this many copies (replication factor).
     #[arg(long)]
     copies: Option<u32>,
-    /// Its copies would lie in so many zones.
+    /// Assume that the copies must be spread over this many zones.
     #[arg(long)]
     zones: Option<u32>,
-    /// Its copies would lie on devices of this class.
+    /// Assume that the copies must be stored on devices of this class.
     #[arg(long)]
     device_class: Option<String>,
-    /// Its vendors would cost at most that.
-    #[arg(long, value_name = "MILLIONTHS", value_parser = super::price)]
+    /// Assume this maximum vendor price.
+    #[arg(long, value_name = "MILLIONTHS", value_parser = super::parse_price)]
     max_price: Option<u64>,
     #[command(flatten)]
-    bounds: Bounds,
-    /// Bytes per second at which copies are moved, like 50MB [default: as measured].
+    bounds: PlacementConstraints,
+    /// Bytes per second at which copies are moved, such as 50MB [default: the measured rate].
     #[arg(long, value_name = "SIZE")]
     rate: Option<String>,
 }
@@ -55,7 +56,7 @@ pub(super) async fn run(client: &Client, options: &WhatIf, out: Printer) -> anyh
         min_availability: bounds.min_availability,
         max_copies_per_owner: bounds.max_copies_per_owner,
     };
-    let estimate = progress::during("Working it out", client.call_raw(&request)).await?;
+    let estimate = progress::during("Estimating", client.call_raw(&request)).await?;
     let summary = print::lines(&estimate.typed.summary) + "\n";
     out.in_units()
         .report(&estimate.json, &summary, &table(&estimate.typed.vendors), "")
@@ -69,12 +70,12 @@ fn table(vendors: &[EstimatedVendor]) -> Table {
             ("REGION", |vendor| vendor.region.cell()),
             ("ZONE", |vendor| vendor.zone.cell()),
             ("PRICE", |vendor| vendor.price.cell()),
-            ("WOULD HOLD", |vendor| Cell::bytes(nonzero(vendor.room))),
-            ("COST A MONTH", |vendor| {
+            ("WOULD STORE", |vendor| Cell::bytes(nonzero(vendor.room))),
+            ("MONTHLY COST", |vendor| {
                 nonzero(vendor.month_micro).map(money).cell()
             }),
-            ("MOVED THERE", |vendor| Cell::bytes(nonzero(vendor.moved))),
-            ("WHY NOT", |vendor| vendor.refused.cell()),
+            ("MOVED IN", |vendor| Cell::bytes(nonzero(vendor.moved))),
+            ("WHY INELIGIBLE", |vendor| vendor.refused.cell()),
         ],
     )
 }

@@ -1,26 +1,26 @@
-//! `ullage admin fat why`: why the copies of an object lie where they do.
+//! `ullage admin fat why`: explains the placement of an object's copies.
 
 use super::client::Client;
-use super::named;
+use super::parse_object_path;
 use super::print::{self, Printer, Table, ToCell as _};
 use crate::escape;
 use clap::Args;
-use ullage_admin_api::why::{GetWhy, WhyChunk, WhyVendor};
+use ullage_admin_api::explain::{ChunkExplanation, GetWhy, VendorExplanation};
 
 #[derive(Debug, Args)]
-pub(super) struct Why {
-    /// BUCKET/KEY.
+pub(super) struct ExplainOptions {
+    /// The object, as BUCKET/KEY.
     object: String,
-    /// One of its old versions, or `null`; without it the current one.
+    /// A version ID, or `null` [default: the current version].
     #[arg(long)]
     version: Option<String>,
-    /// Each chunk by itself, not all of them together.
+    /// Show each chunk separately instead of a summary per vendor.
     #[arg(long)]
     chunks: bool,
 }
 
-pub(super) async fn run(client: &Client, options: &Why, out: Printer) -> anyhow::Result<()> {
-    let (bucket, key) = named(&options.object)?;
+pub(super) async fn run(client: &Client, options: &ExplainOptions, out: Printer) -> anyhow::Result<()> {
+    let (bucket, key) = parse_object_path(&options.object)?;
     let request = GetWhy {
         bucket,
         key,
@@ -28,29 +28,34 @@ pub(super) async fn run(client: &Client, options: &Why, out: Printer) -> anyhow:
         offset: None,
     };
     let response = client.call_raw(&request).await?;
-    let why = &response.typed;
+    let explanation = &response.typed;
     let table = match options.chunks {
-        true => by_chunk(&why.chunks),
-        false => by_vendor(&why.vendors),
+        true => by_chunk(&explanation.chunks),
+        false => by_vendor(&explanation.vendors),
     };
-    let summary = format!("{}\n\n", escape::line(&why.summary));
-    out.report(&response.json, &summary, &table, &print::lines(&why.others))
+    let summary = format!("{}\n\n", escape::line(&explanation.summary));
+    out.report(
+        &response.json,
+        &summary,
+        &table,
+        &print::lines(&explanation.others),
+    )
 }
 
-fn by_vendor(vendors: &[WhyVendor]) -> Table {
+fn by_vendor(vendors: &[VendorExplanation]) -> Table {
     Table::rows(
         vendors,
         &[
             ("VENDOR", |vendor| vendor.name.cell()),
             ("COPIES", |vendor| vendor.copies.cell()),
-            ("WHY", |vendor| vendor.why.join("; ").cell()),
+            ("REASON", |vendor| vendor.why.join("; ").cell()),
         ],
     )
 }
 
 /// Returns a row for each vendor that was considered for each chunk.
-fn by_chunk(chunks: &[WhyChunk]) -> Table {
-    let mut table = Table::new(&["CHUNK", "VENDOR", "COPY", "WHY"]);
+fn by_chunk(chunks: &[ChunkExplanation]) -> Table {
+    let mut table = Table::new(&["CHUNK", "VENDOR", "COPY", "REASON"]);
     for chunk in chunks {
         for candidate in chunk.selections.iter().flat_map(|selection| &selection.weighed) {
             let copy = if chunk.vendors.contains(&candidate.name) {

@@ -1,5 +1,5 @@
-//! The API server of Kubernetes, as a Pod finds it, and the one call that is made to it: creating a Secret, for real or as a
-//! dry run.
+//! A minimal in-cluster client of the Kubernetes API server. It makes only one kind of request: creating a
+//! Secret, optionally as a dry run.
 
 use crate::{BadConfiguration, text_file};
 use anyhow::{Context as _, anyhow};
@@ -12,112 +12,104 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use ullage_model::text::trimmed;
 
-/// How long one call may take.
-const PATIENCE: Duration = Duration::from_secs(15);
-/// Before the next try.
-const PAUSE: Duration = Duration::from_secs(1);
-/// Most characters of the server's words that are repeated.
-const WORDS: usize = 500;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum number of characters of the server's error message that are quoted.
+const MESSAGE_CHARS_MAX: usize = 500;
 
-/// The API server.
 pub(super) struct ApiServer {
     http: Client,
     url: Url,
-    /// Directory of the service account.
+    /// The directory with the service account's credentials.
     account: PathBuf,
     wait: Duration,
 }
 
-/// Whether a Secret was made.
+/// The outcome of creating a Secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Made {
-    /// By this call.
-    Now,
-    /// It was there.
-    Before,
+pub(super) enum SecretCreation {
+    Created,
+    AlreadyExisted,
 }
 
-/// Why a call has not done it.
-enum Failure {
-    /// It may help to try again.
-    Passing(anyhow::Error),
-    Lasting(anyhow::Error),
+/// A failed request.
+enum RequestFailure {
+    /// A retry may succeed.
+    Transient(anyhow::Error),
+    Permanent(anyhow::Error),
 }
 
-/// What the server answers when it does not do something (`Status` of Kubernetes).
+/// The Kubernetes `Status` object in an error response.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Refusal {
+struct ErrorStatus {
     message: String,
     reason: String,
 }
 
 impl ApiServer {
-    /// The server that Kubernetes tells every Pod of, with the service account in the directory `account`. A server that
-    /// does not answer is waited for, for as long as `wait`.
-    pub(super) fn of_pod(account: &Path, wait: Duration) -> anyhow::Result<Self> {
-        let told = |name: &str| {
+    /// Configures a client from the variables that Kubernetes sets in every Pod and from the service account
+    /// directory `account`. Transient failures are retried for up to `wait`.
+    pub(super) fn in_cluster(account: &Path, wait: Duration) -> anyhow::Result<Self> {
+        let required_variable = |name: &str| {
             let value = std::env::var(name).ok();
             let value = value
                 .map(|value| trimmed(&value).to_owned())
                 .filter(|value| !value.is_empty());
             value.ok_or_else(|| {
                 BadConfiguration(format!(
-                    "{name} is not set: `ullage keygen --kubernetes` runs in a Pod, where Kubernetes sets it"
+                    "{name} is not set: `ullage keygen --kubernetes` must run in a Pod, where Kubernetes sets this variable"
                 ))
             })
         };
         let url = url(
-            &told("KUBERNETES_SERVICE_HOST")?,
-            &told("KUBERNETES_SERVICE_PORT")?,
+            &required_variable("KUBERNETES_SERVICE_HOST")?,
+            &required_variable("KUBERNETES_SERVICE_PORT")?,
         )?;
-        let authorities = account.join("ca.crt");
-        let pem = read(&authorities)?;
+        let ca_path = account.join("ca.crt");
+        let pem = read(&ca_path)?;
         let certificates = Certificate::from_pem_bundle(pem.as_bytes()).ok();
         let certificates = certificates.filter(|certificates| !certificates.is_empty());
         let certificates = certificates.ok_or_else(|| {
-            BadConfiguration(format!(
-                "{}: there is no certificate in it",
-                authorities.display()
-            ))
+            BadConfiguration(format!("{}: the file contains no certificate", ca_path.display()))
         })?;
         let http = Client::builder()
             .tls_certs_only(certificates)
             .https_only(true)
             .no_proxy()
-            // The token is for nobody else.
+            // Never follow redirects, so that the token is not sent to another server.
             .redirect(Policy::none())
-            .timeout(PATIENCE)
+            .timeout(REQUEST_TIMEOUT)
             .user_agent(concat!("ullage/", env!("CARGO_PKG_VERSION")))
             .build();
         Ok(Self {
-            http: http.context("cannot set up HTTP")?,
+            http: http.context("cannot create the HTTP client")?,
             url,
             account: account.to_owned(),
             wait,
         })
     }
 
-    /// The Pod's namespace.
+    /// Returns the Pod's namespace.
     pub(super) fn namespace(&self) -> anyhow::Result<String> {
         let path = self.account.join("namespace");
         Ok(trimmed(&read(&path)?).to_owned())
     }
 
-    /// Makes `secret`, whose name is `name`, in `namespace`, unless there is one of that name.
+    /// Creates `secret` in `namespace`, unless a Secret called `name` already exists there.
     pub(super) async fn create_secret(
         &self,
         namespace: &str,
         name: &str,
         secret: &Value,
-    ) -> anyhow::Result<Made> {
+    ) -> anyhow::Result<SecretCreation> {
         self.post(namespace, name, secret, None).await
     }
 
     /// Returns whether a Secret exists. A dry run of creating it needs no permission to read Secrets.
     pub(super) async fn has_secret(&self, namespace: &str, name: &str) -> anyhow::Result<bool> {
         let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": name } });
-        Ok(self.post(namespace, name, &secret, Some("dryRun=All")).await? == Made::Before)
+        Ok(self.post(namespace, name, &secret, Some("dryRun=All")).await? == SecretCreation::AlreadyExisted)
     }
 
     async fn post(
@@ -126,21 +118,23 @@ impl ApiServer {
         name: &str,
         secret: &Value,
         query: Option<&str>,
-    ) -> anyhow::Result<Made> {
+    ) -> anyhow::Result<SecretCreation> {
         let deadline = Instant::now() + self.wait;
-        let mut said = None;
+        let mut last_message = None;
         loop {
             match self.attempt(namespace, name, secret, query).await {
-                Ok(made) => return Ok(made),
-                Err(Failure::Passing(error)) if Instant::now() + PAUSE < deadline => {
-                    let words = crate::told(&error);
-                    if said.as_ref() != Some(&words) {
-                        eprintln!("Trying again: {words}");
-                        said = Some(words);
+                Ok(outcome) => return Ok(outcome),
+                Err(RequestFailure::Transient(error)) if Instant::now() + RETRY_INTERVAL < deadline => {
+                    let message = crate::format_error_chain(&error);
+                    if last_message.as_ref() != Some(&message) {
+                        eprintln!("Retrying: {message}");
+                        last_message = Some(message);
                     }
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(RETRY_INTERVAL).await;
                 }
-                Err(Failure::Passing(error) | Failure::Lasting(error)) => return Err(error),
+                Err(RequestFailure::Transient(error) | RequestFailure::Permanent(error)) => {
+                    return Err(error);
+                }
             }
         }
     }
@@ -151,75 +145,81 @@ impl ApiServer {
         name: &str,
         secret: &Value,
         query: Option<&str>,
-    ) -> Result<Made, Failure> {
+    ) -> Result<SecretCreation, RequestFailure> {
         let mut url = self.url.clone();
         url.set_query(query);
         let mut path = url
             .path_segments_mut()
-            .map_err(|()| Failure::Lasting(anyhow!("no address")))?;
+            .map_err(|()| RequestFailure::Permanent(anyhow!("the API server's URL is invalid")))?;
         path.extend(["api", "v1", "namespaces", namespace, "secrets"]);
         drop(path);
-        // It is replaced before it expires.
-        let token = read(&self.account.join("token")).map_err(Failure::Lasting)?;
+        // Read the token for each attempt, because Kubernetes rotates it before it expires.
+        let token = read(&self.account.join("token")).map_err(RequestFailure::Permanent)?;
         let request = self.http.post(url).bearer_auth(trimmed(&token));
         let request = request
             .header(CONTENT_TYPE, "application/json")
             .body(secret.to_string());
-        let answer = match request.send().await {
-            Ok(answer) => answer,
+        let response = match request.send().await {
+            Ok(response) => response,
             Err(error) => {
                 let error = anyhow::Error::from(error.without_url());
                 let context = format!("cannot reach the API server at {}", self.url);
-                return Err(Failure::Passing(error.context(context)));
+                return Err(RequestFailure::Transient(error.context(context)));
             }
         };
-        let status = answer.status();
+        let status = response.status();
         if status.is_success() {
-            return Ok(Made::Now);
+            return Ok(SecretCreation::Created);
         }
-        // A proxy in between answers in words of its own.
-        let body = answer.text().await.unwrap_or_default();
-        let refusal: Refusal = serde_json::from_str(&body).unwrap_or_default();
-        // Other conflicts pass, such as two who change a quota at once.
-        if status == StatusCode::CONFLICT && matches!(refusal.reason.as_str(), "AlreadyExists" | "") {
-            return Ok(Made::Before);
+        // An error from an intermediate proxy is not a `Status` object.
+        let body = response.text().await.unwrap_or_default();
+        let error_status: ErrorStatus = serde_json::from_str(&body).unwrap_or_default();
+        // Other conflicts, such as concurrent updates of a quota, are transient.
+        if status == StatusCode::CONFLICT && matches!(error_status.reason.as_str(), "AlreadyExists" | "") {
+            return Ok(SecretCreation::AlreadyExisted);
         }
-        let error = self.refused(status, namespace, name, &refusal.message);
-        let passes = status.is_server_error()
+        let error = self.describe_failure(status, namespace, name, &error_status.message);
+        let is_transient = status.is_server_error()
             || matches!(
                 status,
                 StatusCode::CONFLICT | StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT
             );
-        Err(if passes {
-            Failure::Passing(error)
+        Err(if is_transient {
+            RequestFailure::Transient(error)
         } else {
-            Failure::Lasting(error)
+            RequestFailure::Permanent(error)
         })
     }
 
-    /// What went wrong, with what, and what to do.
-    fn refused(&self, status: StatusCode, namespace: &str, name: &str, words: &str) -> anyhow::Error {
+    /// Builds an error that names the Secret, the cause and the next step.
+    fn describe_failure(
+        &self,
+        status: StatusCode,
+        namespace: &str,
+        name: &str,
+        message: &str,
+    ) -> anyhow::Error {
         let plain = |letter: char| if letter.is_control() { ' ' } else { letter };
-        let words: String = words.chars().take(WORDS).map(plain).collect();
+        let message: String = message.chars().take(MESSAGE_CHARS_MAX).map(plain).collect();
         let advice = match status {
             StatusCode::UNAUTHORIZED => format!(
-                "; it does not take the token in {}: is it of this cluster, and still good?",
+                "; the token in {} was rejected: check that it belongs to this cluster and has not expired",
                 self.account.join("token").display()
             ),
             StatusCode::FORBIDDEN => format!(
                 "; the service account needs a Role in {namespace} with the verb \"create\" for \"secrets\", and a RoleBinding to it"
             ),
-            StatusCode::NOT_FOUND => format!("; is there a namespace {namespace}?"),
+            StatusCode::NOT_FOUND => format!("; check that the namespace {namespace} exists"),
             _ => String::new(),
         };
-        let separator = if words.is_empty() { "" } else { ": " };
+        let separator = if message.is_empty() { "" } else { ": " };
         anyhow!(
-            "the API server has not made the Secret {namespace}/{name} ({status}){separator}{words}{advice}"
+            "the API server did not create the Secret {namespace}/{name} ({status}){separator}{message}{advice}"
         )
     }
 }
 
-/// Where `host` and `port` are; an IPv6 address has no brackets yet.
+/// Builds the API server's URL. `host` may be an IPv6 address without brackets.
 fn url(host: &str, port: &str) -> Result<Url, BadConfiguration> {
     let host = match host.contains(':') && !host.starts_with('[') {
         true => format!("[{host}]"),
@@ -231,12 +231,12 @@ fn url(host: &str, port: &str) -> Result<Url, BadConfiguration> {
         .filter(|url| url.path() == "/" && url.username().is_empty());
     parsed.ok_or_else(|| {
         BadConfiguration(format!(
-            "KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are no address: {text}"
+            "KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT do not form a valid address: {text}"
         ))
     })
 }
 
-/// A file of the service account.
+/// Reads one of the service account's files.
 fn read(path: &Path) -> anyhow::Result<String> {
     text_file::read(path).map_err(|error| {
         let advice = "the Pod needs its service account's token (`automountServiceAccountToken: true`)";
@@ -249,7 +249,7 @@ mod tests {
     use super::url;
 
     #[test]
-    fn addresses_of_either_family_and_names_are_taken() {
+    fn accepts_ipv4_ipv6_and_host_names() {
         for (host, expected) in [
             ("10.0.0.1", Some("https://10.0.0.1:6443/")),
             ("fd00::1", Some("https://[fd00::1]:6443/")),

@@ -1,11 +1,13 @@
-//! `ullage keygen --kubernetes`: secrets as Secrets of Kubernetes. Those that are there are left alone, so that it can run at
-//! every installation and upgrade; it needs the right to create Secrets, and no other.
+//! `ullage keygen --kubernetes`: generates secrets and stores them as Kubernetes Secrets. Existing Secrets
+//! are left unchanged, so the command can run at every installation and upgrade. It needs only the permission
+//! to create Secrets.
 //!
-//! A key-encryption key or cluster secret that was deleted must be restored, not replaced: a new one does not fit the existing
-//! store. To distinguish that case from a first installation, a complete run ends by creating an empty marker Secret.
+//! A key-encryption key or cluster secret that was deleted must be restored, not replaced: a new one does not
+//! work with the existing store. To distinguish that case from a first installation, a complete run ends by
+//! creating an empty marker Secret.
 
-use super::api_server::{ApiServer, Made};
-use super::fresh_secret;
+use super::api_server::{ApiServer, SecretCreation};
+use super::generate_secret;
 use crate::BadConfiguration;
 use crate::admin::credentials::Credentials;
 use anyhow::Context as _;
@@ -16,14 +18,14 @@ use std::str::FromStr;
 use std::time::Duration;
 use ullage_model::units::parse_seconds;
 
-/// Keys of the root user's Secret, as the charts of other stores name them.
+/// The keys in the root user's Secret. The names match those in the Helm charts of other stores.
 const ROOT_KEYS: [&str; 2] = ["rootUser", "rootPassword"];
 
 /// Options of `ullage keygen --kubernetes`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
-    /// Make Kubernetes Secrets, from within a Pod whose service account may create them. One that is there already is left
-    /// as it is.
+    /// Create Kubernetes Secrets. Run this in a Pod whose service account may create them. Existing Secrets
+    /// are left unchanged.
     #[arg(long, conflicts_with = "file", required_unless_present = "file")]
     pub(super) kubernetes: bool,
     /// Namespace of the Secrets [default: the Pod's].
@@ -34,31 +36,32 @@ pub(super) struct Options {
         conflicts_with = "file"
     )]
     namespace: Option<String>,
-    /// Secret for a cluster secret [default KEY: cluster-secret].
+    /// Secret in which to store a cluster secret [default KEY: cluster-secret].
     #[arg(
         long,
         value_name = "NAME[/KEY]",
         requires = "kubernetes",
         conflicts_with = "file"
     )]
-    cluster_secret: Option<Place>,
-    /// Secret for a key-encryption key [default KEY: kek].
+    cluster_secret: Option<SecretLocation>,
+    /// Secret in which to store a key-encryption key [default KEY: kek].
     #[arg(
         long,
         value_name = "NAME[/KEY]",
         requires = "kubernetes",
         conflicts_with = "file"
     )]
-    kek: Option<Place>,
-    /// Secret for a join key [default KEY: join-key].
+    kek: Option<SecretLocation>,
+    /// Secret in which to store a join key [default KEY: join-key].
     #[arg(
         long,
         value_name = "NAME[/KEY]",
         requires = "kubernetes",
         conflicts_with = "file"
     )]
-    join_key: Option<Place>,
-    /// Secret for the root user's access key and secret key, under the keys rootUser and rootPassword.
+    join_key: Option<SecretLocation>,
+    /// Secret in which to store the root user's access key and secret key, under the keys rootUser and
+    /// rootPassword.
     #[arg(long, value_name = "NAME", requires = "kubernetes", conflicts_with = "file")]
     root_keys: Option<String>,
     /// Empty Secret that is created last, to record that the keys exist. Once it exists, a missing key-encryption key or
@@ -71,7 +74,7 @@ pub(super) struct Options {
         conflicts_with = "file"
     )]
     marker: Option<String>,
-    /// Label of each Secret that is made. May be given several times.
+    /// Label to add to each Secret that is created. May be repeated.
     #[arg(
         long,
         value_name = "NAME=VALUE",
@@ -79,7 +82,7 @@ pub(super) struct Options {
         conflicts_with = "file"
     )]
     label: Vec<Label>,
-    /// How long to wait for an API server that does not answer yet; 0 = not at all.
+    /// How long to retry while the API server is unavailable; 0 disables retries.
     #[arg(long = "wait", value_name = "TIME", value_parser = parse_seconds, default_value = "2m", requires = "kubernetes", conflicts_with = "file")]
     wait_s: u64,
     /// Directory with the service account's token, ca.crt and namespace.
@@ -92,14 +95,14 @@ pub(super) struct Options {
     service_account: PathBuf,
 }
 
-/// Where a secret goes.
+/// The Kubernetes Secret, and optionally the key in it, under which a value is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Place {
+struct SecretLocation {
     name: String,
     key: Option<String>,
 }
 
-impl FromStr for Place {
+impl FromStr for SecretLocation {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -112,7 +115,7 @@ impl FromStr for Place {
                 .as_ref()
                 .is_some_and(|key| key.is_empty() || key.contains('/'))
         {
-            return Err("a Secret's name is wanted, or NAME/KEY");
+            return Err("expected a Secret's NAME or NAME/KEY");
         }
         Ok(Self {
             name: name.to_owned(),
@@ -121,7 +124,6 @@ impl FromStr for Place {
     }
 }
 
-/// A label.
 #[derive(Clone, Debug)]
 struct Label(String, String);
 
@@ -129,18 +131,18 @@ impl FromStr for Label {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (name, value) = text.split_once('=').ok_or("NAME=VALUE is wanted")?;
+        let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
         Ok(Self(name.to_owned(), value.to_owned()))
     }
 }
 
-/// Secrets by name; of each, values by key.
+/// Maps each Secret's name to its keys and values.
 type Secrets = BTreeMap<String, BTreeMap<String, String>>;
 
 /// Runs `ullage keygen --kubernetes`.
 pub(super) fn run(options: &Options) -> anyhow::Result<()> {
     let secrets = secrets(options)?;
-    let server = ApiServer::of_pod(&options.service_account, Duration::from_secs(options.wait_s))?;
+    let server = ApiServer::in_cluster(&options.service_account, Duration::from_secs(options.wait_s))?;
     let namespace = match &options.namespace {
         Some(namespace) => namespace.clone(),
         None => server.namespace()?,
@@ -168,8 +170,10 @@ pub(super) fn run(options: &Options) -> anyhow::Result<()> {
                 "stringData": values,
             });
             match server.create_secret(&namespace, name, &secret).await? {
-                Made::Now => println!("made the Secret {namespace}/{name} with {keys}"),
-                Made::Before => println!("the Secret {namespace}/{name} is there already; it was left alone"),
+                SecretCreation::Created => println!("created the Secret {namespace}/{name} with {keys}"),
+                SecretCreation::AlreadyExisted => {
+                    println!("the Secret {namespace}/{name} already exists; it was not changed")
+                }
             }
         }
         if let Some(marker) = &options.marker {
@@ -188,15 +192,15 @@ async fn check_keys_exist(
     marker: &str,
     options: &Options,
 ) -> anyhow::Result<()> {
-    for (what, place) in [
+    for (description, location) in [
         ("key-encryption key", &options.kek),
         ("cluster secret", &options.cluster_secret),
     ] {
-        if let Some(Place { name, .. }) = place
+        if let Some(SecretLocation { name, .. }) = location
             && !server.has_secret(namespace, name).await?
         {
             anyhow::bail!(BadConfiguration(format!(
-                "the Secret {namespace}/{name} is missing, and a new {what} would not work with the existing store. Restore \
+                "the Secret {namespace}/{name} is missing, and a new {description} would not work with the existing store. Restore \
                  the Secret from your copy. To start an empty store instead, delete the store's volumes and the Secret \
                  {namespace}/{marker}"
             )));
@@ -205,41 +209,48 @@ async fn check_keys_exist(
     Ok(())
 }
 
-/// What is to be made, each value a fresh one.
+/// Returns the Secrets to create, with newly generated values.
 fn secrets(options: &Options) -> anyhow::Result<Secrets> {
     let mut secrets = Secrets::new();
     let mut add = |name: &str, key: &str, value: String| {
-        // One that is there is left alone, whatever it lacks: all of it must be made at once.
-        let before = secrets
+        // An existing Secret is never updated, even if it lacks a key, so all of its keys must be created
+        // together.
+        let previous = secrets
             .entry(name.to_owned())
             .or_default()
             .insert(key.to_owned(), value);
-        match before {
+        match previous {
             None => Ok(()),
-            Some(_) => Err(BadConfiguration(format!("{name}/{key} is named for two secrets"))),
+            Some(_) => Err(BadConfiguration(format!(
+                "{name}/{key} is specified for two secrets; use a different key for each"
+            ))),
         }
     };
-    for (place, key) in [
+    for (location, key) in [
         (&options.cluster_secret, "cluster-secret"),
         (&options.kek, "kek"),
         (&options.join_key, "join-key"),
     ] {
-        if let Some(place) = place {
-            add(&place.name, place.key.as_deref().unwrap_or(key), fresh_secret()?)?;
+        if let Some(location) = location {
+            add(
+                &location.name,
+                location.key.as_deref().unwrap_or(key),
+                generate_secret()?,
+            )?;
         }
     }
     if let Some(name) = &options.root_keys {
         let Credentials {
             access_key,
             secret_key,
-        } = Credentials::fresh()?;
+        } = Credentials::generate()?;
         for (key, value) in ROOT_KEYS.into_iter().zip([access_key, secret_key]) {
             add(name, key, value)?;
         }
     }
     if secrets.is_empty() {
         let flags = "--cluster-secret, --kek, --join-key, --root-keys";
-        return Err(BadConfiguration(format!("--kubernetes needs to know what to make: {flags}")).into());
+        return Err(BadConfiguration(format!("--kubernetes requires at least one of {flags}")).into());
     }
     Ok(secrets)
 }
@@ -251,21 +262,21 @@ mod tests {
     use clap::Parser;
 
     #[derive(Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         options: Keygen,
     }
 
     fn parsed(line: &str) -> Result<Secrets, String> {
         let words = ["keygen", "--kubernetes"].into_iter().chain(line.split(' '));
-        let line = Line::try_parse_from(words).map_err(|error| error.to_string())?;
+        let line = CommandLine::try_parse_from(words).map_err(|error| error.to_string())?;
         secrets(&line.options.kubernetes).map_err(|error| error.to_string())
     }
 
     #[test]
-    fn each_secret_has_its_place_and_those_of_one_name_are_one() -> Result<(), String> {
-        let made = parsed("--cluster-secret a --kek b/key --join-key b --root-keys b")?;
-        let keys: Vec<(&str, Vec<&str>)> = made
+    fn values_with_the_same_secret_name_share_one_secret() -> Result<(), String> {
+        let generated = parsed("--cluster-secret a --kek b/key --join-key b --root-keys b")?;
+        let keys: Vec<(&str, Vec<&str>)> = generated
             .iter()
             .map(|(name, values)| (name.as_str(), values.keys().map(String::as_str).collect()))
             .collect();
@@ -276,11 +287,14 @@ mod tests {
                 ("b", vec!["join-key", "key", "rootPassword", "rootUser"])
             ]
         );
-        assert_eq!(made["a"]["cluster-secret"].len(), 64);
-        assert_ne!(made["b"]["key"], made["b"]["join-key"]);
+        assert_eq!(generated["a"]["cluster-secret"].len(), 64);
+        assert_ne!(generated["b"]["key"], generated["b"]["join-key"]);
         let again = parsed("--root-keys b")?;
-        assert!(again["b"]["rootUser"] != made["b"]["rootUser"], "no default pair");
-        for (line, word) in [
+        assert!(
+            again["b"]["rootUser"] != generated["b"]["rootUser"],
+            "root keys must be random, not a fixed default"
+        );
+        for (line, expected) in [
             ("--kek a/k --join-key a/k", "two secrets"),
             ("--kek /k", "NAME/KEY"),
             ("--kek a/", "NAME/KEY"),
@@ -288,21 +302,21 @@ mod tests {
             ("--label x=y", "--root-keys"),
             ("file", "cannot be used with"),
         ] {
-            let refused = parsed(line).expect_err(line);
-            assert!(refused.contains(word), "{line}: {refused}");
+            let message = parsed(line).expect_err(line);
+            assert!(message.contains(expected), "{line}: {message}");
         }
         Ok(())
     }
 
     #[test]
-    fn a_file_or_kubernetes_is_wanted() {
-        assert!(Line::try_parse_from(["keygen", "file"]).is_ok());
+    fn requires_either_a_file_or_kubernetes() {
+        assert!(CommandLine::try_parse_from(["keygen", "file"]).is_ok());
         for line in [
             &["keygen"][..],
             &["keygen", "--kek", "a"],
             &["keygen", "file", "--kek", "a"],
         ] {
-            assert!(Line::try_parse_from(line).is_err(), "{line:?}");
+            assert!(CommandLine::try_parse_from(line).is_err(), "{line:?}");
         }
     }
 }

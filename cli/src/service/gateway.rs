@@ -1,6 +1,6 @@
 //! `ullage gateway`.
 
-use super::layers::{check_address, given, load, missing, refused, secret};
+use super::layers::{check_address, invalid_settings, load, missing_setting, overrides_from, secret};
 use super::root_keys::RootKeyFiles;
 use super::{Common, signals};
 use crate::{BadConfiguration, process_metrics};
@@ -27,9 +27,9 @@ pub struct Options {
 }
 
 impl Options {
-    /// The settings as they hold.
+    /// Loads and validates the effective settings.
     fn settings(&self) -> anyhow::Result<GatewayConfig> {
-        let mut values = given(&self.flags)?;
+        let mut values = overrides_from(&self.flags)?;
         for (name, key_file) in [
             ("root_access_key", &self.root_access_key_file),
             ("root_secret_key", &self.root_secret_key_file),
@@ -45,7 +45,7 @@ impl Options {
         }
         let file = self.common.config.as_deref();
         let config: GatewayConfig = load(file, values)?;
-        config.check().map_err(|error| refused(file, &error))?;
+        config.check().map_err(|error| invalid_settings(file, &error))?;
         let required = [
             ("metad", !config.metad.is_empty()),
             ("cluster_secret_file", config.cluster_secret_file.is_some()),
@@ -53,14 +53,14 @@ impl Options {
             ("root_access_key", config.root_access_key.is_some()),
         ];
         if let Some((name, _)) = required.into_iter().find(|(_, is_given)| !is_given) {
-            return Err(missing(file, name).into());
+            return Err(missing_setting(file, name).into());
         }
         for address in &config.metad {
-            check_address("metad", address).map_err(|error| refused(file, &error))?;
+            check_address("metad", address).map_err(|error| invalid_settings(file, &error))?;
         }
         if !config.vendor_advertise.is_empty() {
             check_address("vendor_advertise", &config.vendor_advertise)
-                .map_err(|error| refused(file, &error))?;
+                .map_err(|error| invalid_settings(file, &error))?;
         }
         Ok(config)
     }
@@ -73,7 +73,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         options.root_secret_key_file.as_deref(),
     );
     let config = options.settings()?;
-    if options.common.only_checks() {
+    if options.common.handle_check_config() {
         return Ok(());
     }
     let root_keys = ullage_gateway::root_keys(&config)?;
@@ -90,7 +90,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
             .await
             .map_err(|error| match error {
                 Error::Config(_) | Error::Kek(_) => BadConfiguration(error.to_string()).into(),
-                other => anyhow::Error::from(other).context("the gateway ended"),
+                other => anyhow::Error::from(other).context("the gateway failed"),
             })
     })
 }
@@ -106,38 +106,38 @@ mod tests {
     use ullage_gateway::proxies::TrustedProxies;
 
     #[derive(Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         options: Options,
     }
 
     #[test]
-    fn every_setting_has_its_flag_and_its_variable() {
-        let mut flags = flags_of::<Line>();
-        for twin in ["root_access_key_file", "root_secret_key_file"] {
-            assert!(flags.remove(twin));
+    fn every_setting_has_a_flag_and_an_environment_variable() {
+        let mut flags = flags_of::<CommandLine>();
+        for file_flag in ["root_access_key_file", "root_secret_key_file"] {
+            assert!(flags.remove(file_flag));
         }
         assert_eq!(flags, settings_of::<GatewayConfig>());
     }
 
     #[test]
-    fn values_are_taken_as_people_write_them() -> anyhow::Result<()> {
+    fn accepts_human_readable_values() -> anyhow::Result<()> {
         let line = "ullage --metad https://a:1,b:2 --cluster-secret-file s --kek-file k --root-access-key a \
                     --root-secret-key b --upload-memory 1.5GiB --inline-bytes 4KB --listen http://localhost:9100 \
                     --admin-listen 0.0.0.0:9101 --domain https://s3.example.com --insecure";
         for insecure in [&[][..], &["YES"], &["True"], &["1"], &["on"]] {
             let line = line.split_whitespace().chain(insecure.iter().copied());
-            let settings = Line::try_parse_from(line)?.options.settings()?;
+            let settings = CommandLine::try_parse_from(line)?.options.settings()?;
             assert_eq!((settings.upload_memory, settings.inline_bytes), (3 << 29, 4000));
             assert_eq!(settings.listen.to_string(), "127.0.0.1:9100");
             assert_eq!(settings.metad, ["a:1", "b:2"]);
             assert_eq!(settings.domain.as_deref(), Some("s3.example.com"));
             assert!(settings.insecure);
         }
-        let everywhere = line.replace("http://localhost:9100", ":9000");
+        let wildcard = line.replace("http://localhost:9100", ":9000");
         let more = " --trusted-proxies 10.0.0.0/8,::1 --shutdown-delay-s 5s --shutdown-grace-s 2min";
-        let line_of_more = everywhere + more;
-        let settings = Line::try_parse_from(line_of_more.split_whitespace())?
+        let extended = wildcard + more;
+        let settings = CommandLine::try_parse_from(extended.split_whitespace())?
             .options
             .settings()?;
         assert_eq!(settings.listen.to_string(), "[::]:9000");
@@ -146,26 +146,29 @@ mod tests {
             TrustedProxies::parse(&["10.0.0.0/8", "::1"]).expect("networks")
         );
         assert_eq!((settings.shutdown_delay_s, settings.shutdown_grace_s), (5, 120));
-        let no = Line::try_parse_from(line.split_whitespace().chain(["No"]))?;
-        let refused = no.options.settings().expect_err("plain HTTP beyond loopback");
+        let secure_only = CommandLine::try_parse_from(line.split_whitespace().chain(["No"]))?;
+        let refused = secure_only
+            .options
+            .settings()
+            .expect_err("plain HTTP on a non-loopback address must be rejected");
         assert!(refused.to_string().contains("admin_listen"), "{refused}");
-        for (flag, value, word) in [
+        for (flag, value, expected) in [
             ("--metad", "http://a:1", "TLS"),
             ("--listen", "https://127.0.0.1:9000", "plain HTTP"),
             ("--upload-memory", "1,5GiB", "1,5GiB"),
         ] {
             let line = ["ullage", flag, value];
-            let refused = match Line::try_parse_from(line) {
+            let refused = match CommandLine::try_parse_from(line) {
                 Ok(line) => line.options.settings().expect_err(value).to_string(),
                 Err(refused) => refused.to_string(),
             };
-            assert!(refused.contains(word), "{refused}");
+            assert!(refused.contains(expected), "{refused}");
         }
         Ok(())
     }
 
     #[test]
-    fn secrets_come_from_files_and_bad_settings_are_refused_by_name() -> anyhow::Result<()> {
+    fn reads_secrets_from_files_and_names_invalid_settings() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let (file, key) = (directory.path().join("g.toml"), directory.path().join("key"));
         let text = "data = \"d\"\nmetad = [\"a:1\"]\ncluster_secret_file = \"s\"\nkek_file = \"k\"\n";
@@ -175,7 +178,7 @@ mod tests {
         let file = file.to_string_lossy().into_owned();
         let key = key.to_string_lossy().into_owned();
         let line = ["ullage", "--config", &file, "--root-secret-key-file", &key];
-        let settings = Line::parse_from(line).options.settings()?;
+        let settings = CommandLine::parse_from(line).options.settings()?;
         assert_eq!(settings.root_access_key.as_deref(), Some("AK"));
         assert_eq!(
             settings.root_secret_key.as_ref().map(|key| key.expose()),
@@ -190,8 +193,11 @@ mod tests {
             "--root-secret-key",
             "x",
         ];
-        assert_eq!(Line::parse_from(line).options.settings()?.metad, ["b:2", "c:3"]);
-        for (flag, value, named) in [
+        assert_eq!(
+            CommandLine::parse_from(line).options.settings()?.metad,
+            ["b:2", "c:3"]
+        );
+        for (flag, value, expected) in [
             ("--listen", "0.0.0.0:9000", "listen"),
             ("--upload-memory", "1", "upload_memory"),
             ("--region", "", "region"),
@@ -199,9 +205,9 @@ mod tests {
             ("--trusted-proxies", "proxy-1", "proxy-1"),
         ] {
             let line = [&line[..], &[flag, value]].concat();
-            let refused = Line::parse_from(line).options.settings();
-            let refused = refused.expect_err("a bad setting was taken").to_string();
-            assert!(refused.contains(named) && refused.contains(&file), "{refused}");
+            let refused = CommandLine::parse_from(line).options.settings();
+            let refused = refused.expect_err("an invalid setting was accepted").to_string();
+            assert!(refused.contains(expected) && refused.contains(&file), "{refused}");
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! Settings in layers: a TOML file, over it what the environment and flags say. The command line's parser has
-//! laid flags over the environment already.
+//! Layered settings: values from the environment and flags override those in a TOML file. clap has already
+//! given flags precedence over the environment.
 
 use crate::{BadConfiguration, text_file, toml_file};
 use serde::de::DeserializeOwned;
@@ -9,34 +9,34 @@ use ullage_model::text;
 use ullage_settings::{Declared, Flags};
 use ullage_transport::secret_file;
 
-/// Returns the settings that flags and variables give.
+/// Returns the settings that were set by flags and environment variables.
 ///
 /// # Errors
 /// `BadConfiguration` if TOML cannot represent a value.
-pub fn given<C: Declared>(flags: &Flags<C>) -> Result<Table, BadConfiguration> {
+pub fn overrides_from<C: Declared>(flags: &Flags<C>) -> Result<Table, BadConfiguration> {
     let table = flags.to_table();
-    table.map_err(|error| BadConfiguration(format!("a flag is out of bounds: {error}")))
+    table.map_err(|error| BadConfiguration(format!("a flag's value is invalid or out of range: {error}")))
 }
 
-/// Returns the settings in `file`, each overridden by the value in `over` if there is one.
+/// Returns the settings in `file`, each replaced by the value in `overrides` if there is one.
 ///
 /// # Errors
 /// `BadConfiguration`, naming the file and the setting.
-pub fn load<C: DeserializeOwned>(file: Option<&Path>, over: Table) -> anyhow::Result<C> {
-    deserialize(file, merge::<C>(file, over)?)
+pub fn load<C: DeserializeOwned>(file: Option<&Path>, overrides: Table) -> anyhow::Result<C> {
+    deserialize(file, merge::<C>(file, overrides)?)
 }
 
-/// The first step of [`load`]: validates `file`, and overrides its values with those in `over`.
+/// The first step of [`load`]: validates `file`, and applies `overrides` to its values.
 ///
 /// # Errors
 /// `BadConfiguration`, naming the file and the position in it.
-pub fn merge<C: DeserializeOwned>(file: Option<&Path>, over: Table) -> Result<Table, BadConfiguration> {
+pub fn merge<C: DeserializeOwned>(file: Option<&Path>, overrides: Table) -> Result<Table, BadConfiguration> {
     let mut table = file.map(read::<C>).transpose()?.unwrap_or_default();
-    lay_over(&mut table, over);
+    apply_overrides(&mut table, overrides);
     Ok(table)
 }
 
-/// The second step of [`load`]. `file` is only named in errors.
+/// The second step of [`load`]. `file` is used only in error messages.
 ///
 /// # Errors
 /// `BadConfiguration`, naming the setting.
@@ -44,23 +44,24 @@ pub fn deserialize<C: DeserializeOwned>(file: Option<&Path>, table: Table) -> an
     C::deserialize(table).map_err(|error| explain(file, &error).into())
 }
 
-/// Reads a file that must hold settings of `C`, though not all that `C` needs.
+/// Reads a file that must contain only valid settings of `C`, but may omit required ones.
 fn read<C: DeserializeOwned>(file: &Path) -> Result<Table, BadConfiguration> {
-    let bad = |error: String| BadConfiguration(format!("--config {}: {error}", file.display()));
-    let text = text_file::read(file).map_err(|error| bad(error.to_string()))?;
-    // Only errors from parsing the text have a position; only what is missing may come from elsewhere.
+    let invalid_file = |error: String| BadConfiguration(format!("--config {}: {error}", file.display()));
+    let text = text_file::read(file).map_err(|error| invalid_file(error.to_string()))?;
+    // Validate the file now, because only errors from parsing the text have a position. Missing settings are
+    // tolerated: a flag or variable may supply them.
     if let Err(error) = toml::from_str::<C>(&text)
-        && lacks(&error).is_none()
+        && missing_field(&error).is_none()
     {
-        return Err(bad(toml_file::describe(&error, &text)));
+        return Err(invalid_file(toml_file::describe(&error, &text)));
     }
-    toml::from_str(&text).map_err(|error| bad(toml_file::describe(&error, &text)))
+    toml::from_str(&text).map_err(|error| invalid_file(toml_file::describe(&error, &text)))
 }
 
-fn lay_over(table: &mut Table, over: Table) {
-    for (name, value) in over {
+fn apply_overrides(table: &mut Table, overrides: Table) {
+    for (name, value) in overrides {
         match (table.get_mut(&name), value) {
-            (Some(Value::Table(below)), Value::Table(above)) => lay_over(below, above),
+            (Some(Value::Table(below)), Value::Table(above)) => apply_overrides(below, above),
             (_, value) => {
                 table.insert(name, value);
             }
@@ -68,43 +69,46 @@ fn lay_over(table: &mut Table, over: Table) {
     }
 }
 
-/// The setting that an error says is missing.
-fn lacks(error: &toml::de::Error) -> Option<&str> {
+/// Returns the name of the missing setting, if that is what `error` reports.
+fn missing_field(error: &toml::de::Error) -> Option<&str> {
     let rest = error.message().strip_prefix("missing field `")?;
     Some(rest.split('`').next().unwrap_or(rest))
 }
 
 fn explain(file: Option<&Path>, error: &toml::de::Error) -> BadConfiguration {
     let message = toml_file::cause(error);
-    match (lacks(error), file) {
-        // Of the settings at the top; those of a device or the like are named by the message.
-        (Some(name), file) if message == error.message() => missing(file, name),
-        (_, Some(file)) => BadConfiguration(format!("{message} (settings are from {})", file.display())),
+    match (missing_field(error), file) {
+        // A top-level setting is missing. For nested tables such as devices, the message already names the
+        // location.
+        (Some(name), file) if message == error.message() => missing_setting(file, name),
+        (_, Some(file)) => {
+            BadConfiguration(format!("{message} (settings were read from {})", file.display()))
+        }
         (_, None) => BadConfiguration(message),
     }
 }
 
-/// That nobody gave the setting `name`, and how to give it.
-pub fn missing(file: Option<&Path>, name: &str) -> BadConfiguration {
+/// Returns the error for a missing setting, with instructions for supplying it.
+pub fn missing_setting(file: Option<&Path>, name: &str) -> BadConfiguration {
     let flag = name.replace('_', "-");
     BadConfiguration(match file {
         Some(file) => format!(
-            "{name} is missing: give --{flag}, or set it in {}",
+            "{name} is missing: specify --{flag}, or set it in {}",
             file.display()
         ),
-        None => format!("{name} is missing: give --{flag}, or a file with settings by --config"),
+        None => format!("{name} is missing: specify --{flag}, or a settings file with --config"),
     })
 }
 
-/// What a service says against its settings, with the file that they may come from.
-pub fn refused(file: Option<&Path>, reason: &dyn std::fmt::Display) -> BadConfiguration {
+/// Wraps a service's validation error, and names the file that the settings may have come from.
+pub fn invalid_settings(file: Option<&Path>, reason: &dyn std::fmt::Display) -> BadConfiguration {
     BadConfiguration(match file {
-        Some(file) => format!("{reason} (settings are from {} too)", file.display()),
+        Some(file) => format!("{reason} (settings were also read from {})", file.display()),
         None => reason.to_string(),
     })
 }
 
-/// Requires that `address` is HOST:PORT.
+/// Checks that `address` is HOST:PORT.
 ///
 /// # Errors
 /// `BadConfiguration`, naming the setting.
@@ -116,15 +120,16 @@ pub fn check_address(name: &str, address: &str) -> Result<(), BadConfiguration> 
     }
 }
 
-/// A secret, given by itself or as what a file holds.
+/// Returns a secret that is given either directly or in a file.
 ///
 /// # Errors
-/// `BadConfiguration` when both were used, or the file cannot be read, may be read by others, or is empty.
-pub fn secret(name: &str, given: Option<&str>, file: Option<&Path>) -> anyhow::Result<Option<String>> {
-    let secret = match (given, file) {
+/// `BadConfiguration` if both are given, if the file is unreadable or readable by other users, or if the
+/// secret is empty.
+pub fn secret(name: &str, direct: Option<&str>, file: Option<&Path>) -> anyhow::Result<Option<String>> {
+    let secret = match (direct, file) {
         (None, None) => return Ok(None),
         (Some(_), Some(file)) => anyhow::bail!(BadConfiguration(format!(
-            "{name} is given twice: by itself and by the file {}",
+            "{name} is set both directly and by the file {}; use only one",
             file.display()
         ))),
         (Some(text), None) => text.to_owned(),
@@ -143,13 +148,13 @@ pub fn secret(name: &str, given: Option<&str>, file: Option<&Path>) -> anyhow::R
 
 #[cfg(test)]
 pub mod testing {
-    //! That the flags of a subcommand and the settings of its service are the same.
+    //! Helpers for checking that a subcommand's flags match its service's settings.
 
     use clap::CommandFactory;
     use serde::de::DeserializeOwned;
     use std::collections::BTreeSet;
 
-    /// The names of all settings at the top of `C`, as it lists them itself when it refuses an unknown one.
+    /// Returns the top-level setting names of `C`, taken from its error message for an unknown key.
     pub fn settings_of<C: DeserializeOwned>() -> BTreeSet<String> {
         let refused = toml::from_str::<C>("no_such_setting = 1\n").err();
         let message = refused
@@ -160,7 +165,7 @@ pub mod testing {
         names.map(str::to_owned).collect()
     }
 
-    /// The names of all flags of `L` as settings. Each must say in `--help` what it is for, and have its
+    /// Returns the setting name for each flag of `L`, and asserts that each flag has help text and an
     /// environment variable.
     pub fn flags_of<L: CommandFactory>() -> BTreeSet<String> {
         let command = L::command();
@@ -181,8 +186,8 @@ pub mod testing {
             let name = flag.get_id().to_string();
             assert!(flag.get_help().is_some(), "{name} has no help");
             let variable = flag.get_env().map(|name| name.to_string_lossy().into_owned());
-            let wanted = name.to_uppercase().replace('.', "_");
-            assert_eq!(variable, Some(format!("ULLAGE_{wanted}")));
+            let expected = name.to_uppercase().replace('.', "_");
+            assert_eq!(variable, Some(format!("ULLAGE_{expected}")));
             name
         });
         checked.collect()
@@ -192,7 +197,7 @@ pub mod testing {
 #[cfg(test)]
 mod tests {
     use super::{load, secret};
-    use crate::text_file::testing::saved;
+    use crate::text_file::testing::encodings;
     use std::fs::Permissions;
     use std::os::unix::fs::PermissionsExt as _;
     use std::path::PathBuf;
@@ -247,39 +252,40 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_wins_over_the_file_setting_by_setting() {
+    fn flags_override_the_file_per_setting() {
         let (_directory, path) = file(
             "data = \"d\"\nprice = 1\n[raft]\nelection_ms = 2\nheartbeat_ms = 3\n[[device]]\npath = \"p\"\n",
         );
-        let over = "price = 7\nraft.election_ms = 8".parse().expect("a table");
-        let config: Config = load(Some(&path), over).expect("settings");
+        let overrides = "price = 7\nraft.election_ms = 8".parse().expect("a table");
+        let config: Config = load(Some(&path), overrides).expect("settings");
         assert_eq!((config.data, config.price), (PathBuf::from("d"), 7));
         assert_eq!((config.raft.election_ms, config.raft.heartbeat_ms), (8, 3));
         assert_eq!(config.device[0].path, PathBuf::from("p"));
     }
 
     #[test]
-    fn a_file_is_read_however_it_was_saved() {
+    fn reads_file_in_any_supported_encoding() {
         let (_directory, path) = file("");
-        for (how, bytes) in saved("data = \"Kühe\"\n[raft]\nelection_ms = 2\n") {
+        for (encoding, bytes) in encodings("data = \"Kühe\"\n[raft]\nelection_ms = 2\n") {
             std::fs::write(&path, bytes).expect("file");
-            let config: Config = load(Some(&path), Table::new()).expect(how);
+            let config: Config = load(Some(&path), Table::new()).expect(encoding);
             assert_eq!(
                 (config.data, config.raft.election_ms),
                 (PathBuf::from("Kühe"), 2),
-                "{how}"
+                "{encoding}"
             );
         }
         std::fs::write(&path, b"price = 1\ndata = \"K\xfche\"\n").expect("file");
-        let refused = load::<Config>(Some(&path), Table::new()).expect_err("another encoding");
+        let refused =
+            load::<Config>(Some(&path), Table::new()).expect_err("an unsupported encoding must be rejected");
         let (refused, name) = (refused.to_string(), path.to_string_lossy().into_owned());
         for word in [&name, "line 2", "Windows-1252", "UTF-8"] {
-            assert!(refused.contains(word), "{word:?} is missing in: {refused}");
+            assert!(refused.contains(word), "{word:?} is missing from: {refused}");
         }
     }
 
     #[test]
-    fn what_a_file_lacks_may_be_given_and_what_nobody_gives_is_named() {
+    fn required_setting_may_come_from_a_flag_and_is_named_if_missing() {
         let (_directory, path) = file("price = 1\n");
         let given = "data = 'there'".parse().expect("a table");
         let config: Config = load(Some(&path), given).expect("settings");
@@ -289,7 +295,7 @@ mod tests {
         assert!(refused.is::<crate::BadConfiguration>());
         let refused = refused.to_string();
         assert!(
-            refused.starts_with("data is missing: give --data") && refused.contains(&name),
+            refused.starts_with("data is missing: specify --data") && refused.contains(&name),
             "{refused}"
         );
         let refused = load::<Config>(None, Table::new()).expect_err("no data");
@@ -297,8 +303,8 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_file_is_named_with_its_setting_and_its_line() {
-        for (text, words) in [
+    fn file_errors_name_the_file_setting_and_line() {
+        for (text, expected) in [
             (
                 "data = \"d\"\nbrightness = 1\n",
                 &["brightness", "line 2", "`price`"][..],
@@ -313,25 +319,25 @@ mod tests {
             let name = path.to_string_lossy().into_owned();
             let message = refused.to_string();
             assert!(refused.is::<crate::BadConfiguration>(), "{message}");
-            for word in words.iter().chain([&name.as_str()]) {
-                assert!(message.contains(word), "{word:?} is missing in: {message}");
+            for word in expected.iter().chain([&name.as_str()]) {
+                assert!(message.contains(word), "{word:?} is missing from: {message}");
             }
         }
-        let gone = load::<Config>(Some("/no/such/file".as_ref()), Table::new());
-        assert!(gone.is_err_and(|error| error.to_string().contains("/no/such/file")));
+        let missing_file = load::<Config>(Some("/no/such/file".as_ref()), Table::new());
+        assert!(missing_file.is_err_and(|error| error.to_string().contains("/no/such/file")));
     }
 
     #[test]
-    fn a_secret_is_given_once_and_is_not_empty() {
+    fn secret_must_be_nonempty_private_and_set_only_once() {
         let (_directory, path) = file("hush \n");
         let mode = |mode| std::fs::set_permissions(&path, Permissions::from_mode(mode)).expect("mode");
         mode(0o600);
         let read = secret("root_secret_key", None, Some(&path)).expect("a secret");
         assert_eq!(read.as_deref(), Some("hush"));
-        for (how, bytes) in saved("hush\n\n") {
+        for (encoding, bytes) in encodings("hush\n\n") {
             std::fs::write(&path, bytes).expect("file");
-            let read = secret("root_secret_key", None, Some(&path)).expect(how);
-            assert_eq!(read.as_deref(), Some("hush"), "{how}");
+            let read = secret("root_secret_key", None, Some(&path)).expect(encoding);
+            assert_eq!(read.as_deref(), Some("hush"), "{encoding}");
         }
         let given = secret("root_secret_key", Some("\u{feff}hush\r\n"), None).expect("a secret");
         assert_eq!(given.as_deref(), Some("hush"));
@@ -339,7 +345,8 @@ mod tests {
         assert!(secret("root_secret_key", Some(" "), None).is_err());
         assert!(secret("root_secret_key", None, Some("/no/such/file".as_ref())).is_err());
         mode(0o644);
-        let refused = secret("root_secret_key", None, Some(&path)).expect_err("others may read it");
+        let refused = secret("root_secret_key", None, Some(&path))
+            .expect_err("a world-readable secret file must be rejected");
         assert!(refused.is::<crate::BadConfiguration>());
         let (refused, name) = (refused.to_string(), path.to_string_lossy());
         assert!(

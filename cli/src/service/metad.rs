@@ -1,6 +1,6 @@
 //! `ullage metad`.
 
-use super::layers::{given, load, refused};
+use super::layers::{invalid_settings, load, overrides_from};
 use super::{Common, recover, signals};
 use crate::{BadConfiguration, process_metrics};
 use rand::TryRngCore;
@@ -19,11 +19,12 @@ use ullage_transport::network::TokioNetwork;
 pub struct Options {
     #[command(flatten)]
     common: Common,
-    /// Most metadata nodes are lost for good: make this one, which does not run now, the only one, with all that it has.
-    /// Says what that is and what may be missing; does it only with --accept-loss.
+    /// Recover from the permanent loss of a majority of metadata nodes by making this node, which must be
+    /// stopped, the only member, with all the data that it has. Without --accept-loss, only reports what it
+    /// has and what may be lost.
     #[arg(long)]
     recover_alone: bool,
-    /// Do it: what only the lost nodes had is gone.
+    /// Perform the recovery, and accept the loss of writes that reached only the lost nodes.
     #[arg(long, requires = "recover_alone")]
     accept_loss: bool,
     #[command(flatten)]
@@ -31,11 +32,11 @@ pub struct Options {
 }
 
 impl Options {
-    /// The settings as they hold.
+    /// Loads and validates the effective settings.
     fn settings(&self) -> anyhow::Result<MetadFile> {
         let file = self.common.config.as_deref();
-        let settings: MetadFile = load(file, given(&self.flags)?)?;
-        settings.check().map_err(|error| refused(file, &error))?;
+        let settings: MetadFile = load(file, overrides_from(&self.flags)?)?;
+        settings.check().map_err(|error| invalid_settings(file, &error))?;
         Ok(settings)
     }
 }
@@ -43,7 +44,7 @@ impl Options {
 /// Runs `ullage metad`.
 pub fn run(options: &Options) -> anyhow::Result<()> {
     let settings = options.settings()?;
-    if options.common.only_checks() {
+    if options.common.handle_check_config() {
         return Ok(());
     }
     if options.recover_alone {
@@ -60,10 +61,10 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
             data: None,
             registry: process_metrics::registry("metad")?,
         };
-        let ended = server::run(&settings, environment, stop).await;
-        ended.map_err(|error| match error {
+        let result = server::run(&settings, environment, stop).await;
+        result.map_err(|error| match error {
             Error::Setting { .. } => BadConfiguration(error.to_string()).into(),
-            other => anyhow::Error::from(other).context("the metadata node ended"),
+            other => anyhow::Error::from(other).context("the metadata node failed"),
         })
     })
 }
@@ -77,27 +78,27 @@ mod tests {
     use ullage_metad::config::{MetadFile, RaftSection, VendorsSection};
 
     #[derive(Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         options: Options,
     }
 
     #[test]
-    fn every_setting_has_its_flag_and_its_variable() {
+    fn every_setting_has_a_flag_and_an_environment_variable() {
         let mut settings = settings_of::<MetadFile>();
-        for (section, of_section) in [
+        for (section, section_settings) in [
             ("raft", settings_of::<RaftSection>()),
             ("vendors", settings_of::<VendorsSection>()),
         ] {
             assert!(settings.remove(section));
-            settings.extend(of_section.iter().map(|name| format!("{section}.{name}")));
+            settings.extend(section_settings.iter().map(|name| format!("{section}.{name}")));
         }
-        let flags: BTreeSet<String> = flags_of::<Line>();
+        let flags: BTreeSet<String> = flags_of::<CommandLine>();
         assert_eq!(flags, settings);
     }
 
     #[test]
-    fn timings_are_laid_over_the_files_one_by_one() -> anyhow::Result<()> {
+    fn timing_flags_override_the_file_individually() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let file = directory.path().join("metad.toml");
         let text = "data = \"d\"\nadvertise = \"m:9310\"\npeers = [\"m:9310\"]\ncluster_secret_file = \"s\"\n\
@@ -113,7 +114,7 @@ mod tests {
             "--vendors-dead-ms",
             "9000",
         ];
-        let settings = Line::parse_from(line).options.settings()?;
+        let settings = CommandLine::parse_from(line).options.settings()?;
         let raft = settings.raft;
         assert_eq!((raft.heartbeat_ms, raft.election_max_ms), (Some(120), Some(1000)));
         assert_eq!(settings.vendors.dead_ms, Some(9000));
@@ -126,14 +127,14 @@ mod tests {
             "--raft-keep-log-bytes",
             "2GiB",
         ];
-        let settings = Line::parse_from(line).options.settings()?;
+        let settings = CommandLine::parse_from(line).options.settings()?;
         assert_eq!(settings.raft.heartbeat_ms, Some(120));
         assert_eq!(settings.raft.keep_log_bytes, Some(2 << 30));
         let line = ["ullage", "--config", &file, "--raft-heartbeat-ms", "400"];
-        let refused = Line::parse_from(line)
+        let refused = CommandLine::parse_from(line)
             .options
             .settings()
-            .expect_err("too slow a heartbeat");
+            .expect_err("a heartbeat interval that is too long must be rejected");
         assert!(refused.to_string().contains("raft.heartbeat_ms"), "{refused}");
         Ok(())
     }

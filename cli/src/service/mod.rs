@@ -1,5 +1,6 @@
-//! `ullage metad`, `ullage gateway` and `ullage vendor-agent`: settings from file, environment and flags, then
-//! the service until a signal ends it. What a service does is in its own crate.
+//! `ullage metad`, `ullage gateway` and `ullage vendor-agent`: each loads its settings from a file, the
+//! environment and flags, and then runs the service until a signal stops it. The services themselves are in
+//! their own crates.
 
 pub mod gateway;
 pub mod layers;
@@ -14,25 +15,26 @@ pub use layers::{check_address, secret};
 
 use std::path::PathBuf;
 
-/// What all services take besides their settings.
+/// Options that all services accept in addition to their settings.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Common {
-    /// TOML file with settings. Their names are those of the flags with `_` in the place of `-`. The
-    /// environment wins over the file, flags win over both; a setting that is not known is refused.
+    /// TOML file with settings. The keys are the flag names with `_` instead of `-`. Environment variables
+    /// override the file, and flags override both. Unknown settings are rejected.
     #[arg(long, value_name = "FILE", env = "ULLAGE_CONFIG")]
     config: Option<PathBuf>,
-    /// Check the settings, say whether they are sound, and start nothing.
+    /// Validate the settings and exit without starting the service.
     #[arg(long)]
     check_config: bool,
 }
 
 impl Common {
-    /// Whether only the settings are to be checked; says so if they are sound, which they are by now.
-    fn only_checks(&self) -> bool {
+    /// Returns whether `--check-config` was given, and if so reports success. Call this only after the
+    /// settings have been validated.
+    fn handle_check_config(&self) -> bool {
         if self.check_config {
             match &self.config {
-                Some(file) => println!("{}: settings are sound", file.display()),
-                None => println!("settings are sound"),
+                Some(file) => println!("{}: settings are valid", file.display()),
+                None => println!("settings are valid"),
             }
         }
         self.check_config

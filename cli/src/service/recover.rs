@@ -1,27 +1,29 @@
-//! `ullage metad --recover-alone`: what one metadata node is left with, and making it the only one.
+//! `ullage metad --recover-alone`: reports the state of a surviving metadata node, and makes it the only
+//! member after quorum is permanently lost.
 
 use anyhow::Context;
 use ullage_metad::config::MetadFile;
 use ullage_metad::recover;
-use ullage_transport::authority::{Authority, ClusterSecret};
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 
-/// Says what there is, and goes on with it if the loss is accepted.
+/// Performs the recovery with `accept_loss`. Otherwise only reports what the recovery would do.
 pub fn run(settings: &MetadFile, accept_loss: bool) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;
     if !accept_loss {
-        let remains = runtime.block_on(recover::look(&settings.data))?;
+        let remains = runtime.block_on(recover::inspect(&settings.data))?;
         let members: Vec<String> = remains
             .members
             .iter()
-            .map(|(address, votes)| format!("  {address}{}", if *votes { "" } else { " (did not vote)" }))
+            .map(|(address, is_voter)| format!("  {address}{}", if *is_voter { "" } else { " (non-voter)" }))
             .collect();
         println!(
-            "{} holds the metadata of cluster {} up to entry {} of its log, {} of which this node did not yet know to be \
-             decided; they would be kept.\nThe metadata nodes were:\n{}\n\n\
-             Only if the others never come back: this node can go on alone. What was written last and reached only the \
-             others is lost then. Copies of it that vendors have are kept aside. Start nodes that come back later with empty \
-             data directories.\n\nNothing was changed. To do it, add --accept-loss.",
+            "{} contains the metadata of cluster {} up to log entry {}. {} of these entries are not \
+             known to be committed; they would be kept.\nThe metadata nodes were:\n{}\n\nContinue with \
+             this node alone only if the others are permanently lost. Recent writes that reached only \
+             the other nodes will be lost, and vendors will quarantine their copies of that data. Nodes \
+             that come back later must be started with empty data directories.\n\nNothing was changed. \
+             To perform the recovery, add --accept-loss.",
             settings.data.display(),
             remains.cluster,
             remains.last_index,
@@ -31,12 +33,13 @@ pub fn run(settings: &MetadFile, accept_loss: bool) -> anyhow::Result<()> {
         return Ok(());
     }
     let secret = ClusterSecret::read(&settings.cluster_secret_file).context("cluster_secret_file")?;
-    let authority = Authority::derive(&secret)?;
-    let before = runtime.block_on(recover::recover_alone(&settings.data, &authority))?;
+    let ca = CertificateAuthority::derive(&secret)?;
+    let previous_data = runtime.block_on(recover::recover_alone(&settings.data, &ca))?;
     println!(
-        "This node is the only metadata node of its cluster from its next start on: start it as usual. Then start the others \
-         with empty data directories. What it had before is in {}: delete that when all is well.",
-        before.display()
+        "From its next start, this node is the only metadata node of its cluster. Start it as usual, \
+         then start the others with empty data directories. Its previous data is in {}; delete that once \
+         the cluster is healthy.",
+        previous_data.display()
     );
     Ok(())
 }

@@ -12,7 +12,7 @@ use ullage_gateway::api::context::{CurrentRootKeys, RootKeys};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The files that the root keys came from. A key that was given directly has none, and never changes.
+/// The files that the root keys were read from. A key that was given directly has no file, and never changes.
 #[derive(Clone, Debug)]
 pub(super) struct RootKeyFiles {
     access_key: Option<PathBuf>,

@@ -1,37 +1,38 @@
-//! `ullage vendor-agent --show`: the local FAT as a table, from the running agent or straight from its devices.
+//! `ullage vendor-agent --show`: prints the local FAT as a table, read from the running agent or directly
+//! from its devices.
 
 use crate::BadConfiguration;
 use anyhow::Context;
 use std::io::{BufWriter, ErrorKind, Write};
 use ullage_vendor_agent::{AgentError, Config, LocalCopy};
 
-/// Prints the local FAT, copy by copy.
+/// Prints one line for each copy in the local FAT.
 ///
 /// # Errors
-/// When there is none, or it cannot be read.
+/// There is no local FAT, or it cannot be read.
 pub fn show(config: Config) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;
     let mut out = BufWriter::new(std::io::stdout().lock());
-    // Looking goes on after a failure to print: it cannot be stopped half-way, and does no harm.
-    let mut printed = head(&mut out);
-    let looked = runtime.block_on(ullage_vendor_agent::show(config, |copy| {
+    // The listing continues after a write error, because it cannot be interrupted and is harmless.
+    let mut printed = write_header(&mut out);
+    let listed = runtime.block_on(ullage_vendor_agent::show(config, |copy| {
         if printed.is_ok() {
-            printed = line(&mut out, &copy);
+            printed = write_row(&mut out, &copy);
         }
     }));
-    looked.map_err(|error| match error {
+    listed.map_err(|error| match error {
         AgentError::Config { .. } | AgentError::Foreign { .. } => BadConfiguration(error.to_string()).into(),
         other => anyhow::Error::from(other).context("cannot show the local FAT"),
     })?;
     match printed.and_then(|()| out.flush()) {
-        // The reader has seen enough.
+        // The reader closed the pipe, as `head` does.
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
-        other => other.context("cannot print"),
+        other => other.context("cannot write to standard output"),
     }
 }
 
-fn head(out: &mut impl Write) -> std::io::Result<()> {
+fn write_header(out: &mut impl Write) -> std::io::Result<()> {
     let [chunk, lease, bytes, state] = ["CHUNK", "LEASE", "BYTES", "STATE"];
     writeln!(
         out,
@@ -39,7 +40,7 @@ fn head(out: &mut impl Write) -> std::io::Result<()> {
     )
 }
 
-fn line(out: &mut impl Write, copy: &LocalCopy) -> std::io::Result<()> {
+fn write_row(out: &mut impl Write, copy: &LocalCopy) -> std::io::Result<()> {
     let chunk = format!("{}.{}", copy.copy.chunk.lease.0, copy.copy.chunk.counter);
     let state = match copy {
         LocalCopy { erased: true, .. } => "erased",

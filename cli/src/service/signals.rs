@@ -1,15 +1,15 @@
-//! How the operating system ends a service: SIGTERM and SIGINT let it end in good order, a second one ends it
-//! at once.
+//! Signal handling for services: the first SIGTERM or SIGINT starts a graceful shutdown, and a second one
+//! exits immediately.
 
 use anyhow::Context;
 use std::future::Future;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-/// Exit code after a second signal: what shells say of a process that SIGINT ended.
-const CUT_SHORT: i32 = 130;
+/// The exit code after a second signal. Shells report the same code for a process that SIGINT killed.
+const INTERRUPTED_EXIT_CODE: i32 = 130;
 
-/// Runs `service` on a runtime of its own until it ends. Its token is cancelled by the first SIGTERM or SIGINT.
+/// Runs `service` to completion on its own runtime. The first SIGTERM or SIGINT cancels its token.
 pub fn serve<F>(service: impl FnOnce(CancellationToken) -> F) -> anyhow::Result<()>
 where
     F: Future<Output = anyhow::Result<()>>,
@@ -28,8 +28,8 @@ where
                     _ = terminate.recv() => {}
                 }
                 if round > 0 {
-                    eprintln!("ullage: told to stop a second time; ending at once");
-                    std::process::exit(CUT_SHORT);
+                    eprintln!("ullage: received a second signal; exiting immediately");
+                    std::process::exit(INTERRUPTED_EXIT_CODE);
                 }
                 token.cancel();
             }

@@ -1,6 +1,6 @@
-//! `ullage vendor-agent`: the agent, and a look at its local FAT.
+//! `ullage vendor-agent`: runs the agent, or lists its local FAT.
 
-use super::layers::{check_address, given, load, refused};
+use super::layers::{check_address, invalid_settings, load, overrides_from};
 use super::{Common, signals};
 use crate::{BadConfiguration, process_metrics};
 use anyhow::Context;
@@ -18,7 +18,7 @@ use ullage_vendor_agent::{AgentError, Config, DeviceConfig, Randomness, RunEnvir
 pub struct Options {
     #[command(flatten)]
     common: Common,
-    /// List the local FAT, copy by copy, and start nothing. Asks the agent if it runs.
+    /// List the copies in the local FAT and exit. If the agent is running, it is queried.
     #[arg(long)]
     show: bool,
     #[command(flatten)]
@@ -26,11 +26,11 @@ pub struct Options {
 }
 
 impl Options {
-    /// The settings as they hold.
+    /// Loads and validates the effective settings.
     fn settings(&self) -> anyhow::Result<Config> {
         let file = self.common.config.as_deref();
-        let config: Config = load(file, given(&self.flags)?)?;
-        config.check().map_err(|error| refused(file, &error))?;
+        let config: Config = load(file, overrides_from(&self.flags)?)?;
+        config.check().map_err(|error| invalid_settings(file, &error))?;
         let addresses = [
             ("listen", &config.listen),
             ("admin_listen", &config.admin_listen),
@@ -38,7 +38,7 @@ impl Options {
         ];
         let addresses = addresses.into_iter().filter(|(_, address)| !address.is_empty());
         for (name, address) in addresses.chain(config.metad.iter().map(|address| ("metad", address))) {
-            check_address(name, address).map_err(|error| refused(file, &error))?;
+            check_address(name, address).map_err(|error| invalid_settings(file, &error))?;
         }
         Ok(config)
     }
@@ -47,7 +47,7 @@ impl Options {
 /// Runs `ullage vendor-agent`.
 pub fn run(options: Options) -> anyhow::Result<()> {
     let config = options.settings()?;
-    if options.common.only_checks() {
+    if options.common.handle_check_config() {
         return Ok(());
     }
     if options.show {
@@ -57,38 +57,40 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         let random: Randomness = Arc::new(random_bytes);
         let registry = process_metrics::registry("agent")?;
         let mut environment = RunEnvironment::real(Arc::new(TokioNetwork), random, registry);
-        environment.new_devices = Some(devices_at_hang_up(options)?);
+        environment.new_devices = Some(reload_devices_on_sighup(options)?);
         ullage_vendor_agent::run(config, environment, stop)
             .await
             .map_err(|error| match error {
                 AgentError::Config { .. } | AgentError::Trust(_) | AgentError::Listen { .. } => {
                     BadConfiguration(error.to_string()).into()
                 }
-                other => anyhow::Error::from(other).context("the vendor agent ended"),
+                other => anyhow::Error::from(other).context("the vendor agent failed"),
             })
     })
 }
 
-/// Random bytes from the operating system.
+/// Returns random bytes from the operating system.
 pub fn random_bytes() -> [u8; 32] {
     let mut bytes = [0; 32];
     rand::RngCore::fill_bytes(&mut OsRng.unwrap_err(), &mut bytes);
     bytes
 }
 
-/// The devices as the settings have them, read anew at each SIGHUP.
-fn devices_at_hang_up(options: Options) -> anyhow::Result<mpsc::Receiver<Vec<DeviceConfig>>> {
-    let mut hang_up = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
+/// Reloads the settings on each SIGHUP, and sends the new device list to the returned channel.
+fn reload_devices_on_sighup(options: Options) -> anyhow::Result<mpsc::Receiver<Vec<DeviceConfig>>> {
+    let mut sighup = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
     let (sender, receiver) = mpsc::channel(1);
     tokio::spawn(async move {
-        while hang_up.recv().await.is_some() {
+        while sighup.recv().await.is_some() {
             match options.settings() {
                 Ok(config) => {
                     if sender.send(config.device).await.is_err() {
                         return;
                     }
                 }
-                Err(error) => tracing::error!("SIGHUP: the devices stay as they are: {error:#}"),
+                Err(error) => tracing::error!(
+                    "cannot reload the settings after SIGHUP; the devices are unchanged: {error:#}"
+                ),
             }
         }
     });
@@ -104,18 +106,18 @@ mod tests {
     use ullage_vendor_agent::{Config, KeepFree};
 
     #[derive(Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         options: Options,
     }
 
     #[test]
-    fn every_setting_has_its_flag_and_its_variable() {
-        assert_eq!(flags_of::<Line>(), settings_of::<Config>());
+    fn every_setting_has_a_flag_and_an_environment_variable() {
+        assert_eq!(flags_of::<CommandLine>(), settings_of::<Config>());
     }
 
     #[test]
-    fn devices_are_given_by_flags_in_the_place_of_those_in_the_file() -> anyhow::Result<()> {
+    fn device_flags_replace_the_devices_in_the_file() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let file = directory.path().join("agent.toml");
         std::fs::write(
@@ -124,7 +126,7 @@ mod tests {
         )?;
         let file = file.to_string_lossy().into_owned();
         let line = ["ullage", "--config", &file];
-        let settings = Line::parse_from(line).options.settings()?;
+        let settings = CommandLine::parse_from(line).options.settings()?;
         assert_eq!(settings.device[0].path, PathBuf::from("/p"));
         let flags = [
             "--device",
@@ -132,7 +134,7 @@ mod tests {
             "--device",
             "/r",
         ];
-        let settings = Line::parse_from([&line[..], &flags].concat())
+        let settings = CommandLine::parse_from([&line[..], &flags].concat())
             .options
             .settings()?;
         let [q, r] = &settings.device[..] else {
@@ -148,14 +150,14 @@ mod tests {
     }
 
     #[test]
-    fn values_are_taken_as_people_write_them() -> anyhow::Result<()> {
+    fn accepts_human_readable_values() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let file = directory.path().join("agent.toml");
         let text = "data = \"d\"\nname = \"v\"\nmetad = [\"https://a:1\"]\nlost_after_s = \"2 min\"\nscrub_rate = \"16MiB\"\n\
                     [[device]]\npath = \"/p\"\ncapacity = \"1.5 TB\"\n";
         std::fs::write(&file, text)?;
         let file = file.to_string_lossy().into_owned();
-        let settings = Line::parse_from(["ullage", "--config", &file])
+        let settings = CommandLine::parse_from(["ullage", "--config", &file])
             .options
             .settings()?;
         assert_eq!(settings.device[0].capacity, 1_500_000_000_000);
@@ -169,7 +171,7 @@ mod tests {
             "--index-memory",
             "0.1GB",
         ];
-        let settings = Line::parse_from(["ullage", "--config", &file].iter().chain(&flags));
+        let settings = CommandLine::parse_from(["ullage", "--config", &file].iter().chain(&flags));
         let settings = settings.options.settings()?;
         assert_eq!(
             (settings.device[0].capacity, settings.device[0].class.as_str()),

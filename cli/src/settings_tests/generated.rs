@@ -1,4 +1,4 @@
-//! Generates the tables of `docs/settings.md` and the settings in the Helm chart's schema from the declarations. The tests fail if
+//! Generates the tables of `docs/reference/settings.md` and the settings in the Helm chart's schema from the declarations. The tests fail if
 //! a file is stale, and rewrite it if `ULLAGE_WRITE_GOLDEN` is set.
 
 use crate::Arguments;
@@ -22,8 +22,8 @@ const CHART_SERVICES: [(&str, &str, &[&str]); 3] = [
 const NOT_FOR_PODS: [&str; 4] = ["config", "join_token_file", "root_access_key", "root_secret_key"];
 
 #[test]
-fn the_settings_reference_is_up_to_date() -> anyhow::Result<()> {
-    let path = repository().join("docs/settings.md");
+fn settings_reference_is_up_to_date() -> anyhow::Result<()> {
+    let path = repository().join("docs/reference/settings.md");
     let mut page = std::fs::read_to_string(&path)?;
     for (name, text) in [
         ("metad", table(&MetadFile::settings())),
@@ -38,9 +38,9 @@ fn the_settings_reference_is_up_to_date() -> anyhow::Result<()> {
     compare_or_write(&path, &page)
 }
 
-/// A setting is a value under the service's `config`, unless the chart's templates set it.
+/// Each setting must be a value under the service's `config`, unless the chart's templates set it.
 #[test]
-fn every_setting_is_a_value_or_given_by_the_chart() -> anyhow::Result<()> {
+fn every_setting_is_a_chart_value_or_set_by_a_template() -> anyhow::Result<()> {
     let chart = repository().join("helm/ullage");
     let path = chart.join("values.schema.json");
     let mut schema = std::fs::read_to_string(&path)?;

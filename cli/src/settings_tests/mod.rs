@@ -1,4 +1,4 @@
-//! Tests of the settings of all services together.
+//! Tests that cover the settings of all services.
 
 mod generated;
 mod released;

@@ -1,5 +1,4 @@
-//! Calls between the services of one process: the same traits that connections implement in a cluster,
-//! without the connection.
+//! In-process implementations of the client traits that a cluster implements over the network.
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -8,18 +7,18 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use ullage_gateway::cluster::agent_client::{AgentClient, ChunkStream, ReportStream, StoredStream};
 use ullage_gateway::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatError, LocalFats};
-use ullage_gateway::cluster::metad_client::{Answered, BackupBytes, MetadClient};
+use ullage_gateway::cluster::metad_client::{BackupBytes, MetadClient, MetadFuture};
 use ullage_metad::node::Metad;
 use ullage_model::command::Command;
 use ullage_model::fat::query::{CompareReply, CompareRequest};
-use ullage_model::fat::query::{JudgeReply, JudgeRequest};
+use ullage_model::fat::query::{CopyVerdictReply, CopyVerdictRequest};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{CopyId, DeviceId, SessionId, VendorId};
 use ullage_model::query::Query;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply, RegisterReply};
-use ullage_protocol::chunk::{ChunkHeader, ChunkRefusal, HopReport, ReadRequest};
+use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, HopReport, ReadRequest};
 use ullage_protocol::enrol::{InviteReply, InviteRequest};
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::{
@@ -28,8 +27,8 @@ use ullage_protocol::metad::{
     ResolveRequest, StatusReply, SubmitReply, SubmitRequest,
 };
 use ullage_protocol::proof::{ProveReply, ProveRequest};
+use ullage_protocol::repair::{OfferReply, OfferRequest, RepairStatusReply};
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
-use ullage_protocol::upkeep::{OfferReply, OfferRequest, UpkeepReply};
 use ullage_vendor_agent::{self as agent, Agent, ChunkParts, HopReports, PeerSender};
 
 /// The metadata service, called directly.
@@ -37,87 +36,87 @@ use ullage_vendor_agent::{self as agent, Agent, ChunkParts, HopReports, PeerSend
 pub struct DirectMetad(pub Arc<Metad>);
 
 impl MetadClient for DirectMetad {
-    fn open_session(&self, request: OpenSessionRequest) -> Answered<'_, OpenSessionReply> {
+    fn open_session(&self, request: OpenSessionRequest) -> MetadFuture<'_, OpenSessionReply> {
         self.0.open_session(request).boxed()
     }
 
-    fn renew_session(&self, request: RenewSessionRequest) -> Answered<'_, RenewSessionReply> {
+    fn renew_session(&self, request: RenewSessionRequest) -> MetadFuture<'_, RenewSessionReply> {
         self.0.renew_session(request).boxed()
     }
 
-    fn allocate(&self, request: AllocateRequest) -> Answered<'_, ProvisionalFat> {
+    fn allocate(&self, request: AllocateRequest) -> MetadFuture<'_, ProvisionalFat> {
         self.0.allocate(request).boxed()
     }
 
-    fn allocate_reserved(&self, request: AllocateReservedRequest) -> Answered<'_, ProvisionalFat> {
+    fn allocate_reserved(&self, request: AllocateReservedRequest) -> MetadFuture<'_, ProvisionalFat> {
         self.0.allocate_reserved(request).boxed()
     }
 
-    fn reserve(&self, request: ReserveRequest) -> Answered<'_, SubmitReply> {
+    fn reserve(&self, request: ReserveRequest) -> MetadFuture<'_, SubmitReply> {
         self.0.reserve(request).boxed()
     }
 
-    fn submit(&self, request: SubmitRequest) -> Answered<'_, SubmitReply> {
+    fn submit(&self, request: SubmitRequest) -> MetadFuture<'_, SubmitReply> {
         self.0.submit(request).boxed()
     }
 
-    fn resolve(&self, request: ResolveRequest) -> Answered<'_, SubmitReply> {
+    fn resolve(&self, request: ResolveRequest) -> MetadFuture<'_, SubmitReply> {
         self.0.resolve(request).boxed()
     }
 
-    fn query(&self, query: Query) -> Answered<'_, QueryReply> {
+    fn query(&self, query: Query) -> MetadFuture<'_, QueryReply> {
         self.0.query(query).boxed()
     }
 
-    fn report_damaged(&self, request: ReportDamagedRequest) -> Answered<'_, ()> {
+    fn report_damaged(&self, request: ReportDamagedRequest) -> MetadFuture<'_, ()> {
         self.0.report_damaged(request).boxed()
     }
 
-    fn end_session(&self, session: SessionId) -> Answered<'_, ()> {
+    fn end_session(&self, session: SessionId) -> MetadFuture<'_, ()> {
         self.0.end_session(session).boxed()
     }
 
-    fn operate(&self, command: Command) -> Answered<'_, Reply> {
+    fn operate(&self, command: Command) -> MetadFuture<'_, Reply> {
         self.0.operate(command).boxed()
     }
 
-    fn status(&self) -> Answered<'_, StatusReply> {
+    fn status(&self) -> MetadFuture<'_, StatusReply> {
         std::future::ready(self.0.status()).boxed()
     }
 
-    fn members(&self, request: MembersRequest) -> Answered<'_, MembersReply> {
+    fn members(&self, request: MembersRequest) -> MetadFuture<'_, MembersReply> {
         match request {
             MembersRequest::List => self.0.members(request).boxed(),
-            _ => std::future::ready(Err(alone())).boxed(),
+            _ => std::future::ready(Err(unsupported_in_standalone())).boxed(),
         }
     }
 
-    fn upkeep(&self) -> Answered<'_, UpkeepReply> {
-        self.0.upkeep().boxed()
+    fn repair_status(&self) -> MetadFuture<'_, RepairStatusReply> {
+        self.0.repair_status().boxed()
     }
 
-    fn request_scrub(&self, request: ScrubRequest) -> Answered<'_, ScrubResponse> {
+    fn request_scrub(&self, request: ScrubRequest) -> MetadFuture<'_, ScrubResponse> {
         self.0.request_scrub(request).boxed()
     }
 
-    fn backup(&self) -> Answered<'_, BackupBytes> {
+    fn backup(&self) -> MetadFuture<'_, BackupBytes> {
         self.0.backup().boxed()
     }
 
-    fn invite(&self, _request: InviteRequest) -> Answered<'_, InviteReply> {
-        std::future::ready(Err(alone())).boxed()
+    fn invite(&self, _request: InviteRequest) -> MetadFuture<'_, InviteReply> {
+        std::future::ready(Err(unsupported_in_standalone())).boxed()
     }
 }
 
-/// What there is in a cluster only.
-fn alone() -> MetadError {
+/// Returns the error for operations that only a cluster supports.
+fn unsupported_in_standalone() -> MetadError {
     MetadError::Refused(Rejection::Invalid(
-        "this is a standalone store: its one metadata node and its vendors are what it was started with"
+        "not supported by a standalone store: it has a single metadata node, and its vendors are configured at startup"
             .to_owned(),
     ))
 }
 
-fn for_agent(error: MetadError) -> agent::MetadError {
+fn to_agent_error(error: MetadError) -> agent::MetadError {
     match error {
         MetadError::Refused(Rejection::VendorRevoked(vendor)) => agent::MetadError::Removed(vendor),
         MetadError::Refused(rejection) => agent::MetadError::Refused(rejection.to_string()),
@@ -155,14 +154,14 @@ impl agent::MetadClient for VendorLink {
     fn register(&self, request: RegisterRequest) -> BoxFuture<'_, Result<RegisterReply, agent::MetadError>> {
         self.metad
             .register(request)
-            .map(|answer| answer.map_err(for_agent))
+            .map(|result| result.map_err(to_agent_error))
             .boxed()
     }
 
     fn heartbeat(&self, heartbeat: Heartbeat) -> BoxFuture<'_, Result<HeartbeatReply, agent::MetadError>> {
         self.metad
             .heartbeat(heartbeat)
-            .map(|answer| answer.map_err(for_agent))
+            .map(|result| result.map_err(to_agent_error))
             .inspect(|response| {
                 if matches!(response, Err(agent::MetadError::Removed(_))) {
                     self.report_removal();
@@ -174,26 +173,30 @@ impl agent::MetadClient for VendorLink {
     fn compare(&self, request: CompareRequest) -> BoxFuture<'_, Result<CompareReply, agent::MetadError>> {
         self.metad
             .compare(request)
-            .map(|answer| answer.map_err(for_agent))
+            .map(|result| result.map_err(to_agent_error))
             .boxed()
     }
 
     fn offer(&self, request: OfferRequest) -> BoxFuture<'_, Result<OfferReply, agent::MetadError>> {
         self.metad
             .offer(request)
-            .map(|answer| answer.map_err(for_agent))
+            .map(|result| result.map_err(to_agent_error))
             .boxed()
     }
 
-    fn judge(&self, request: JudgeRequest) -> BoxFuture<'_, Result<JudgeReply, agent::MetadError>> {
+    fn evaluate_copies(
+        &self,
+        request: CopyVerdictRequest,
+    ) -> BoxFuture<'_, Result<CopyVerdictReply, agent::MetadError>> {
         self.metad
-            .judge(request)
-            .map(|answer| answer.map_err(for_agent))
+            .evaluate_copies(request)
+            .map(|result| result.map_err(to_agent_error))
             .boxed()
     }
 }
 
-/// The agents of this process, called directly. Filled once all are open; before, nobody is reached.
+/// The agents of this process, called directly. The list is set once all agents are open; until then, no
+/// vendor is reachable.
 #[derive(Clone, Default)]
 pub struct DirectAgents(Arc<RwLock<Arc<[Arc<Agent>]>>>);
 
@@ -204,23 +207,22 @@ impl fmt::Debug for DirectAgents {
 }
 
 impl DirectAgents {
-    /// Sets the agents; answers those there were.
+    /// Replaces the agents and returns the previous ones.
     pub fn set(&self, agents: Vec<Arc<Agent>>) -> Arc<[Arc<Agent>]> {
         let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
         std::mem::replace(&mut *all, agents.into())
     }
 
-    /// All agents.
     pub fn all(&self) -> Arc<[Arc<Agent>]> {
         Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn agent(&self, vendor: VendorId) -> Result<Arc<Agent>, ChunkRefusal> {
+    fn agent(&self, vendor: VendorId) -> Result<Arc<Agent>, ChunkRejection> {
         let all = self.all();
         let found = all.iter().find(|agent| agent.vendor() == Some(vendor));
         found
             .cloned()
-            .ok_or_else(|| ChunkRefusal::Link(format!("{vendor} is not in this process")))
+            .ok_or_else(|| ChunkRejection::Link(format!("{vendor} is not in this process")))
     }
 }
 
@@ -274,7 +276,7 @@ impl AgentClient for DirectAgents {
         to: VendorId,
         header: ChunkHeader,
         parts: ChunkStream,
-    ) -> BoxFuture<'static, Result<ReportStream, ChunkRefusal>> {
+    ) -> BoxFuture<'static, Result<ReportStream, ChunkRejection>> {
         let agent = self.agent(to);
         async move { Ok(agent?.put_chunk(header, parts).await) }.boxed()
     }
@@ -283,7 +285,7 @@ impl AgentClient for DirectAgents {
         &self,
         to: VendorId,
         request: ReadRequest,
-    ) -> BoxFuture<'static, Result<StoredStream, ChunkRefusal>> {
+    ) -> BoxFuture<'static, Result<StoredStream, ChunkRejection>> {
         let agent = self.agent(to);
         async move { agent?.read(request).await }.boxed()
     }
@@ -292,7 +294,7 @@ impl AgentClient for DirectAgents {
         &self,
         to: VendorId,
         request: ProveRequest,
-    ) -> BoxFuture<'static, Result<ProveReply, ChunkRefusal>> {
+    ) -> BoxFuture<'static, Result<ProveReply, ChunkRejection>> {
         let agent = self.agent(to);
         async move { agent?.prove(request).await }.boxed()
     }

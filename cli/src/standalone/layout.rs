@@ -1,8 +1,8 @@
-//! A standalone store's data directory: what lies where, who has it open, and what the first start makes.
+//! The data directory of a standalone store: its layout, its lock, and its initialization on the first start.
 //!
 //! ```text
 //! DIR/lock            held while a process serves the store
-//! DIR/store.toml      vendors, devices and capacity as settled by the first start
+//! DIR/store.toml      vendors, devices and capacity, recorded by the first start
 //! DIR/credentials     root keys (AWS credentials-file format, profile default), mode 0600
 //! DIR/endpoint.toml   admin address and region of the last start, for `ullage admin --data`
 //! DIR/kek             key-encryption key, 64 hexadecimal digits, mode 0600
@@ -11,7 +11,7 @@
 //! ```
 
 use super::settings::{DEVICE_BYTES_MIN, DEVICES_PER_VENDOR, StoreSettings, VENDORS};
-use crate::admin::{CREDENTIALS_FILE, Credentials, ENDPOINT_FILE, Served};
+use crate::admin::{CREDENTIALS_FILE, Credentials, ENDPOINT_FILE, StandaloneEndpoint};
 use crate::keygen::{write_private, write_secret};
 use crate::{BadConfiguration, text_file, toml_file};
 use anyhow::Context;
@@ -21,97 +21,92 @@ use std::path::{Path, PathBuf};
 use ullage_model::{parse_error, text};
 use ullage_transport::fsync;
 
-/// Part of a file system's free bytes that a store made without `--device-capacity` leaves to others, in
-/// percent; the metadata service lives from it too.
-const LEFT_FREE_PERCENT: u64 = 10;
+/// The percentage of the file system's free space that a store created without `--device-capacity` leaves for
+/// other uses, including the metadata service.
+const KEEP_FREE_PERCENT: u64 = 10;
 
-/// What the first start settled.
+/// The contents of `store.toml`, which the first start records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Settled {
-    /// Vendors.
+pub struct StoreTopology {
     pub vendors: u32,
-    /// Devices of each vendor.
     pub devices_per_vendor: u32,
-    /// Bytes that each device may take.
+    /// In bytes.
     pub device_capacity: u64,
 }
 
-/// An open data directory; locked until dropped.
+/// An open data directory. It stays locked until this is dropped.
 #[derive(Debug)]
 pub struct Layout {
-    /// The directory.
     pub root: PathBuf,
-    /// Whether this start made it.
+    /// Whether this start created the store.
     pub is_new: bool,
-    /// Vendors, devices, capacity.
-    pub settled: Settled,
-    /// Root keys.
+    pub topology: StoreTopology,
     pub credentials: Credentials,
     _lock: File,
 }
 
 impl Layout {
-    /// Opens the directory, or makes it.
+    /// Opens the directory, creating it if necessary.
     ///
     /// # Errors
-    /// When it is in use, was made with other vendors or devices than asked for, or is damaged.
+    /// The directory is in use or damaged, or the store has more vendors or devices than the settings
+    /// specify.
     pub fn open(settings: &StoreSettings) -> anyhow::Result<Self> {
         let root = settings.data.clone();
         let keys = root_keys()?;
-        refuse_foreign(&root)?;
-        make(&root)?;
+        reject_foreign_files(&root)?;
+        create_directories(&root)?;
         let lock = lock(&root)?;
         let file = root.join("store.toml");
-        let (is_new, settled) = match text_file::read(&file) {
+        let (is_new, topology) = match text_file::read(&file) {
             Ok(text) => (false, reopen(&file, &text, settings)?),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => (true, first(&root, settings)?),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                (true, initial_topology(&root, settings)?)
+            }
             Err(error) => return Err(error).with_context(|| format!("cannot read {}", file.display())),
         };
         let kek = root.join("kek");
         if is_new && !kek.exists() {
-            let beside = kek.with_extension("new");
-            remove(&beside)?;
-            write_secret(&beside)?;
-            fs::rename(&beside, &kek).with_context(|| format!("cannot make {}", kek.display()))?;
+            let temporary = kek.with_extension("new");
+            remove(&temporary)?;
+            write_secret(&temporary)?;
+            fs::rename(&temporary, &kek).with_context(|| format!("cannot create {}", kek.display()))?;
         }
         let credentials = credentials(&root, keys)?;
-        let text = toml::to_string(&settled).context("cannot write settings as TOML")?;
+        let text = toml::to_string(&topology).context("cannot serialize the store's settings as TOML")?;
         replace(&file, &text)?;
         Ok(Self {
             root,
             is_new,
-            settled,
+            topology,
             credentials,
             _lock: lock,
         })
     }
 
-    /// Notes where the store is served, for `ullage admin --data`.
-    ///
-    /// # Errors
-    /// When the file cannot be written.
-    pub fn note(&self, served: &Served) -> anyhow::Result<()> {
-        let text = toml::to_string(served).context("cannot write the address as TOML")?;
+    /// Records the store's admin address and region for `ullage admin --data`.
+    pub fn record_endpoint(&self, served: &StandaloneEndpoint) -> anyhow::Result<()> {
+        let text = toml::to_string(served).context("cannot serialize the admin address as TOML")?;
         replace(&self.root.join(ENDPOINT_FILE), &text)
     }
 
-    /// The metadata service's directory.
+    /// Returns the metadata service's directory.
     pub fn metad(&self) -> PathBuf {
         self.root.join("metad")
     }
 
-    /// The key-encryption key.
+    /// Returns the path of the key-encryption key.
     pub fn kek(&self) -> PathBuf {
         self.root.join("kek")
     }
 
-    /// Vendor `number`'s directory, from 1.
+    /// Returns a vendor's directory. Vendors are numbered from 1.
     pub fn vendor(&self, number: u32) -> PathBuf {
         self.root.join("vendors").join(format!("v{number}"))
     }
 
-    /// Device `device` of vendor `number`, both from 1.
+    /// Returns a device's directory. Vendors and devices are numbered from 1.
     pub fn device(&self, number: u32, device: u32) -> PathBuf {
         self.vendor(number).join(format!("d{device}"))
     }
@@ -127,15 +122,18 @@ fn root_keys() -> anyhow::Result<Option<Credentials>> {
             secret_key,
         })),
         (Some(_), None) => anyhow::bail!(BadConfiguration(
-            "ULLAGE_ROOT_ACCESS_KEY is set, ULLAGE_ROOT_SECRET_KEY is not: give both or none".to_owned()
+            "ULLAGE_ROOT_ACCESS_KEY is set, but ULLAGE_ROOT_SECRET_KEY is not: set both or neither"
+                .to_owned()
         )),
         (None, Some(_)) => anyhow::bail!(BadConfiguration(
-            "ULLAGE_ROOT_SECRET_KEY is set, ULLAGE_ROOT_ACCESS_KEY is not: give both or none".to_owned()
+            "ULLAGE_ROOT_SECRET_KEY is set, but ULLAGE_ROOT_ACCESS_KEY is not: set both or neither"
+                .to_owned()
         )),
     }
 }
 
-/// The environment variable `name`, or the content of the file that `name`_FILE names.
+/// Returns the value of the environment variable `name`, or the contents of the file that its `_FILE` variant
+/// points to.
 fn secret(name: &str) -> anyhow::Result<Option<String>> {
     let secret = match (std::env::var(name), std::env::var(format!("{name}_FILE"))) {
         (Ok(text), Err(_)) => text,
@@ -146,7 +144,7 @@ fn secret(name: &str) -> anyhow::Result<Option<String>> {
         (Err(_), Err(_)) => return Ok(None),
         (Ok(_), Ok(_)) => {
             anyhow::bail!(BadConfiguration(format!(
-                "{name} and {name}_FILE are both set: give one"
+                "{name} and {name}_FILE are both set: use only one"
             )))
         }
     };
@@ -157,8 +155,8 @@ fn secret(name: &str) -> anyhow::Result<Option<String>> {
     Ok(Some(secret))
 }
 
-/// A directory with something else in it is not taken over.
-fn refuse_foreign(root: &Path) -> anyhow::Result<()> {
+/// Fails if the directory contains unrelated files, so that the store does not take it over.
+fn reject_foreign_files(root: &Path) -> anyhow::Result<()> {
     let entries = match fs::read_dir(root) {
         Ok(entries) => entries,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
@@ -184,7 +182,7 @@ fn refuse_foreign(root: &Path) -> anyhow::Result<()> {
             .file_name();
         if !known.iter().any(|known| name == *known) {
             anyhow::bail!(BadConfiguration(format!(
-                "--data {}: it holds {}, which is not Ullage's; name an empty or new directory",
+                "--data {}: the directory contains {}, which does not belong to Ullage; specify an empty or new directory",
                 root.display(),
                 name.display()
             )));
@@ -205,7 +203,7 @@ fn lock(root: &Path) -> anyhow::Result<File> {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => {
             anyhow::bail!(BadConfiguration(format!(
-                "--data {}: another process serves it",
+                "--data {}: the directory is in use by another process",
                 root.display()
             )))
         }
@@ -215,59 +213,59 @@ fn lock(root: &Path) -> anyhow::Result<File> {
     }
 }
 
-fn reopen(file: &Path, text: &str, settings: &StoreSettings) -> anyhow::Result<Settled> {
-    let settled: Settled = toml::from_str(text).map_err(|error| {
+fn reopen(file: &Path, text: &str, settings: &StoreSettings) -> anyhow::Result<StoreTopology> {
+    let topology: StoreTopology = toml::from_str(text).map_err(|error| {
         BadConfiguration(format!(
             "{}: {}",
             file.display(),
             toml_file::describe(&error, text)
         ))
     })?;
-    let vendors = settings.vendors.unwrap_or(settled.vendors);
-    let devices_per_vendor = settings.devices_per_vendor.unwrap_or(settled.devices_per_vendor);
-    let told = [
-        ("--vendors", vendors, settled.vendors),
+    let vendors = settings.vendors.unwrap_or(topology.vendors);
+    let devices_per_vendor = settings.devices_per_vendor.unwrap_or(topology.devices_per_vendor);
+    let counts = [
+        ("--vendors", vendors, topology.vendors),
         (
             "--devices-per-vendor",
             devices_per_vendor,
-            settled.devices_per_vendor,
+            topology.devices_per_vendor,
         ),
     ];
-    for (flag, asked, made) in told {
-        if asked < made {
+    for (flag, requested, existing) in counts {
+        if requested < existing {
             anyhow::bail!(BadConfiguration(format!(
-                "{flag} {asked}: the store in {} was made with {made}, and data may lie on each of them",
+                "{flag} {requested}: the store in {} already has {existing}, and the number cannot be reduced because each may contain data",
                 settings.data.display()
             )));
         }
     }
-    Ok(Settled {
+    Ok(StoreTopology {
         vendors,
         devices_per_vendor,
-        device_capacity: settings.device_capacity.unwrap_or(settled.device_capacity),
+        device_capacity: settings.device_capacity.unwrap_or(topology.device_capacity),
     })
 }
 
-fn first(root: &Path, settings: &StoreSettings) -> anyhow::Result<Settled> {
+fn initial_topology(root: &Path, settings: &StoreSettings) -> anyhow::Result<StoreTopology> {
     let vendors = settings.vendors.unwrap_or(VENDORS);
     let devices_per_vendor = settings.devices_per_vendor.unwrap_or(DEVICES_PER_VENDOR);
     let devices = u64::from(vendors) * u64::from(devices_per_vendor);
     let share = || -> anyhow::Result<u64> {
         let space = rustix::fs::statvfs(root)
-            .with_context(|| format!("cannot ask for the free space of {}", root.display()))?;
+            .with_context(|| format!("cannot determine the free space of {}", root.display()))?;
         let free = space.f_bavail.saturating_mul(space.f_frsize);
-        let share = free / 100 * (100 - LEFT_FREE_PERCENT) / devices;
+        let share = free / 100 * (100 - KEEP_FREE_PERCENT) / devices;
         if share < DEVICE_BYTES_MIN {
             anyhow::bail!(BadConfiguration(format!(
-                "--data {}: {free} bytes are free there, too few for {devices} devices of {} bytes at least; \
-                 name another directory, or fewer --vendors and --devices-per-vendor",
+                "--data {}: only {free} bytes are free, which is not enough for {devices} devices of at \
+                 least {} bytes; use another directory, or reduce --vendors or --devices-per-vendor",
                 root.display(),
                 DEVICE_BYTES_MIN
             )));
         }
         Ok(share)
     };
-    Ok(Settled {
+    Ok(StoreTopology {
         vendors,
         devices_per_vendor,
         device_capacity: settings.device_capacity.map_or_else(share, Ok)?,
@@ -285,27 +283,27 @@ fn credentials(root: &Path, given: Option<Credentials>) -> anyhow::Result<Creden
     if file.exists() {
         return Credentials::read(&file);
     }
-    let made = Credentials::fresh()?;
-    replace(&file, &made.to_text())?;
-    Ok(made)
+    let generated = Credentials::generate()?;
+    replace(&file, &generated.to_text())?;
+    Ok(generated)
 }
 
-/// Replaces a private file as a whole, durably.
+/// Atomically and durably replaces a file that only its owner can read.
 fn replace(path: &Path, text: &str) -> anyhow::Result<()> {
-    let beside = path.with_extension("new");
-    remove(&beside)?;
-    write_private(&beside, text.as_bytes())?;
-    fs::rename(&beside, path).with_context(|| format!("cannot replace {}", path.display()))?;
+    let temporary = path.with_extension("new");
+    remove(&temporary)?;
+    write_private(&temporary, text.as_bytes())?;
+    fs::rename(&temporary, path).with_context(|| format!("cannot replace {}", path.display()))?;
     sync_parent(path)
 }
 
-/// Makes a directory and those above it, durably.
-fn make(path: &Path) -> anyhow::Result<()> {
+/// Durably creates a directory and its missing parents.
+fn create_directories(path: &Path) -> anyhow::Result<()> {
     if path.as_os_str().is_empty() || path.is_dir() {
         return Ok(());
     }
-    make(path.parent().unwrap_or(Path::new("")))?;
-    fs::create_dir(path).with_context(|| format!("cannot make {}", path.display()))?;
+    create_directories(path.parent().unwrap_or(Path::new("")))?;
+    fs::create_dir(path).with_context(|| format!("cannot create {}", path.display()))?;
     sync_parent(path)
 }
 
@@ -313,7 +311,7 @@ fn sync_parent(path: &Path) -> anyhow::Result<()> {
     fsync::parent_of(path).with_context(|| format!("cannot sync the directory of {}", path.display()))
 }
 
-/// Removes what an interrupted start may have left.
+/// Removes a temporary file that an interrupted start may have left behind.
 fn remove(path: &Path) -> anyhow::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {

@@ -1,5 +1,5 @@
-//! `ullage standalone`: a whole store in one process, each part the same code as in a cluster, connected by
-//! calls instead of connections.
+//! `ullage standalone`: runs a complete store in one process. Each service is the same code as in a cluster,
+//! but they are connected by function calls instead of the network.
 
 mod in_process;
 mod layout;
@@ -7,7 +7,7 @@ mod services;
 pub mod settings;
 mod vendor_metrics;
 
-use crate::admin::{Credentials, beside_gateway};
+use crate::admin::{Credentials, local_gateway_url};
 use crate::escape;
 use anyhow::Context;
 use layout::Layout;
@@ -21,7 +21,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     let settings = Settings::resolve(options)?;
     let layout = Layout::open(&settings.store)?;
     if layout.is_new {
-        tell_of_kek(&settings);
+        print_kek_notice(&settings);
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;
@@ -31,27 +31,26 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
 async fn serve(settings: &Settings, layout: Layout) -> anyhow::Result<()> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let mut services = Services::start(settings, &layout).await?;
-    greet(settings, &layout, &services);
-    let ended = tokio::select! {
+    print_banner(settings, &layout, &services);
+    let result = tokio::select! {
         _ = interrupt.recv() => Ok(()),
         _ = terminate.recv() => Ok(()),
-        ended = services.ended() => ended,
+        result = services.next_exit() => result,
     };
     services.shutdown().await;
-    ended
+    result
 }
 
-/// Said as soon as there is one: a start that fails later leaves the key behind.
-fn tell_of_kek(settings: &Settings) {
+/// Printed as soon as the key exists, because the key remains even if startup fails later.
+fn print_kek_notice(settings: &Settings) {
     let data = settings.store.data.display();
     println!(
-        "A new store was made in {data}.\n\
-         Its key-encryption key is {data}/kek: without that file everything stored here is lost.\n\
-         Keep a copy of it in a safe place.\n"
+        "Created a new store in {data}.\nIts key-encryption key is {data}/kek: without that file, all \
+         data in the store is lost.\nKeep a copy of it in a safe place.\n"
     );
 }
 
-fn greet(settings: &Settings, layout: &Layout, services: &Services) {
+fn print_banner(settings: &Settings, layout: &Layout, services: &Services) {
     let Credentials {
         access_key,
         secret_key,
@@ -62,8 +61,8 @@ fn greet(settings: &Settings, layout: &Layout, services: &Services) {
         Some(_) => format!("https://{s3}"),
         None => format!("http://{s3}"),
     };
-    let program = crate::program();
-    let console = beside_gateway(Some(&admin.to_string()));
+    let program = crate::program_name();
+    let console = local_gateway_url(Some(&admin.to_string()));
     println!(
         "S3 endpoint   {s3}   (region {})\n\
          admin         http://{admin}   (/metrics, /health/ready)\n\

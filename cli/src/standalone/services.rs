@@ -1,11 +1,10 @@
-//! The services of a standalone store: started in the order in which they need each other, stopped in the
-//! other.
+//! The services of a standalone store. They start in dependency order and stop in reverse order.
 
 use super::in_process::{DirectAgents, DirectMetad, VendorLink};
 use super::layout::Layout;
 use super::settings::Settings;
 use super::vendor_metrics::VendorMetrics;
-use crate::admin::Served;
+use crate::admin::StandaloneEndpoint;
 use crate::{BadConfiguration, process_metrics};
 use anyhow::{Context, bail};
 use prometheus::Registry;
@@ -30,19 +29,18 @@ use ullage_metad::node::Metad;
 use ullage_metad::store::Budget;
 use ullage_model::ids::ClusterId;
 use ullage_transport::network::bind;
-use ullage_vendor_agent::storage::local_fat::{IndexHome, IndexMemory};
+use ullage_vendor_agent::storage::local_fat::{IndexBackend, IndexMemory};
 use ullage_vendor_agent::{Agent, AgentError, Config as AgentConfig, DeviceConfig, Environment, Workers};
 
-/// Memory that all RocksDBs of the process share for blocks and for rows not yet flushed, in bytes.
+/// Memory that all RocksDB instances in the process share for block caches and memtables, in bytes.
 const DATABASE_MEMORY: usize = 64 * 1024 * 1024;
-/// How long agents have to replay, register and reconcile before the start is given up.
-const AGENTS_READY_WITHIN: Duration = Duration::from_secs(600);
-/// How often the agents are looked at while they start.
-const AGENTS_POLL: Duration = Duration::from_millis(2);
-/// How often the metadata service is looked at while all is well.
-const METAD_POLL: Duration = Duration::from_secs(1);
+/// Startup fails if the agents take longer than this to replay, register and reconcile.
+const AGENTS_READY_TIMEOUT: Duration = Duration::from_secs(600);
+/// How often the agents' readiness is polled during startup.
+const AGENTS_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// How often the metadata service's health is polled after startup.
+const METAD_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Running services.
 pub struct Services {
     metad: Arc<Metad>,
     agents: DirectAgents,
@@ -50,22 +48,22 @@ pub struct Services {
     tasks: JoinSet<anyhow::Result<()>>,
     stop_agents: watch::Sender<bool>,
     stop_server: CancellationToken,
-    ending: Ending,
+    shutdown_timing: Ending,
     addresses: (SocketAddr, SocketAddr),
 }
 
 impl Services {
-    /// Starts everything; the S3 endpoint answers when this returns.
+    /// Starts all services. The S3 endpoint accepts requests when this returns.
     ///
     /// # Errors
-    /// When a part cannot start; its data directory then says which.
+    /// A service cannot start. The error identifies it, or its data directory.
     pub async fn start(settings: &Settings, layout: &Layout) -> anyhow::Result<Self> {
         let listeners = Listeners {
             s3: listen("--listen", settings.gateway.listen)?,
             admin: listen("--admin-listen", settings.gateway.admin_listen)?,
         };
         let addresses = (listeners.s3.local_addr()?, listeners.admin.local_addr()?);
-        layout.note(&Served {
+        layout.record_endpoint(&StandaloneEndpoint {
             admin_listen: addresses.1.to_string(),
             region: settings.gateway.region.clone(),
         })?;
@@ -75,7 +73,7 @@ impl Services {
         };
         let server_settings = ServerSettings::new(settings.gateway.clone(), root.into())
             .map_err(|error| BadConfiguration(error.to_string()))?;
-        let ending = server_settings.ending;
+        let shutdown_timing = server_settings.ending;
         let kek = Kek::read(&layout.kek()).context("cannot read the key-encryption key (KEK)")?;
         let registry = process_metrics::registry("standalone")?;
         let memory = IndexMemory::new(DATABASE_MEMORY);
@@ -92,7 +90,7 @@ impl Services {
                 Arc::clone(link),
                 stop_agents.subscribe(),
             ));
-            // They register one after the other, so that v2 is vendor 2.
+            // Agents register one at a time, so that v2 gets vendor ID 2.
             wait_until(&mut tasks, || Ok(agent.vendor().is_some() || link.is_removed())).await?;
         }
         let all_ready = || {
@@ -118,7 +116,7 @@ impl Services {
         tasks.spawn(async move {
             ullage_gateway::http::run(listeners, server_settings, parts, stop)
                 .await
-                .context("the gateway ended")
+                .context("the gateway failed")
         });
         Ok(Self {
             metad,
@@ -127,55 +125,55 @@ impl Services {
             tasks,
             stop_agents,
             stop_server,
-            ending,
+            shutdown_timing,
             addresses,
         })
     }
 
-    /// Where S3 is served.
     pub fn s3_address(&self) -> SocketAddr {
         self.addresses.0
     }
 
-    /// Where the admin API is served.
     pub fn admin_address(&self) -> SocketAddr {
         self.addresses.1
     }
 
-    /// Waits until a service ends by itself, which none should. A metadata service that has stopped for good
-    /// (its disk failed) counts: nothing can be stored any more, and a restart is what helps.
-    pub async fn ended(&mut self) -> anyhow::Result<()> {
+    /// Waits until a service exits, which is always unexpected. This includes a metadata service that has
+    /// stopped permanently after a disk failure: nothing can be stored after that, and only a restart helps.
+    pub async fn next_exit(&mut self) -> anyhow::Result<()> {
         let stopped = async {
             while self.metad.is_ready() {
-                tokio::time::sleep(METAD_POLL).await;
+                tokio::time::sleep(METAD_POLL_INTERVAL).await;
             }
         };
         tokio::select! {
-            ended = self.tasks.join_next() => match ended {
-                Some(ended) => ended.context("a service panicked")?.and(Err(anyhow::anyhow!("a service ended"))),
+            next_exit = self.tasks.join_next() => match next_exit {
+                Some(next_exit) => next_exit.context("a service panicked")?.and(Err(anyhow::anyhow!("a service exited unexpectedly"))),
                 None => bail!("no service is running"),
             },
             () = stopped => bail!(
-                "the metadata service has stopped; look for the failure in the log above, mend it, and start again"
+                "the metadata service has stopped; find the cause in the log above, fix it, and restart the store"
             ),
         }
     }
 
-    /// Stops everything: requests in progress end, the session gives its room back, disks are synced.
+    /// Shuts down gracefully: requests in progress finish, the session returns its leased space, and the
+    /// disks are synced.
     pub async fn shutdown(mut self) {
         self.stop_server.cancel();
-        // The gateway's task ends by itself; the agents' go on, because requests need them to end.
+        // Wait only for the gateway's task. The agents keep running, because requests need them in order to
+        // finish.
         let drained = async {
             while self.tasks.len() > self.agents.all().len() && self.tasks.join_next().await.is_some() {}
         };
-        if tokio::time::timeout(self.ending.longest(), drained)
+        if tokio::time::timeout(self.shutdown_timing.longest(), drained)
             .await
             .is_err()
         {
-            tracing::warn!("requests were cut that did not end in time");
+            tracing::warn!("shutdown timeout expired; aborting the requests that are still in progress");
         }
         if let Err(error) = self.store.shutdown().await {
-            tracing::warn!(%error, "the session was not ended; it ends by itself");
+            tracing::warn!(%error, "cannot close the gateway's session; it will expire automatically");
         }
         self.stop_agents.send_replace(true);
         while let Some(ended) = self.tasks.join_next().await {
@@ -190,7 +188,7 @@ impl Services {
             }
         });
         if let Err(error) = closing.await {
-            tracing::error!(%error, "the agents did not close in good order");
+            tracing::error!(%error, "the vendor agents did not shut down cleanly");
         }
         drop(self.store);
         self.metad.shutdown().await;
@@ -198,7 +196,7 @@ impl Services {
 }
 
 fn listen(flag: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
-    bind::tcp(address).with_context(|| format!("{flag} {address}: cannot listen there"))
+    bind::tcp(address).with_context(|| format!("{flag} {address}: cannot listen on this address"))
 }
 
 async fn start_metad(
@@ -229,9 +227,9 @@ async fn open_agents(
     registry: &Registry,
 ) -> anyhow::Result<Vec<(Arc<Agent>, Arc<VendorLink>)>> {
     let mut agents = Vec::new();
-    for number in 1..=layout.settled.vendors {
+    for number in 1..=layout.topology.vendors {
         let name = format!("v{number}");
-        let of_vendor = VendorMetrics::register(registry, &name)?;
+        let vendor_registry = VendorMetrics::register(registry, &name)?;
         let link = Arc::new(VendorLink {
             metad: Arc::clone(metad),
             directory: layout.vendor(number),
@@ -243,21 +241,22 @@ async fn open_agents(
             key_seed: Box::new(random_seed),
             metad: Arc::<VendorLink>::clone(&link),
             peers: Arc::new(peers.clone()),
-            index: IndexHome::Sharing(memory.clone()),
-            registry: of_vendor,
+            index: IndexBackend::SharedMemory(memory.clone()),
+            registry: vendor_registry,
             devices: None,
             workers: Workers::Threads,
         };
         let config = agent_config(settings, layout, metad.cluster(), number, name);
         let opened = tokio::task::spawn_blocking(move || Agent::open(config, environment)).await;
-        let opened = opened.context("opening a vendor panicked")?;
+        let opened = opened.context("a vendor agent panicked while opening its data directory")?;
         let agent = opened.with_context(|| format!("cannot start vendor v{number}"))?;
         agents.push((agent, link));
     }
     Ok(agents)
 }
 
-/// Runs an agent. The task of a removed vendor waits for `stop`, because a task that ends stops the store.
+/// Runs an agent. The task of a removed vendor waits for `stop`, because the store shuts down as soon as any
+/// task exits.
 async fn run_agent(
     agent: Arc<Agent>,
     link: Arc<VendorLink>,
@@ -269,7 +268,7 @@ async fn run_agent(
             let _ = stop.wait_for(|stop| *stop).await;
             Ok(())
         }
-        ended => ended.context("a vendor agent ended"),
+        ended => ended.context("a vendor agent failed"),
     }
 }
 
@@ -280,9 +279,9 @@ fn agent_config(
     number: u32,
     name: String,
 ) -> AgentConfig {
-    let devices = (1..=layout.settled.devices_per_vendor).map(|device| DeviceConfig {
+    let devices = (1..=layout.topology.devices_per_vendor).map(|device| DeviceConfig {
         path: layout.device(number, device),
-        capacity: layout.settled.device_capacity,
+        capacity: layout.topology.device_capacity,
         ..settings.device.clone()
     });
     AgentConfig {
@@ -292,9 +291,10 @@ fn agent_config(
         name,
         device: devices.collect(),
         cluster: Some(cluster),
-        // It listens nowhere: who calls it is in the same process.
+        // The agent needs no listener, because all of its callers are in this process.
         listen: String::new(),
-        // What is in flight here are the gateway's own buffers, not copies of them: its budget is the bound.
+        // Data in flight is held in the gateway's own buffers and is not copied, so the gateway's memory
+        // budget already limits it.
         intake_memory: u64::MAX,
         ..settings.agent.clone()
     }
@@ -306,24 +306,25 @@ fn random_seed() -> [u8; 32] {
     seed
 }
 
-/// Waits for the vendors, and in a new store for its format level: the very first request may need that.
+/// Polls `is_done` during startup. This waits for the vendors and, in a new store, for the format level,
+/// which the very first request may need.
 async fn wait_until(
     tasks: &mut JoinSet<anyhow::Result<()>>,
     is_done: impl Fn() -> anyhow::Result<bool>,
 ) -> anyhow::Result<()> {
-    let deadline = Instant::now() + AGENTS_READY_WITHIN;
+    let deadline = Instant::now() + AGENTS_READY_TIMEOUT;
     while !is_done()? {
         if let Some(ended) = tasks.try_join_next() {
             ended.context("a vendor agent panicked")??;
-            bail!("a vendor agent ended while it started");
+            bail!("a vendor agent exited during startup");
         }
         if Instant::now() >= deadline {
             bail!(
-                "the metadata service and all vendors were not ready within {} s",
-                AGENTS_READY_WITHIN.as_secs()
+                "the metadata service and the vendors did not all become ready within {} s",
+                AGENTS_READY_TIMEOUT.as_secs()
             );
         }
-        tokio::time::sleep(AGENTS_POLL).await;
+        tokio::time::sleep(AGENTS_POLL_INTERVAL).await;
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 //! declarations mark as `standalone`. All of them are keys at the top level of one file.
 
 use crate::BadConfiguration;
-use crate::service::layers::{deserialize, given, merge, refused};
+use crate::service::layers::{deserialize, invalid_settings, merge, overrides_from};
 use serde::{Deserialize, Deserializer};
 use std::path::{Path, PathBuf};
 use ullage_gateway::config::GatewayConfig;
@@ -12,15 +12,13 @@ use ullage_settings::format::{Count, Directory, Size};
 use ullage_settings::{Declared, Flags, Setting, settings};
 use ullage_vendor_agent::{Config as AgentConfig, DeviceConfig};
 
-/// Vendors of a new store.
+/// The default number of vendors in a new store.
 pub(super) const VENDORS: u32 = 3;
-/// Devices of each vendor of a new store.
+/// The default number of devices per vendor in a new store.
 pub(super) const DEVICES_PER_VENDOR: u32 = 2;
-/// Vendors of one standalone store at most.
 const VENDORS_MAX: u32 = 64;
-/// Devices of one of its vendors at most.
 const DEVICES_MAX: u32 = 16;
-/// A device below this could not hold one segment beside those it keeps in hand.
+/// A smaller device could not hold one segment in addition to those that it keeps in reserve.
 pub const DEVICE_BYTES_MIN: u64 = 4 * SEGMENT_BYTES;
 
 settings! {
@@ -50,8 +48,8 @@ settings! {
 /// Options of `ullage standalone`.
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// TOML file with settings named like these flags (`device_capacity = "1GB"`). Environment and flags
-    /// win over it.
+    /// TOML file with settings named like these flags (`device_capacity = "1GB"`). Environment variables and
+    /// flags override it.
     #[arg(long, value_name = "FILE", env = "ULLAGE_CONFIG")]
     config: Option<PathBuf>,
     #[command(flatten)]
@@ -105,18 +103,18 @@ impl<'de> Deserialize<'de> for Settings {
 }
 
 impl Settings {
-    /// Lays flags and environment over the file, fills in defaults, and checks.
+    /// Applies flags and environment variables over the file, fills in defaults, and validates the result.
     ///
     /// # Errors
-    /// Names the file and the key, or the flag.
+    /// The error names the file and the key, or the flag.
     pub fn resolve(options: &Options) -> anyhow::Result<Self> {
         let file = options.config.as_deref();
-        let table = merge::<Self>(file, given(&options.flags)?)?;
+        let table = merge::<Self>(file, overrides_from(&options.flags)?)?;
         if !table.contains_key("data") {
             return Err(missing_data(file).into());
         }
         let settings: Self = deserialize(file, table)?;
-        settings.check().map_err(|error| refused(file, &error))?;
+        settings.check().map_err(|error| invalid_settings(file, &error))?;
         Ok(settings)
     }
 
@@ -126,14 +124,18 @@ impl Settings {
         let devices = self.store.devices_per_vendor.unwrap_or(DEVICES_PER_VENDOR);
         let copies = self.store.copies;
         if !(1..=VENDORS_MAX).contains(&vendors) {
-            return bad(format!("--vendors {vendors}: give 1 to {VENDORS_MAX}"));
+            return bad(format!(
+                "--vendors {vendors}: must be between 1 and {VENDORS_MAX}"
+            ));
         }
         if !(1..=DEVICES_MAX).contains(&devices) {
-            return bad(format!("--devices-per-vendor {devices}: give 1 to {DEVICES_MAX}"));
+            return bad(format!(
+                "--devices-per-vendor {devices}: must be between 1 and {DEVICES_MAX}"
+            ));
         }
         if !(1..=vendors.min(COPIES_MAX)).contains(&copies) {
             return bad(format!(
-                "--copies {copies}: each copy of a chunk needs a vendor of its own, and --vendors is {vendors}"
+                "--copies {copies}: each copy of a chunk needs a separate vendor, and --vendors is {vendors}"
             ));
         }
         if let Some(capacity) = self
@@ -142,7 +144,7 @@ impl Settings {
             .filter(|capacity| *capacity < DEVICE_BYTES_MIN)
         {
             return bad(format!(
-                "--device-capacity {capacity}: a device needs {DEVICE_BYTES_MIN} bytes at least"
+                "--device-capacity {capacity}: a device needs at least {DEVICE_BYTES_MIN} bytes"
             ));
         }
         if let Err(error) = check_lifecycle_day(self.metad.lifecycle_day_ms) {
@@ -159,8 +161,8 @@ impl Settings {
         if let Some((key, address)) = self.gateway.exposed_listener() {
             let flag = key.replace('_', "-");
             return bad(format!(
-                "--{flag} {address}: this is plain HTTP, and other machines reach that address; serve S3 under TLS \
-                 (--tls-cert-file), put a TLS proxy in front of a loopback address, or give --insecure"
+                "--{flag} {address}: this would expose plain HTTP to other machines; serve S3 over TLS \
+                 (--tls-cert-file), put a TLS proxy in front of a loopback address, or pass --insecure"
             ));
         }
         Ok(())
@@ -177,33 +179,33 @@ fn shared<C: Declared>() -> Vec<Setting> {
 fn missing_data(file: Option<&Path>) -> BadConfiguration {
     BadConfiguration(match file {
         Some(file) => format!(
-            "data is missing: give --data DIR, or set it in {}",
+            "data is missing: specify --data DIR, or set it in {}",
             file.display()
         ),
-        None => "data is missing: give --data DIR".to_owned(),
+        None => "data is missing: specify --data DIR".to_owned(),
     })
 }
 
 #[cfg(test)]
 mod tests {
     use super::{BadConfiguration, Options, Settings};
-    use crate::text_file::testing::saved;
+    use crate::text_file::testing::encodings;
     use clap::Parser;
     use ullage_gateway::proxies::TrustedProxies;
     use ullage_vendor_agent::KeepFree;
 
     #[derive(Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         options: Options,
     }
 
     fn resolve(flags: &[&str]) -> anyhow::Result<Settings> {
-        Settings::resolve(&Line::parse_from(["ullage"].iter().chain(flags)).options)
+        Settings::resolve(&CommandLine::parse_from(["ullage"].iter().chain(flags)).options)
     }
 
     #[test]
-    fn what_cannot_be_is_refused_by_the_name_of_its_flag() {
+    fn rejects_invalid_settings_and_names_the_flag() {
         assert!(resolve(&["--data", "d"]).is_ok());
         let bad = [
             (&["--vendors", "0"][..], "--vendors"),
@@ -213,12 +215,13 @@ mod tests {
             (&["--listen", "0.0.0.0:9000"], "--listen"),
             (&["--admin-listen", "10.0.0.1:9001"], "--admin-listen"),
         ];
-        for (flags, named) in bad {
-            let refused = resolve(&[&["--data", "d"], flags].concat()).expect_err("a bad setting was taken");
-            assert!(refused.is::<BadConfiguration>());
-            assert!(refused.to_string().starts_with(named), "{refused}");
+        for (flags, expected) in bad {
+            let rejection =
+                resolve(&[&["--data", "d"], flags].concat()).expect_err("an invalid setting was accepted");
+            assert!(rejection.is::<BadConfiguration>());
+            assert!(rejection.to_string().starts_with(expected), "{rejection}");
         }
-        for (flags, named) in [
+        for (flags, expected) in [
             (["--upload-memory", "1024"], "upload_memory"),
             (["--inline-bytes", "1000000"], "inline_bytes"),
             (["--lifecycle-day-ms", "1"], "lifecycle_day_ms"),
@@ -226,12 +229,12 @@ mod tests {
             (["--tls-cert-file", "c"], "tls_key_file"),
             (["--trusted-proxies", "proxy-1"], "proxy-1"),
         ] {
-            let refused =
-                resolve(&[&["--data", "d"], &flags[..]].concat()).expect_err("a bad setting was taken");
-            assert!(refused.to_string().contains(named), "{refused}");
+            let rejection = resolve(&[&["--data", "d"], &flags[..]].concat())
+                .expect_err("an invalid setting was accepted");
+            assert!(rejection.to_string().contains(expected), "{rejection}");
         }
         assert!(resolve(&["--data", "d", "--listen", "0.0.0.0:9000", "--insecure"]).is_ok());
-        let under_tls = [
+        let with_tls = [
             "--data",
             "d",
             "--listen",
@@ -241,12 +244,12 @@ mod tests {
             "--tls-key-file",
             "k",
         ];
-        assert!(resolve(&under_tls).is_ok());
+        assert!(resolve(&with_tls).is_ok());
         assert!(resolve(&[]).is_err_and(|error| error.to_string().contains("--data")));
     }
 
     #[test]
-    fn flags_win_over_the_file_and_bad_files_are_refused_by_key_and_name() -> anyhow::Result<()> {
+    fn flags_override_the_file_and_file_errors_name_the_key_and_path() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let file = directory.path().join("store.toml");
         let path = file.to_string_lossy().into_owned();
@@ -262,7 +265,7 @@ mod tests {
         ] {
             std::fs::write(&file, text)?;
             let refused = resolve(&["--config", &path])
-                .expect_err("a bad file was taken")
+                .expect_err("an invalid file was accepted")
                 .to_string();
             assert!(refused.contains(key) && refused.contains(&path), "{refused}");
         }
@@ -270,16 +273,16 @@ mod tests {
     }
 
     #[test]
-    fn files_and_values_are_taken_as_people_save_and_write_them() -> anyhow::Result<()> {
+    fn accepts_any_supported_encoding_and_human_readable_values() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let file = directory.path().join("store.toml");
         let path = file.to_string_lossy().into_owned();
         let text = "data = \"d\"\ndevice_capacity = \"2 GiB\"\nlisten = \"http://localhost:9100\"\n\
                     domain = \"https://s3.example.com\"\nupload_memory = 1073741824\n";
-        for (how, bytes) in saved(text) {
+        for (encoding, bytes) in encodings(text) {
             std::fs::write(&file, bytes)?;
             let settings = resolve(&["--config", &path])?;
-            assert_eq!(settings.store.device_capacity, Some(2 << 30), "{how}");
+            assert_eq!(settings.store.device_capacity, Some(2 << 30), "{encoding}");
             assert_eq!(settings.gateway.upload_memory, 1 << 30);
             assert_eq!(settings.gateway.listen.to_string(), "127.0.0.1:9100");
             assert_eq!(settings.gateway.domain.as_deref(), Some("s3.example.com"));
@@ -291,11 +294,11 @@ mod tests {
             settings.gateway.trusted_proxies,
             TrustedProxies::parse(&["10.0.0.0/8"]).expect("a network")
         );
-        let ending = (
+        let shutdown_timing = (
             settings.gateway.shutdown_delay_s,
             settings.gateway.shutdown_grace_s,
         );
-        assert_eq!(ending, (5, 120));
+        assert_eq!(shutdown_timing, (5, 120));
         let flags = [
             "--data",
             "d",
@@ -312,14 +315,14 @@ mod tests {
     }
 
     #[test]
-    fn shared_settings_reach_their_services_and_others_are_refused() -> anyhow::Result<()> {
+    fn shared_settings_reach_their_services_and_others_are_rejected() -> anyhow::Result<()> {
         let flags = "--data d --keep-free 1GiB --website-domain web.test --lifecycle-day-ms 10s";
         let settings = resolve(&flags.split(' ').collect::<Vec<_>>())?;
         assert_eq!(settings.device.keep_free, KeepFree::Bytes(1 << 30));
         assert_eq!(settings.gateway.website_domain.as_deref(), Some("web.test"));
         assert_eq!(settings.metad.lifecycle_day_ms, Some(10_000));
         assert_eq!(settings.gateway.data, None);
-        assert!(Line::try_parse_from(["ullage", "--kek-file", "k"]).is_err());
+        assert!(CommandLine::try_parse_from(["ullage", "--kek-file", "k"]).is_err());
         assert!(toml::from_str::<Settings>("data = 'd'\nkek_file = 'k'").is_err());
         Ok(())
     }

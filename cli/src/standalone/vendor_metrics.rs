@@ -1,29 +1,29 @@
-//! Metrics of several vendors in one process: each agent has a registry of its own whose series bear its
-//! name, and all of them appear on the one `/metrics` page.
+//! Metrics for several vendors in one process. Each agent has its own registry, whose series are labelled
+//! with the vendor's name, and all of them appear on the same `/metrics` page.
 
 use prometheus::Registry;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use std::collections::HashMap;
 
-/// One vendor's registry as a collector of the process's registry.
+/// Exposes one vendor's registry as a collector in the process's registry.
 pub struct VendorMetrics {
-    of_vendor: Registry,
+    vendor_registry: Registry,
     desc: Desc,
 }
 
 impl VendorMetrics {
-    /// Makes a registry whose series bear `vendor_name`, shown by `registry`.
+    /// Creates a registry whose series have the label `vendor_name`, and exports it through `registry`.
     pub fn register(registry: &Registry, name: &str) -> prometheus::Result<Registry> {
         let labels = HashMap::from([("vendor_name".to_owned(), name.to_owned())]);
-        let of_vendor = Registry::new_custom(None, Some(labels.clone()))?;
+        let vendor_registry = Registry::new_custom(None, Some(labels.clone()))?;
         let help = "All metrics of one vendor agent.".to_owned();
         let desc = Desc::new("ullage_agent".to_owned(), help, Vec::new(), labels)?;
         registry.register(Box::new(Self {
-            of_vendor: of_vendor.clone(),
+            vendor_registry: vendor_registry.clone(),
             desc,
         }))?;
-        Ok(of_vendor)
+        Ok(vendor_registry)
     }
 }
 
@@ -33,7 +33,7 @@ impl Collector for VendorMetrics {
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
-        self.of_vendor.gather()
+        self.vendor_registry.gather()
     }
 }
 

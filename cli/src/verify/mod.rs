@@ -1,7 +1,7 @@
-//! `ullage verify`: checks documents that vendors have signed, without any cluster.
+//! `ullage verify`: verifies vendor-signed storage proofs and deletion receipts offline.
 
 mod contents;
-mod erasure;
+mod deletion;
 mod signed;
 mod storage;
 #[cfg(test)]
@@ -10,7 +10,7 @@ mod tests;
 use crate::text_file;
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
-use erasure::Receipts;
+use deletion::DeletionReceipts;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use storage::Proof;
@@ -18,72 +18,77 @@ use storage::Proof;
 /// Options of `ullage verify`.
 #[derive(Debug, Args)]
 pub struct Options {
-    /// What `ullage admin fat proof` or `ullage admin checkout` wrote.
+    /// A storage proof from `ullage admin fat proof`, or deletion receipts from `ullage admin checkout`.
     document: PathBuf,
-    /// To compare a storage proof with, the object as you have it: is it what the vendors hold? To compare erasure receipts
-    /// with, a storage proof from before: are the copies that it names erased?
+    /// With a storage proof: your copy of the object, to check that it matches the data that the vendors
+    /// store. With deletion receipts: an earlier storage proof, to check that the copies listed in it were
+    /// deleted.
     #[arg(value_name = "FILE")]
     with: Option<PathBuf>,
-    /// The number that the proof was asked for with, if you gave one: older proofs are refused.
+    /// The nonce that you supplied when requesting the proof. A proof with a different nonce, such as an
+    /// older one, is rejected.
     #[arg(long, value_name = "64 HEX DIGITS")]
     nonce: Option<String>,
-    /// Print JSON for programs.
+    /// Print JSON.
     #[arg(long)]
     json: bool,
 }
 
-/// A document, if it is one, with its kind and the version of its layout.
+/// Reads a JSON document, and returns it with its kind and format version.
 fn read(path: &Path) -> anyhow::Result<(Value, Option<String>, Option<u64>)> {
     let name = path.display();
     let text = text_file::read(path).with_context(|| format!("cannot read {name}"))?;
-    let document: Value = serde_json::from_str(&text)
-        .with_context(|| format!("{name} is no JSON document, or not all of it"))?;
+    let document: Value =
+        serde_json::from_str(&text).with_context(|| format!("{name} is not valid JSON, or is truncated"))?;
     let kind = document["ullage"].as_str().map(str::to_owned);
     let version = document["version"].as_u64();
     Ok((document, kind, version))
 }
 
-/// Runs `ullage verify`: says in words what is proven, or fails with what does not fit.
+/// Runs `ullage verify`: describes what the document proves, or fails with the inconsistency that was found.
 pub fn run(options: &Options) -> anyhow::Result<()> {
     let name = options.document.display();
-    let nothing = || format!("{name} proves nothing");
+    let failed = || format!("{name} failed verification");
     let (document, kind, version) = read(&options.document)?;
-    let mut answer = json!({ "kind": kind, "summary": null, "compared": null });
-    let mut tell = |field: &str, words: &str| match options.json {
-        true => answer[field] = words.into(),
-        false => println!("{words}"),
+    let mut output = json!({ "kind": kind, "summary": null, "compared": null });
+    let mut report = |field: &str, text: &str| match options.json {
+        true => output[field] = text.into(),
+        false => println!("{text}"),
     };
     match (kind.as_deref(), version) {
         (Some("storage proof"), Some(1)) => {
-            let proof = Proof::verified(document, options.nonce.as_deref()).with_context(nothing)?;
-            tell("summary", &proof.words());
+            let proof = Proof::verify(document, options.nonce.as_deref()).with_context(failed)?;
+            report("summary", &proof.summary());
             if let Some(file) = &options.with {
-                tell("compared", &proof.compared(file)?);
+                report("compared", &proof.file_comparison(file)?);
             }
         }
         (Some("erasure receipts"), Some(1)) => {
-            ensure!(options.nonce.is_none(), "--nonce is for storage proofs");
-            let receipts = Receipts::verified(document).with_context(nothing)?;
-            tell("summary", &receipts.words());
+            ensure!(options.nonce.is_none(), "--nonce applies only to storage proofs");
+            let receipts = DeletionReceipts::verify(document).with_context(failed)?;
+            report("summary", &receipts.summary());
             if let Some(path) = &options.with {
                 let (proof, kind, _) = read(path)?;
                 let name = path.display();
                 ensure!(
                     kind.as_deref() == Some("storage proof"),
-                    "{name} is no storage proof, with which erasure receipts are compared"
+                    "{name} is not a storage proof; deletion receipts can be compared only with a storage proof"
                 );
-                let proof = Proof::verified(proof, None).with_context(|| format!("{name} proves nothing"))?;
-                tell("compared", &receipts.compared(&proof)?);
+                let proof =
+                    Proof::verify(proof, None).with_context(|| format!("{name} failed verification"))?;
+                report("compared", &receipts.compare(&proof)?);
             }
         }
         (Some(kind @ ("storage proof" | "erasure receipts")), version) => {
-            let version = version.map_or_else(|| "no".to_owned(), |version| version.to_string());
-            bail!("{name} is a {kind} of version {version}, which this release does not know");
+            let version = version.map_or_else(|| "unknown".to_owned(), |version| version.to_string());
+            bail!(
+                "{name} uses version {version} of the \"{kind}\" format, which this release does not support"
+            );
         }
-        _ => bail!("{name} is neither a storage proof nor a document of erasure receipts"),
+        _ => bail!("{name} is neither a storage proof nor a document of deletion receipts"),
     }
     if options.json {
-        println!("{answer:#}");
+        println!("{output:#}");
     }
     Ok(())
 }

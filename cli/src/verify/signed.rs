@@ -1,37 +1,38 @@
-//! What vendors have signed, of whichever kind it is.
+//! Signature verification that is shared by all kinds of receipts.
 
 use anyhow::{Context as _, ensure};
 use ullage_model::codec::{self, Versioned};
 use ullage_model::signature::PublicKey;
 use ullage_protocol::proof_document::is_signed;
 
-/// A receipt as documents have it, all in hexadecimal digits.
+/// A receipt as it appears in documents. The key, the signed bytes and the signature are hex-encoded.
 pub(super) struct Receipt<'a> {
-    /// The vendor that is said to have signed.
+    /// The name of the vendor that supposedly signed it.
     pub(super) vendor: &'a str,
-    /// Its key.
+    /// The vendor's public key.
     pub(super) key: &'a str,
-    /// What the signature covers.
+    /// The bytes that the signature covers.
     pub(super) signed: &'a str,
     pub(super) signature: &'a str,
 }
 
 impl Receipt<'_> {
-    /// What the vendor says in it. `kind` names such receipts; their signatures cover `context` and an encoded `T`.
+    /// Verifies the signature and decodes the signed body. The signed bytes must be `context` followed by an
+    /// encoded `T`. `kind` names the type of receipt in errors.
     ///
     /// # Errors
-    /// When the vendor has not signed that.
-    pub(super) fn opened<T: Versioned>(&self, kind: &str, context: &[u8]) -> anyhow::Result<T> {
+    /// The key or the signature is invalid, or the signed bytes are not such a receipt.
+    pub(super) fn verify_and_decode<T: Versioned>(&self, kind: &str, context: &[u8]) -> anyhow::Result<T> {
         let vendor = self.vendor;
         let key = hex::decode(self.key).ok().and_then(|key| key.try_into().ok());
-        let key = PublicKey(key.with_context(|| format!("the key of {vendor} is none"))?);
-        let wrong = || format!("a receipt of {vendor} does not bear its signature");
-        let signed = hex::decode(self.signed).with_context(wrong)?;
-        let signature = hex::decode(self.signature).with_context(wrong)?;
-        ensure!(is_signed(&key, &signed, &signature), wrong());
+        let key = PublicKey(key.with_context(|| format!("the public key of {vendor} is malformed"))?);
+        let invalid_signature = || format!("a receipt from {vendor} has an invalid signature");
+        let signed = hex::decode(self.signed).with_context(invalid_signature)?;
+        let signature = hex::decode(self.signature).with_context(invalid_signature)?;
+        ensure!(is_signed(&key, &signed, &signature), invalid_signature());
         let body = signed.strip_prefix(context);
         let body =
-            body.with_context(|| format!("{vendor} has signed something that is no {kind} receipt"))?;
-        codec::decode(body).with_context(|| format!("a receipt of {vendor} cannot be read"))
+            body.with_context(|| format!("the message that {vendor} signed is not a {kind} receipt"))?;
+        codec::decode(body).with_context(|| format!("cannot decode a receipt from {vendor}"))
     }
 }

@@ -1,6 +1,17 @@
-//! Storage proofs: what vendors have signed, held against what the document says of the object.
+//! Verifies storage proofs: checks the lists that vendors signed against the document's description of the
+//! object.
+//!
+//! The document itself is untrusted. Each vendor signs the digests of the copies that it has read, together
+//! with a commitment to the object, the nonce and the page of spans, so a changed page invalidates its
+//! receipts. The spans must cover the object exactly once, and each span needs at least one signed copy with
+//! the chunk's digest and length.
+//!
+//! Several spans may share a chunk, which then counts once and must be described identically by all of them.
+//! An inline object is stored in the metadata, so no vendor signs for it; it must be a single span within the
+//! inline size limit. The proof does not establish that the public keys belong to the vendors, or that the
+//! cluster stores these bytes under this name.
 
-use super::contents::{self, Compared};
+use super::contents::{self, FileComparison};
 use super::signed;
 use anyhow::{Context as _, bail, ensure};
 use serde::Deserialize;
@@ -11,7 +22,7 @@ use ullage_model::ids::CopyId;
 use ullage_model::limits::INLINE_BYTES_MAX;
 use ullage_model::units::stored_bytes;
 use ullage_protocol::proof::{STORAGE_CONTEXT, StorageList};
-use ullage_protocol::proof_document::{Object, Page, Proved, Span};
+use ullage_protocol::proof_document::{Object, Page, ProvenPage, Span};
 use ullage_s3_protocol::time::UnixMs;
 
 /// A storage proof as `ullage admin fat proof` writes it.
@@ -25,10 +36,10 @@ struct Document {
     object: Object,
     #[serde(default)]
     keys: BTreeMap<String, String>,
-    pages: Vec<Proved>,
+    pages: Vec<ProvenPage>,
 }
 
-/// What is the same for all spans of a chunk.
+/// The properties that all spans of a chunk must agree on.
 #[derive(PartialEq, Eq)]
 struct Chunk {
     blob_bytes: u64,
@@ -50,119 +61,133 @@ impl Chunk {
     }
 }
 
-/// What has been found so far.
+/// The results that verification has accumulated so far.
 #[derive(Default)]
-struct Found {
+struct ProofEvidence {
     /// Chunks that vendors have signed for, by blob and index.
     chunks: BTreeMap<(String, u32), Chunk>,
-    /// Their digests. Each is encrypted with a key and a number of its own, so that no two are the same.
+    /// The digests of those chunks. They must be unique, because each chunk is encrypted with a different
+    /// combination of key and nonce.
     digests: BTreeSet<String>,
-    /// The object is so small that it is kept in the metadata.
+    /// Whether the object is small enough to be stored inline in the metadata.
     is_inline: bool,
-    /// How many of the chunks each vendor has signed for, and its key.
+    /// For each vendor, the number of chunks that it has signed for and its public key.
     vendors: BTreeMap<String, (u64, String)>,
     copies: u64,
-    /// Copies that are not signed for, and why.
+    /// The number of copies without a receipt, by vendor and reason.
     unsigned: BTreeMap<String, u64>,
-    /// First and last time that a vendor signed.
+    /// The earliest and latest signing times.
     times: Option<(u64, u64)>,
 }
 
-/// A document in which everything fits.
+/// A storage proof that has passed verification.
 pub(super) struct Proof {
     document: Document,
-    found: Found,
+    evidence: ProofEvidence,
 }
 
 impl Proof {
-    /// Checks all that vendors have signed; `nonce` is the number that the proof was to be asked for with.
+    /// Verifies all signatures and the document's claims. If `nonce` is given, the proof must have been
+    /// requested with it.
     ///
     /// # Errors
-    /// With what does not fit.
-    pub(super) fn verified(document: Value, nonce: Option<&str>) -> anyhow::Result<Self> {
-        let document: Document =
-            serde_json::from_value(document).context("it is not written as a proof is")?;
+    /// Describes the first inconsistency.
+    pub(super) fn verify(document: Value, nonce: Option<&str>) -> anyhow::Result<Self> {
+        let document: Document = serde_json::from_value(document)
+            .context("the document is not in the format of a storage proof")?;
         let object = &document.object;
         if let Some(nonce) = nonce {
             let same = object.nonce.eq_ignore_ascii_case(nonce.trim());
-            ensure!(same, "it was asked for with another number, {}", object.nonce);
+            ensure!(
+                same,
+                "the proof was requested with a different nonce, {}",
+                object.nonce
+            );
         }
-        let (mut found, mut end) = (Found::default(), 0);
+        let (mut evidence, mut end) = (ProofEvidence::default(), 0);
         for proved in &document.pages {
             for span in &proved.page.spans {
                 ensure!(
                     span.offset == end && span.bytes > 0,
-                    "it says nothing of the bytes from {end} on, or says it twice"
+                    "the proof's spans have a gap or an overlap at offset {end}"
                 );
                 end = end
                     .checked_add(span.bytes)
-                    .context("it has more bytes than there can be")?;
+                    .context("the total length of the proof's spans overflows")?;
             }
-            page(object, proved, &mut found)?;
+            proof_page(object, proved, &mut evidence)?;
         }
         ensure!(
             end == object.bytes,
-            "it is about {end} bytes of an object of {}",
+            "the proof covers {end} bytes, but the object has {}",
             object.bytes
         );
-        Ok(Self { document, found })
+        Ok(Self { document, evidence })
     }
 
-    /// What it is about.
     pub(super) fn object(&self) -> &Object {
         &self.document.object
     }
 
-    /// The keys of the vendors, by their numbers.
+    /// Returns each vendor's ID and public key.
     pub(super) fn keys(&self) -> impl Iterator<Item = (u64, &str)> {
         let vendors = self.document.pages.iter().flat_map(|proved| &proved.page.vendors);
         vendors.map(|vendor| (vendor.vendor, vendor.public_key.as_str()))
     }
 
-    /// The copies that it names, each with its vendor.
+    /// Returns the copies that the proof lists, each with its vendor.
     ///
     /// # Errors
-    /// When something stands in the place of a copy that is none.
+    /// A copy ID is malformed.
     pub(super) fn copies(&self) -> anyhow::Result<BTreeSet<(u64, String)>> {
         let spans = self.document.pages.iter().flat_map(|proved| &proved.page.spans);
         let copies = spans.flat_map(|span| &span.copies).map(|copy| {
             let name = hex::decode(&copy.copy).ok().and_then(|name| name.try_into().ok());
-            let name = CopyId::from_bytes(&name.with_context(|| format!("{} names no copy", copy.copy))?);
+            let name =
+                CopyId::from_bytes(&name.with_context(|| format!("{} is not a valid copy ID", copy.copy))?);
             Ok((copy.vendor, name.to_string()))
         });
         copies.collect()
     }
 
-    /// What is proven, and what is not.
-    pub(super) fn words(&self) -> String {
-        self.found.words(&self.document.object)
+    /// Describes what is and is not proven.
+    pub(super) fn summary(&self) -> String {
+        self.evidence.summary(&self.document.object)
     }
 
-    /// Whether the file at `path` is what the vendors hold.
+    /// Compares the file at `path` with the data that the vendors store, and describes the result.
     ///
     /// # Errors
-    /// When it is not, or cannot be compared.
-    pub(super) fn compared(&self, path: &Path) -> anyhow::Result<String> {
+    /// The file differs, or cannot be compared.
+    pub(super) fn file_comparison(&self, path: &Path) -> anyhow::Result<String> {
         let spans = self.document.pages.iter().flat_map(|proved| &proved.page.spans);
-        let compared = contents::compare(path, self.document.object.bytes, spans, &self.document.keys)?;
-        Ok(compared_in_words(path, &compared, self.found.is_inline))
+        let file_comparison =
+            contents::compare(path, self.document.object.bytes, spans, &self.document.keys)?;
+        Ok(describe_comparison(
+            path,
+            &file_comparison,
+            self.evidence.is_inline,
+        ))
     }
 }
 
-/// Holds the receipts of a page against what it says of chunks.
-fn page(object: &Object, proved: &Proved, found: &mut Found) -> anyhow::Result<()> {
-    let Proved {
-        page,
+/// Verifies a page's receipts, and checks its spans against them.
+fn proof_page(object: &Object, proved: &ProvenPage, evidence: &mut ProofEvidence) -> anyhow::Result<()> {
+    let ProvenPage {
+        page: proof_page,
         receipts,
         missing,
     } = proved;
-    let nonce = page.commitment(object)?;
+    let nonce = proof_page.commitment(object)?;
     let mut signed = BTreeSet::new();
     for receipt in receipts {
-        let vendor = page.vendors.iter().find(|vendor| vendor.vendor == receipt.vendor);
+        let vendor = proof_page
+            .vendors
+            .iter()
+            .find(|vendor| vendor.vendor == receipt.vendor);
         let vendor = vendor.with_context(|| {
             format!(
-                "there is a receipt of vendor {}, and no key of it",
+                "the proof has a receipt from vendor {}, but no public key for it",
                 receipt.vendor
             )
         })?;
@@ -172,19 +197,19 @@ fn page(object: &Object, proved: &Proved, found: &mut Found) -> anyhow::Result<(
             signed: &receipt.signed,
             signature: &receipt.signature,
         };
-        let list: StorageList = receipt.opened("storage", STORAGE_CONTEXT)?;
+        let list: StorageList = receipt.verify_and_decode("storage", STORAGE_CONTEXT)?;
         ensure!(
             list.cluster.to_string() == object.cluster && list.vendor.0 == vendor.vendor,
-            "{} has signed for another cluster or as another vendor",
+            "{} signed for another cluster or as another vendor",
             vendor.name
         );
         ensure!(
             list.nonce == nonce,
-            "{} has signed for something else: the receipt is of another proof, or the document was changed",
+            "{} signed different contents: the receipt belongs to another proof, or the document was modified",
             vendor.name
         );
-        let (first, last) = found.times.unwrap_or((list.time.0, list.time.0));
-        found.times = Some((first.min(list.time.0), last.max(list.time.0)));
+        let (first, last) = evidence.times.unwrap_or((list.time.0, list.time.0));
+        evidence.times = Some((first.min(list.time.0), last.max(list.time.0)));
         for copy in list.copies {
             let digest = hex::encode(copy.digest.0);
             signed.insert((
@@ -195,72 +220,72 @@ fn page(object: &Object, proved: &Proved, found: &mut Found) -> anyhow::Result<(
             ));
         }
     }
-    let why = |vendor: u64, copy: &str| {
-        let told = missing.iter().find(|it| it.vendor == vendor && it.copy == copy);
-        told.map_or("no reason is given", |it| it.why.as_str())
+    let reason = |vendor: u64, copy: &str| {
+        let entry = missing.iter().find(|it| it.vendor == vendor && it.copy == copy);
+        entry.map_or("no reason given", |it| it.why.as_str())
     };
-    for span in &page.spans {
+    for span in &proof_page.spans {
         if span.inline {
             ensure!(
                 span.bytes == object.bytes && span.bytes <= INLINE_BYTES_MAX,
-                "it says that the bytes from {} on lie in the metadata, which keep whole objects up to {INLINE_BYTES_MAX} bytes only",
+                "the proof claims that the bytes at offset {} are stored inline, but only whole objects of up to {INLINE_BYTES_MAX} bytes can be",
                 span.offset
             );
-            found.is_inline = true;
+            evidence.is_inline = true;
             continue;
         }
-        // Two spans may lie in one chunk. Each is held against what was signed, and the chunk counts once.
+        // Two spans may share a chunk. Each is checked against the receipts, but the chunk counts only once.
         let (name, chunk) = ((span.blob.clone(), span.chunk), Chunk::of(span));
-        let known = found.chunks.get(&name);
+        let known = evidence.chunks.get(&name);
         ensure!(
             known.is_none_or(|known| *known == chunk),
-            "it says two things of the chunk in which the bytes from {} on lie",
+            "the proof has conflicting descriptions of the chunk at offset {}",
             span.offset
         );
         let is_new = known.is_none();
         ensure!(
-            !is_new || found.digests.insert(chunk.digest.clone()),
-            "the bytes from {} on are said to lie in a chunk that holds others",
+            !is_new || evidence.digests.insert(chunk.digest.clone()),
+            "the chunk at offset {} has the same digest as another chunk",
             span.offset
         );
-        let (mut holders, mut named) = (0, BTreeSet::new());
+        let (mut holders, mut seen_copies) = (0, BTreeSet::new());
         let copies = span.copies.iter();
-        for copy in copies.filter(|copy| named.insert((copy.vendor, &copy.copy))) {
-            let vendor = name_of(page, copy.vendor);
-            let wanted = (
+        for copy in copies.filter(|copy| seen_copies.insert((copy.vendor, &copy.copy))) {
+            let vendor = name_of(proof_page, copy.vendor);
+            let expected = (
                 copy.vendor,
                 copy.copy.clone(),
                 span.digest.clone(),
                 stored_bytes(span.chunk_length),
             );
-            if signed.contains(&wanted) {
+            if signed.contains(&expected) {
                 holders += 1;
                 if !is_new {
                     continue;
                 }
-                let key = page.vendors.iter().find(|it| it.vendor == copy.vendor);
+                let key = proof_page.vendors.iter().find(|it| it.vendor == copy.vendor);
                 let key = key.map(|it| it.public_key.clone()).unwrap_or_default();
-                found.vendors.entry(vendor).or_insert((0, key)).0 += 1;
+                evidence.vendors.entry(vendor).or_insert((0, key)).0 += 1;
             } else if is_new {
-                let words = format!("{vendor}: {}", why(copy.vendor, &copy.copy));
-                *found.unsigned.entry(words).or_default() += 1;
+                let label = format!("{vendor}: {}", reason(copy.vendor, &copy.copy));
+                *evidence.unsigned.entry(label).or_default() += 1;
             }
         }
         if holders == 0 {
             let reasons: Vec<&str> = span
                 .copies
                 .iter()
-                .map(|copy| why(copy.vendor, &copy.copy))
+                .map(|copy| reason(copy.vendor, &copy.copy))
                 .collect();
             bail!(
-                "no vendor has signed for the bytes from {} on ({})",
+                "no vendor has signed for the bytes at offset {} ({})",
                 span.offset,
                 reasons.join("; ")
             );
         }
         if is_new {
-            found.copies += holders;
-            found.chunks.insert(name, chunk);
+            evidence.copies += holders;
+            evidence.chunks.insert(name, chunk);
         }
     }
     Ok(())
@@ -271,8 +296,8 @@ fn name_of(page: &Page, vendor: u64) -> String {
     found.map_or_else(|| format!("vendor {vendor}"), |it| it.name.clone())
 }
 
-impl Found {
-    fn words(&self, object: &Object) -> String {
+impl ProofEvidence {
+    fn summary(&self, object: &Object) -> String {
         let Object {
             bucket,
             key,
@@ -283,7 +308,7 @@ impl Found {
             nonce,
         } = object;
         let key = crate::escape::line(key);
-        let mut words =
+        let mut summary =
             format!("{bucket}/{key}, version {version}, etag {etag}, {bytes} bytes, in cluster {cluster}\n");
         if let Some((first, last)) = self.times {
             let (first, last) = (UnixMs(first).iso8601(), UnixMs(last).iso8601());
@@ -292,57 +317,59 @@ impl Found {
             } else {
                 format!("between {first} and {last}")
             };
-            words.push_str(&format!(
-                "Proven: {} had just read, byte for byte, {} of {}, {when} by their clocks, and after the number {nonce} \
-                 was chosen.\n",
+            summary.push_str(&format!(
+                "Proven: {} read every byte of {} of {} {when} (by their own clocks), after the nonce {nonce} was chosen.\n",
                 count(self.vendors.len() as u64, "vendor"),
                 count(self.copies, "copy"),
                 count(self.chunks.len() as u64, "chunk"),
             ));
             for (name, (chunks, key)) in &self.vendors {
-                words.push_str(&format!(
+                summary.push_str(&format!(
                     "  {name} signed for {chunks} of them with the key {key}\n"
                 ));
             }
         }
-        for (why, copies) in &self.unsigned {
-            words.push_str(&format!("Not signed for: {} ({why})\n", count(*copies, "copy")));
+        for (reason, copies) in &self.unsigned {
+            summary.push_str(&format!("No receipt: {} ({reason})\n", count(*copies, "copy")));
         }
         if self.is_inline {
-            words.push_str(
-                "Not proven: what is so small that the cluster keeps it in its metadata. No vendor has it.\n",
+            summary.push_str(
+                "Not proven: the object is small enough to be stored inline in the cluster's metadata, so no vendor has a copy.\n",
             );
         }
         if object.bytes == 0 {
-            words.push_str("The object has no bytes: there is nothing to prove.\n");
+            summary.push_str("The object is empty, so there is nothing to prove.\n");
         }
-        words.push_str(
-            "Taken on trust: that these are the vendors' keys, and that the cluster calls these bytes by this name.",
+        summary.push_str(
+            "Not verified: that these keys belong to the vendors, and that the cluster stores these bytes under this name.",
         );
-        words
+        summary
     }
 }
 
-pub(super) fn count(number: u64, what: &str) -> String {
-    match (number, what) {
-        (1, _) => format!("1 {what}"),
+pub(super) fn count(number: u64, noun: &str) -> String {
+    match (number, noun) {
+        (1, _) => format!("1 {noun}"),
         (_, "copy") => format!("{number} copies"),
-        _ => format!("{number} {what}s"),
+        _ => format!("{number} {noun}s"),
     }
 }
 
-fn compared_in_words(path: &Path, compared: &Compared, is_inline: bool) -> String {
-    let (path, Compared { same, unknown }) = (path.display(), compared);
-    let whose = if is_inline {
+fn describe_comparison(path: &Path, comparison: &FileComparison, is_inline: bool) -> String {
+    let (path, FileComparison { matched, unchecked }) = (path.display(), comparison);
+    let source = if is_inline {
         "the document describes"
     } else {
-        "the vendors hold"
+        "the vendors store"
     };
-    if *unknown == 0 {
-        return format!("{path} is what {whose}: {same} bytes, encrypted as the object was, are the same.");
+    if *unchecked == 0 {
+        return format!(
+            "{path} matches the data that {source}: after encryption with the object's key, all {matched} bytes are the same."
+        );
     }
     format!(
-        "{same} bytes of {path} are what {whose}: encrypted as the object was, they are the same.\n\
-         Not compared: {unknown} bytes of it. They lie in chunks that hold bytes of other objects, too."
+        "{matched} bytes of {path} match the data that {source}: after encryption with the object's \
+         key, they are the same.\nNot compared: {unchecked} bytes, which are stored in chunks that also \
+         contain data of other objects."
     )
 }

@@ -1,6 +1,7 @@
-//! Storage proofs and erasure receipts made by hand, right and wrong, with files that are the object and files that are not.
+//! Tests with hand-built storage proofs and deletion receipts, both valid and tampered with, and with files
+//! that do and do not match the object.
 
-use super::erasure::Receipts;
+use super::deletion::DeletionReceipts;
 use super::storage::Proof;
 use anyhow::Context as _;
 use ed25519_dalek::{Signer as _, SigningKey};
@@ -10,11 +11,11 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::codec;
 use ullage_model::ids::{BlobId, ChunkId, ClusterId, CopyId, Digest, LeaseId, SessionId, VendorId};
 use ullage_model::limits::{FRAME_BYTES, INLINE_BYTES_MAX};
-use ullage_protocol::agent::{ERASED_CONTEXT, ErasedList};
-use ullage_protocol::frames::{BlobKey, frame_name};
-use ullage_protocol::proof::{ReadCopy, STORAGE_CONTEXT, StorageList};
+use ullage_protocol::agent::{DELETION_CONTEXT, DeletedCopies};
+use ullage_protocol::frames::{BlobKey, frame_position};
+use ullage_protocol::proof::{ProvenCopy, STORAGE_CONTEXT, StorageList};
 use ullage_protocol::proof_document::{
-    Copy, Object, Page, Proved, Receipt, Span, Vendor, digits, key_digest,
+    Copy, Object, Page, ProvenPage, Receipt, Span, Vendor, digest_to_hex, key_digest,
 };
 
 const BLOB: BlobId = BlobId {
@@ -24,7 +25,7 @@ const BLOB: BlobId = BlobId {
 const DATA_KEY: [u8; 32] = [9; 32];
 const CLUSTER: ClusterId = ClusterId(1 << 90);
 const NONCE: [u8; 32] = [3; 32];
-/// Two chunks, the second one of a frame and a bit.
+/// The object has two chunks. The second is slightly longer than one frame.
 const CHUNK: u64 = 2 * FRAME_BYTES;
 const BYTES: u64 = CHUNK + FRAME_BYTES + 7;
 
@@ -58,7 +59,7 @@ fn object() -> Object {
     }
 }
 
-/// A chunk as vendors have it.
+/// Returns a chunk encrypted as vendors store it.
 fn stored(chunk: u32) -> anyhow::Result<Vec<u8>> {
     let key = BlobKey::new(BLOB, &DATA_KEY);
     let all = plaintext();
@@ -69,7 +70,7 @@ fn stored(chunk: u32) -> anyhow::Result<Vec<u8>> {
         .chunks(usize::try_from(FRAME_BYTES)?);
     for (frame, number) in frames.zip(0..) {
         let mut frame = frame.to_vec();
-        let tag = key.seal(frame_name(chunk, number, CHUNK, BYTES), &mut frame)?;
+        let tag = key.seal(frame_position(chunk, number, CHUNK, BYTES), &mut frame)?;
         stored.extend(frame);
         stored.extend(tag);
     }
@@ -89,7 +90,7 @@ fn span(chunk: u32) -> anyhow::Result<Span> {
         chunk,
         chunk_offset: 0,
         chunk_length: length,
-        digest: digits(&Digest::of(&stored(chunk)?)),
+        digest: digest_to_hex(&Digest::of(&stored(chunk)?)),
         inline: false,
         copies: [1, 2]
             .map(|vendor| Copy {
@@ -112,11 +113,11 @@ fn page() -> anyhow::Result<Page> {
     })
 }
 
-/// What `vendor` signs for this page, changed before.
+/// Returns the receipt of `vendor` for the page. `change` modifies the list before it is signed.
 fn receipt(vendor: u64, change: impl FnOnce(&mut StorageList)) -> anyhow::Result<Receipt> {
-    let read = |chunk| -> anyhow::Result<ReadCopy> {
+    let read = |chunk| -> anyhow::Result<ProvenCopy> {
         let stored = stored(chunk)?;
-        Ok(ReadCopy {
+        Ok(ProvenCopy {
             copy: copy(chunk, vendor),
             digest: Digest::of(&stored),
             stored_bytes: stored.len() as u64,
@@ -139,7 +140,7 @@ fn receipt(vendor: u64, change: impl FnOnce(&mut StorageList)) -> anyhow::Result
 }
 
 fn document(receipts: Vec<Receipt>) -> anyhow::Result<Value> {
-    let proved = Proved {
+    let proved = ProvenPage {
         page: page()?,
         receipts,
         missing: Vec::new(),
@@ -150,112 +151,122 @@ fn document(receipts: Vec<Receipt>) -> anyhow::Result<Value> {
     }))
 }
 
-fn good() -> anyhow::Result<Value> {
+fn valid_proof() -> anyhow::Result<Value> {
     document(vec![receipt(1, |_| ())?, receipt(2, |_| ())?])
 }
 
-fn refusal(document: Value, nonce: Option<&str>) -> String {
-    let refused = Proof::verified(document, nonce).err();
-    refused.map_or_else(|| "it holds".to_owned(), |error| format!("{error:#}"))
+fn verification_error(document: Value, nonce: Option<&str>) -> String {
+    let refused = Proof::verify(document, nonce).err();
+    refused.map_or_else(
+        || "verification succeeded".to_owned(),
+        |error| format!("{error:#}"),
+    )
 }
 
 #[test]
-fn a_proof_holds_and_no_changed_document_does() -> anyhow::Result<()> {
-    let words = Proof::verified(good()?, Some(&hex::encode(NONCE)))?.words();
-    let proven = "2 vendors had just read, byte for byte, 4 copies of 2 chunks";
-    assert!(words.contains(proven), "{words}");
-    let another = "has signed for something else";
+fn accepts_valid_proof_and_rejects_tampered_documents() -> anyhow::Result<()> {
+    let summary = Proof::verify(valid_proof()?, Some(&hex::encode(NONCE)))?.summary();
+    let proven = "2 vendors read every byte of 4 copies of 2 chunks";
+    assert!(summary.contains(proven), "{summary}");
+    let wrong_contents = "signed different contents";
     let page = "/pages/0/page";
     let changes: [(&str, Value, &str); 14] = [
-        ("/object/bucket", json!("attic"), another),
-        ("/object/key", json!("water"), another),
-        ("/object/etag", json!("f"), another),
-        ("/object/nonce", json!("00".repeat(32)), another),
+        ("/object/bucket", json!("attic"), wrong_contents),
+        ("/object/key", json!("water"), wrong_contents),
+        ("/object/etag", json!("f"), wrong_contents),
+        ("/object/nonce", json!("00".repeat(32)), wrong_contents),
         ("/object/cluster", json!("0"), "another cluster"),
-        ("/object/bytes", json!(BYTES + 1), another),
-        (&format!("{page}/spans/0/digest"), json!("00".repeat(32)), another),
+        ("/object/bytes", json!(BYTES + 1), wrong_contents),
         (
-            &format!("{page}/spans/0/bytes"),
-            json!(1),
-            "says nothing of the bytes",
+            &format!("{page}/spans/0/digest"),
+            json!("00".repeat(32)),
+            wrong_contents,
         ),
-        (&format!("{page}/spans/1/copies"), json!([]), another),
+        (&format!("{page}/spans/0/bytes"), json!(1), "a gap or an overlap"),
+        (&format!("{page}/spans/1/copies"), json!([]), wrong_contents),
         (
             &format!("{page}/vendors/0/public_key"),
             json!("00".repeat(32)),
             "signature",
         ),
-        (&format!("{page}/vendors/0/vendor"), json!(3), "no key of it"),
+        (
+            &format!("{page}/vendors/0/vendor"),
+            json!(3),
+            "no public key for it",
+        ),
         (
             "/pages/0/receipts/0/signature",
             json!("00".repeat(64)),
             "signature",
         ),
         ("/pages/0/receipts", json!([]), "no vendor has signed"),
-        ("/pages", json!([{}]), "not written as a proof"),
+        ("/pages", json!([{}]), "not in the format of a storage proof"),
     ];
-    for (at, value, why) in changes {
-        let mut changed = good()?;
+    for (at, value, expected) in changes {
+        let mut changed = valid_proof()?;
         *changed.pointer_mut(at).context("a field")? = value;
-        let refused = refusal(changed, None);
-        assert!(refused.contains(why), "{at}: {refused}");
+        let error = verification_error(changed, None);
+        assert!(error.contains(expected), "{at}: {error}");
     }
-    let refused = refusal(good()?, Some(&"11".repeat(32)));
-    assert!(refused.contains("another number"), "{refused}");
+    let error = verification_error(valid_proof()?, Some(&"11".repeat(32)));
+    assert!(error.contains("different nonce"), "{error}");
     Ok(())
 }
 
-/// What a vendor signs that is not true, and what is said of it.
-type Lie = (fn(&mut StorageList), &'static str);
-/// What somebody changes in a document, and what is said of it.
+/// A change that makes a vendor's signed list false, and the expected error.
+type FalseClaim = (fn(&mut StorageList), &'static str);
+/// A change that tampers with a span in the document, and the expected error.
 type Forgery = (fn(&mut Span, String), &'static str);
 
 #[test]
-fn old_and_foreign_receipts_prove_nothing() -> anyhow::Result<()> {
-    let lies: [Lie; 3] = [
-        (|list| list.nonce = [0; 32], "has signed for something else"),
+fn rejects_stale_and_foreign_receipts() -> anyhow::Result<()> {
+    let false_claims: [FalseClaim; 3] = [
+        (|list| list.nonce = [0; 32], "signed different contents"),
         (|list| list.cluster = ClusterId(2), "another cluster"),
         (|list| list.vendor = VendorId(2), "another vendor"),
     ];
-    for (lie, why) in lies {
-        let refused = refusal(document(vec![receipt(1, lie)?, receipt(2, |_| ())?])?, None);
-        assert!(refused.contains(why), "{refused}");
+    for (false_claim, expected) in false_claims {
+        let error = verification_error(
+            document(vec![receipt(1, false_claim)?, receipt(2, |_| ())?])?,
+            None,
+        );
+        assert!(error.contains(expected), "{error}");
     }
-    // Another's receipt under one's own name.
+    // One vendor presents another vendor's receipt as its own.
     let theirs = Receipt {
         vendor: 1,
         ..receipt(2, |_| ())?
     };
-    let refused = refusal(document(vec![theirs])?, None);
-    assert!(refused.contains("does not bear its signature"), "{refused}");
-    // Something else that a vendor signs every day.
+    let error = verification_error(document(vec![theirs])?, None);
+    assert!(error.contains("has an invalid signature"), "{error}");
+    // A valid signature on another kind of message that vendors routinely sign.
     let signed = [b"ullage erased v1\0".as_slice(), b"x"].concat();
     let other = Receipt {
         vendor: 1,
         signature: hex::encode(signer(1).sign(&signed).to_bytes()),
         signed: hex::encode(signed),
     };
-    let refused = refusal(document(vec![other])?, None);
-    assert!(refused.contains("no storage receipt"), "{refused}");
+    let error = verification_error(document(vec![other])?, None);
+    assert!(error.contains("not a storage receipt"), "{error}");
     Ok(())
 }
 
 #[test]
-fn a_vendor_that_has_other_bytes_does_not_count_and_is_named() -> anyhow::Result<()> {
+fn copy_with_wrong_digest_is_not_counted_and_its_vendor_is_named() -> anyhow::Result<()> {
     let wrong = |list: &mut StorageList| list.copies[1].digest = Digest([0; 32]);
     let one = document(vec![receipt(1, wrong)?, receipt(2, |_| ())?])?;
-    let words = Proof::verified(one, None)?.words();
-    assert!(words.contains("3 copies of 2 chunks"), "{words}");
-    assert!(words.contains("Not signed for: 1 copy (v1: "), "{words}");
+    let summary = Proof::verify(one, None)?.summary();
+    assert!(summary.contains("3 copies of 2 chunks"), "{summary}");
+    assert!(summary.contains("No receipt: 1 copy (v1: "), "{summary}");
     let both = document(vec![receipt(1, wrong)?, receipt(2, wrong)?])?;
-    let refused = refusal(both, None);
-    let why = format!("no vendor has signed for the bytes from {CHUNK} on");
-    assert!(refused.contains(&why), "{refused}");
+    let error = verification_error(both, None);
+    let expected = format!("no vendor has signed for the bytes at offset {CHUNK} (");
+    assert!(error.contains(&expected), "{error}");
     Ok(())
 }
 
-/// A proof of these spans, for which both vendors have signed: that they have read the object's first chunk.
-fn of_first_chunk(spans: Vec<Span>) -> anyhow::Result<Value> {
+/// Returns a proof of `spans` in which both vendors have signed only for the object's first chunk.
+fn first_chunk_proof(spans: Vec<Span>) -> anyhow::Result<Value> {
     let bytes = spans.iter().map(|span| span.bytes).sum();
     let (object, page) = (Object { bytes, ..object() }, Page { spans, ..page()? });
     let nonce = page.commitment(&object)?;
@@ -266,7 +277,7 @@ fn of_first_chunk(spans: Vec<Span>) -> anyhow::Result<Value> {
         })
     };
     let receipts = vec![sign(1)?, sign(2)?];
-    let proved = Proved {
+    let proved = ProvenPage {
         page,
         receipts,
         missing: Vec::new(),
@@ -275,91 +286,100 @@ fn of_first_chunk(spans: Vec<Span>) -> anyhow::Result<Value> {
 }
 
 #[test]
-fn no_bytes_hide_behind_a_chunk_that_vendors_have_signed_for() -> anyhow::Result<()> {
+fn signed_chunk_cannot_vouch_for_other_bytes() -> anyhow::Result<()> {
     let first = span(0)?;
     let second = Span {
         offset: CHUNK,
         ..first.clone()
     };
-    // The same bytes twice are an object, too.
-    let twice = Proof::verified(of_first_chunk(vec![first.clone(), second.clone()])?, None)?.words();
+    // An object may legitimately contain the same chunk twice.
+    let twice = Proof::verify(first_chunk_proof(vec![first.clone(), second.clone()])?, None)?.summary();
     assert!(twice.contains("2 copies of 1 chunk,"), "{twice}");
-    let other = digits(&Digest::of(b"any file"));
+    let other = digest_to_hex(&Digest::of(b"any file"));
     let forged: [Forgery; 5] = [
-        (|span, other| span.digest = other, "says two things"),
-        (|span, _| span.chunk_length -= 1, "says two things"),
+        (|span, other| span.digest = other, "conflicting descriptions"),
+        (|span, _| span.chunk_length -= 1, "conflicting descriptions"),
         (|span, _| span.copies.clear(), "no vendor has signed"),
-        (|span, _| span.chunk = 1, "in a chunk that holds others"),
-        (|span, _| span.inline = true, "lie in the metadata"),
+        (|span, _| span.chunk = 1, "same digest as another chunk"),
+        (|span, _| span.inline = true, "stored inline"),
     ];
-    for (forge, why) in forged {
+    for (forge, expected) in forged {
         let mut span = second.clone();
         forge(&mut span, other.clone());
-        let refused = refusal(of_first_chunk(vec![first.clone(), span])?, None);
-        assert!(refused.contains(why), "{why}: {refused}");
+        let error = verification_error(first_chunk_proof(vec![first.clone(), span])?, None);
+        assert!(error.contains(expected), "{expected}: {error}");
     }
     let all_inline = Span {
         inline: true,
         bytes: INLINE_BYTES_MAX + 1,
         ..first
     };
-    let refused = refusal(of_first_chunk(vec![all_inline])?, None);
-    assert!(refused.contains("lie in the metadata"), "{refused}");
+    let error = verification_error(first_chunk_proof(vec![all_inline])?, None);
+    assert!(error.contains("stored inline"), "{error}");
     Ok(())
 }
 
 #[test]
-fn a_file_is_the_object_or_it_is_told_where_it_differs() -> anyhow::Result<()> {
+fn file_comparison_reports_a_match_or_the_offset_that_differs() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let saved = |name: &str, bytes: &[u8]| -> anyhow::Result<PathBuf> {
         let path = directory.path().join(name);
         std::fs::write(&path, bytes)?;
         Ok(path)
     };
-    let proof = Proof::verified(good()?, None)?;
+    let proof = Proof::verify(valid_proof()?, None)?;
     let right = saved("right", &plaintext())?;
-    let words = proof.compared(&right)?;
-    assert!(words.contains(&format!("{BYTES} bytes")), "{words}");
+    let summary = proof.file_comparison(&right)?;
+    assert!(summary.contains(&format!("{BYTES} bytes")), "{summary}");
 
     let mut changed = plaintext();
     changed[usize::try_from(CHUNK)? + 5] ^= 1;
     let cut = &plaintext()[1..];
-    for (name, bytes, why) in [
+    for (name, bytes, expected) in [
+        ("changed", changed.as_slice(), format!("at offset {CHUNK} differ")),
         (
-            "changed",
-            changed.as_slice(),
-            format!("from {CHUNK} on are others"),
+            "cut",
+            cut,
+            format!("has {} bytes, but the object has {BYTES}", BYTES - 1),
         ),
-        ("cut", cut, format!("has {} bytes, the object {BYTES}", BYTES - 1)),
     ] {
-        let error = proof.compared(&saved(name, bytes)?).err().context("it differs")?;
-        assert!(format!("{error:#}").contains(&why), "{error:#}");
+        let error = proof
+            .file_comparison(&saved(name, bytes)?)
+            .err()
+            .context("the file must not match")?;
+        assert!(format!("{error:#}").contains(&expected), "{error:#}");
     }
 
     let key = format!("/keys/{}", hex::encode(BLOB.to_bytes()));
-    let mut another = good()?;
+    let mut another = valid_proof()?;
     *another.pointer_mut(&key).context("a key")? = json!("00".repeat(32));
-    let mut without = good()?;
+    let mut without = valid_proof()?;
     without["keys"] = json!({});
-    for (document, why) in [(another, "key was changed"), (without, "without the data key")] {
-        let error = Proof::verified(document, None)?.compared(&right).err();
-        let error = format!("{:#}", error.context("there is no such key")?);
-        assert!(error.contains(why), "{error}");
+    for (document, expected) in [
+        (another, "does not match its signed digest"),
+        (without, "without the data key"),
+    ] {
+        let error = Proof::verify(document, None)?.file_comparison(&right).err();
+        let error = format!(
+            "{:#}",
+            error.context("the comparison must fail without the right key")?
+        );
+        assert!(error.contains(expected), "{error}");
     }
     Ok(())
 }
 
-/// What vendors have signed after the object was taken back: these copies of each.
-fn receipts(erased: &[(u64, Vec<CopyId>)]) -> Value {
+/// Returns a document in which each vendor has signed the deletion of the given copies after a checkout.
+fn receipts(deleted: &[(u64, Vec<CopyId>)]) -> Value {
     let (mut vendors, mut receipts) = (Vec::new(), Vec::new());
-    for (vendor, copies) in erased {
+    for (vendor, copies) in deleted {
         let key = signer(*vendor);
-        let list = ErasedList {
+        let list = DeletedCopies {
             cluster: CLUSTER,
             vendor: VendorId(*vendor),
             copies: copies.clone(),
         };
-        let signed = [ERASED_CONTEXT, &codec::encode(&list)].concat();
+        let signed = [DELETION_CONTEXT, &codec::encode(&list)].concat();
         let names: Vec<String> = copies.iter().map(ToString::to_string).collect();
         vendors.push(json!({
             "vendor": vendor, "name": format!("v{vendor}"), "copies": copies.len(), "signed": copies.len(), "waiting": 0,
@@ -377,19 +397,19 @@ fn receipts(erased: &[(u64, Vec<CopyId>)]) -> Value {
 }
 
 #[test]
-fn receipts_are_for_the_copies_that_a_proof_named_before() -> anyhow::Result<()> {
-    let proof = Proof::verified(good()?, None)?;
-    let compared = |document: &Value| Receipts::verified(document.clone())?.compared(&proof);
+fn compares_deletion_receipts_with_an_earlier_proof() -> anyhow::Result<()> {
+    let proof = Proof::verify(valid_proof()?, None)?;
+    let compared = |document: &Value| DeletionReceipts::verify(document.clone())?.compare(&proof);
     let both = |vendor| (vendor, vec![copy(0, vendor), copy(1, vendor)]);
     let all = receipts(&[both(1), both(2)]);
-    let words = compared(&all)?;
-    assert!(words.contains("names 4 copies, and 4 of them"), "{words}");
-    // One has moved from vendor 2 to vendor 3 since.
+    let summary = compared(&all)?;
+    assert!(summary.contains("lists 4 copies, and 4 of them"), "{summary}");
+    // One copy has moved from vendor 2 to vendor 3 since the proof.
     let moved = receipts(&[both(1), (2, vec![copy(0, 2)]), (3, vec![copy(1, 3)])]);
-    let words = compared(&moved)?;
+    let summary = compared(&moved)?;
     assert!(
-        words.contains("3 of them") && words.contains("For 1 there is no receipt"),
-        "{words}"
+        summary.contains("3 of them") && summary.contains("no receipt for 1 of them"),
+        "{summary}"
     );
 
     let others = receipts(&[(1, vec![copy(7, 1)])]);
@@ -403,13 +423,13 @@ fn receipts_are_for_the_copies_that_a_proof_named_before() -> anyhow::Result<()>
         other_key["vendors"][vendor]["signed"] = json!(0);
         other_key["vendors"][vendor]["public_key"] = json!("00".repeat(32));
     }
-    for (document, why) in [
+    for (document, expected) in [
         (others, "other copies"),
         (elsewhere, "another cluster"),
-        (other_key, "another key"),
+        (other_key, "different key"),
     ] {
-        let error = compared(&document).err().context(why)?;
-        assert!(format!("{error:#}").contains(why), "{error:#}");
+        let error = compared(&document).err().context(expected)?;
+        assert!(format!("{error:#}").contains(expected), "{error:#}");
     }
     Ok(())
 }

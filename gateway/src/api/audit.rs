@@ -1,38 +1,38 @@
-//! The audit log: a line for each change that somebody asked for, with what became of it.
+//! The audit log: one line for each requested change, with its outcome.
 
 use std::future::Future;
 
-/// Target of the audit log's lines: logged also where nothing else of this level is.
+/// The `tracing` target of audit records. It is enabled even where other messages of the same level are not.
 pub const AUDIT: &str = "ullage_audit";
 
-/// What became of what was made as asked.
+/// The outcome of a change that succeeded.
 const DONE: &str = "done";
-/// What became of what nobody waited for: it may have been done.
+/// The outcome of a change whose request was dropped before it completed. The change may have been applied.
 const UNKNOWN: &str = "unknown";
 
-/// A line that is written when the outcome is known; at the latest when it is dropped, so that no change goes without
-/// its line though its client went.
+/// An audit record that is written when the outcome is known, or at the latest when it is dropped. This
+/// ensures that a change is logged even if its client disconnects.
 #[derive(Debug)]
 pub(crate) struct AuditLine<W: FnOnce(&str)> {
-    /// Gone when it is written.
+    /// `None` once the record has been written.
     write: Option<W>,
 }
 
 impl<W: FnOnce(&str)> AuditLine<W> {
-    /// `write` writes it, given the outcome.
+    /// `write` receives the outcome and writes the record.
     pub(crate) fn new(write: W) -> Self {
         Self { write: Some(write) }
     }
 
-    /// Makes the change, and writes the line: `done`, or the `code` of the error.
+    /// Runs the change and writes the record, with `done` or the error's `code` as the outcome.
     pub(crate) async fn during<T, E>(
         mut self,
         change: impl Future<Output = Result<T, E>>,
         code: impl Fn(&E) -> &'static str,
     ) -> Result<T, E> {
-        let done = change.await;
-        self.write(done.as_ref().err().map_or(DONE, code));
-        done
+        let result = change.await;
+        self.write(result.as_ref().err().map_or(DONE, code));
+        result
     }
 
     fn write(&mut self, outcome: &str) {
@@ -55,7 +55,7 @@ mod tests {
     use std::cell::RefCell;
 
     #[test]
-    fn a_line_is_written_once_whatever_becomes_of_the_change() {
+    fn record_is_written_exactly_once_for_every_outcome() {
         let lines = RefCell::new(Vec::new());
         let line = || AuditLine::new(|outcome: &str| lines.borrow_mut().push(outcome.to_owned()));
         let code = |error: &&'static str| *error;

@@ -1,6 +1,7 @@
-//! What both APIs have in common: who answers the requests of a listener, and what of the gateway they use.
+//! Shared by the APIs: the trait for serving a listener's requests, and the parts of the gateway that they
+//! use.
 
-use super::io::answer_body::AnswerBody;
+use super::io::response_body::ResponseBody;
 use super::oidc::Issuers;
 use super::select_slots::SelectSlots;
 use crate::config::GatewayConfig;
@@ -22,11 +23,12 @@ use std::time::Duration;
 use ullage_s3_protocol::{Endpoint, SigningKeys};
 use zeroize::Zeroizing;
 
-/// How the name of the console's cookie begins.
+/// The prefix of the name of the console's session cookie.
 pub(crate) const SESSION_COOKIE: &str = "ullage-session";
 
-/// For S3's requests: browsers send the console's cookie to every port of its host. SignatureDoesNotMatch repeats the headers
-/// that are said to be signed, and would show it to any page in a bucket.
+/// Removes the console's cookie from an S3 request. Browsers send it to every port of the host. A
+/// SignatureDoesNotMatch error echoes the headers that the request claims to have signed, which would reveal
+/// the cookie to any page stored in a bucket.
 pub(crate) fn drop_session_cookie(headers: &mut HeaderMap) {
     let mut lines = headers.get_all(header::COOKIE).iter();
     if lines.any(|line| memchr::memmem::find(line.as_bytes(), SESSION_COOKIE.as_bytes()).is_some()) {
@@ -34,22 +36,20 @@ pub(crate) fn drop_session_cookie(headers: &mut HeaderMap) {
     }
 }
 
-/// Whoever answers the requests of a listener.
+/// Serves the requests of a listener.
 pub(crate) trait Api: Send + Sync + 'static {
-    /// Answers one request that came from `peer`. Dropped when the client is gone.
-    fn answer(
+    /// Handles one request from `peer`. The future is dropped if the client disconnects.
+    fn respond(
         self: Arc<Self>,
         request: Request<Incoming>,
         peer: Peer,
-    ) -> impl Future<Output = Response<AnswerBody>> + Send;
+    ) -> impl Future<Output = Response<ResponseBody>> + Send;
 }
 
-/// The key pair that may do everything.
+/// The root key pair, which has all permissions.
 #[derive(Clone, PartialEq, Eq)]
 pub struct RootKeys {
-    /// Access key.
     pub access_key: String,
-    /// Secret key.
     pub secret_key: Zeroizing<String>,
 }
 
@@ -98,7 +98,7 @@ impl From<RootKeys> for CurrentRootKeys {
     }
 }
 
-/// Whether the gateway can serve: set by whoever composes the process.
+/// Whether the gateway can serve requests. Set by the code that assembles the process.
 #[derive(Clone, Debug, Default)]
 pub struct Readiness(Arc<AtomicU8>);
 
@@ -107,45 +107,46 @@ impl Readiness {
     const YES: u8 = 1;
     const LEAVING: u8 = 2;
 
-    /// Says that it can, or cannot any more.
+    /// Marks the gateway as ready or not ready.
     pub fn set(&self, ready: bool) {
         let state = if ready { Self::YES } else { Self::NO };
         self.0.store(state, Ordering::Release);
     }
 
-    /// Says that it still can, if it can, but will not for long: who chooses among gateways should take another.
+    /// Marks a ready gateway as about to shut down. It still serves requests, but load balancers should
+    /// choose another gateway.
     pub fn leave(&self) {
-        // If it cannot, that stays.
+        // A gateway that is not ready stays that way.
         let _ = self
             .0
             .compare_exchange(Self::YES, Self::LEAVING, Ordering::AcqRel, Ordering::Acquire);
     }
 
-    /// Whether it can.
+    /// Returns whether the gateway can serve requests.
     #[must_use]
     pub fn get(&self) -> bool {
         self.0.load(Ordering::Acquire) != Self::NO
     }
 
-    /// Whether it can, and will be able to.
+    /// Returns whether the gateway can serve requests and is not about to shut down.
     #[must_use]
-    pub fn stays(&self) -> bool {
+    pub fn is_ready_and_not_leaving(&self) -> bool {
         self.0.load(Ordering::Acquire) == Self::YES
     }
 }
 
-/// The data path, as soon as there is one: a gateway listens before the metadata service has answered it.
+/// Holds the data path once it exists. A gateway starts listening before the metadata service has responded
+/// to it.
 #[derive(Clone, Debug, Default)]
 pub struct StoreSlot(Arc<OnceLock<Arc<Store>>>);
 
 impl StoreSlot {
-    /// Puts it there; only the first one counts.
+    /// Stores the data path. Only the first call has an effect.
     pub fn fill(&self, store: Arc<Store>) {
-        // A second one would be a mistake of whoever composes the process, and changes nothing.
+        // A second call would be a bug in the code that assembles the process, and is ignored.
         let _ = self.0.set(store);
     }
 
-    /// The data path, if it is there.
     #[must_use]
     pub fn get(&self) -> Option<&Arc<Store>> {
         self.0.get()
@@ -160,43 +161,48 @@ impl From<Arc<Store>> for StoreSlot {
     }
 }
 
-/// Where S3 is served.
+/// The scheme and address on which S3 is served.
 #[derive(Debug)]
-pub(crate) struct S3Place {
+pub(crate) struct S3Address {
     /// `http` or `https`.
     pub(crate) scheme: &'static str,
-    /// The address as it is listened at.
+    /// The listen address.
     pub(crate) address: Option<SocketAddr>,
 }
 
-impl S3Place {
-    /// Its URL for somebody who reached the admin listener as `host`, which may have a port. Where S3 is served at every
-    /// address of the machine, `host` is one of them.
+impl S3Address {
+    /// Returns the S3 URL for a client that reached the admin listener as `host`, which may include a port.
+    /// If S3 listens on all addresses of the machine, the URL uses that host.
     pub(crate) fn url(&self, host: &str) -> Option<String> {
         let address = self.address?;
         if !address.ip().is_unspecified() {
             return Some(format!("{}://{address}", self.scheme));
         }
-        let reached: Authority = host.parse().ok()?;
-        Some(format!("{}://{}:{}", self.scheme, reached.host(), address.port()))
+        let authority: Authority = host.parse().ok()?;
+        Some(format!(
+            "{}://{}:{}",
+            self.scheme,
+            authority.host(),
+            address.port()
+        ))
     }
 }
 
-/// What both APIs use.
+/// The state that the APIs share.
 #[derive(Debug)]
 pub(crate) struct ApiContext {
-    pub(crate) s3: S3Place,
+    pub(crate) s3: S3Address,
     pub(crate) config: GatewayConfig,
     pub(crate) endpoint: Endpoint,
-    /// The hosts that are websites of buckets.
+    /// The host names of bucket websites.
     pub(crate) websites: Endpoint,
     pub(crate) reports: Arc<Reports>,
     pub(crate) root: CurrentRootKeys,
     pub(crate) signing_keys: SigningKeys,
-    /// Whose ID tokens STS takes.
+    /// The OpenID Connect issuers whose ID tokens STS accepts.
     pub(crate) issuers: Issuers,
-    pub(crate) answer_patience: Duration,
-    /// Memory for listings.
+    pub(crate) keep_alive_interval: Duration,
+    /// Memory budget for listings.
     pub(crate) listings: Budget,
     pub(crate) selects: SelectSlots,
     pub(crate) store: StoreSlot,
@@ -206,28 +212,28 @@ pub(crate) struct ApiContext {
 }
 
 impl ApiContext {
-    /// The data path, if S3 is served now.
+    /// Returns the data path if the gateway is currently serving S3.
     pub(crate) fn serving(&self) -> Option<&Arc<Store>> {
         self.store.get().filter(|_| self.ready.get())
     }
 
-    /// The data path, if there is one, whether S3 is served or not.
+    /// Returns the data path if it exists, whether or not the gateway is serving S3.
     pub(crate) fn store(&self) -> Option<&Arc<Store>> {
         self.store.get()
     }
 
-    /// Whether requests can be expected to succeed, now and in the next seconds.
+    /// Returns whether requests can be expected to succeed, now and for the next few seconds.
     pub(crate) fn is_ready(&self) -> bool {
-        self.ready.stays() && self.serving().is_some_and(|store| store.is_ready())
+        self.ready.is_ready_and_not_leaving() && self.serving().is_some_and(|store| store.is_ready())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::S3Place;
+    use super::S3Address;
 
     #[test]
-    fn s3_is_named_so_that_the_caller_can_reach_it() {
+    fn s3_url_uses_an_address_that_the_caller_can_reach() {
         for (address, host, expected) in [
             ("10.0.0.7:9000", "gw-1:9001", Some("https://10.0.0.7:9000")),
             ("[::]:9000", "gw-1:9001", Some("https://gw-1:9000")),
@@ -240,11 +246,11 @@ mod tests {
             ("0.0.0.0:80", "127.0.0.1:9001", Some("https://127.0.0.1:80")),
             ("[::]:9000", "a b", None),
         ] {
-            let place = S3Place {
+            let s3_address = S3Address {
                 scheme: "https",
                 address: address.parse().ok(),
             };
-            assert_eq!(place.url(host).as_deref(), expected, "{address} {host}");
+            assert_eq!(s3_address.url(host).as_deref(), expected, "{address} {host}");
         }
     }
 }

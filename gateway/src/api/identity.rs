@@ -1,4 +1,4 @@
-//! Who holds the credentials that a request names.
+//! Resolves the credentials in a request to the identity that owns them.
 
 use super::context::{ApiContext, RootKeys};
 use crate::data::settings::{Parent, User};
@@ -11,17 +11,15 @@ use ullage_model::rejection::Rejection;
 use ullage_s3_protocol::owners::ROOT_NAME;
 use ullage_s3_protocol::{Credential, ErrorCode, Result, S3Error};
 
-/// Whoever holds an access key.
+/// The owner of an access key.
 #[derive(Debug)]
 pub(crate) enum Identity<'a> {
     /// The holder of the gateway's root keys.
     Root(&'a RootKeys),
-    /// A user.
     User(Arc<User>),
 }
 
 impl Identity<'_> {
-    /// The secret that belongs to the access key.
     pub(crate) fn secret(&self) -> &str {
         match self {
             Self::Root(keys) => &keys.secret_key,
@@ -29,7 +27,7 @@ impl Identity<'_> {
         }
     }
 
-    /// Name for people.
+    /// The display name.
     pub(crate) fn name(&self) -> &str {
         match self {
             Self::Root(_) => ROOT_NAME,
@@ -48,10 +46,11 @@ impl Identity<'_> {
     }
 }
 
-/// Who holds the access key of a credential, lasting or with its session token.
+/// Returns the owner of a credential, which is either a long-term key or a temporary key with its session
+/// token.
 ///
 /// # Errors
-/// InvalidAccessKeyId when nobody does, or not any more; InvalidToken; ExpiredToken.
+/// InvalidAccessKeyId if the key is unknown or is no longer valid; InvalidToken; ExpiredToken.
 pub(crate) async fn identify_signer<'a>(
     shared: &'a ApiContext,
     store: &Store,
@@ -71,18 +70,18 @@ pub(crate) async fn identify_signer<'a>(
         && parent.user == ROOT_USER
         && *parent != Parent::new(ROOT_USER, &root.access_key, &root.secret_key)
     {
-        return Err(unknown(Rejection::NoSuchAccessKey.into(), access_key));
+        return Err(lookup_error(Rejection::NoSuchAccessKey.into(), access_key));
     }
-    let found = store.directory().token_holder(access_key, token).await;
+    let found = store.settings_cache().token_holder(access_key, token).await;
     found
         .map(Identity::User)
-        .map_err(|error| unknown(error, access_key))
+        .map_err(|error| lookup_error(error, access_key))
 }
 
-/// Who holds a lasting access key.
+/// Returns the owner of a long-term access key.
 ///
 /// # Errors
-/// InvalidAccessKeyId when nobody does.
+/// InvalidAccessKeyId if the key is unknown.
 pub(crate) async fn identify<'a>(
     shared: &'a ApiContext,
     store: &Store,
@@ -95,19 +94,20 @@ pub(crate) async fn identify<'a>(
     let found = store.user(access_key).await;
     found
         .map(Identity::User)
-        .map_err(|error| unknown(error, access_key))
+        .map_err(|error| lookup_error(error, access_key))
 }
 
-/// A caller whose signature has held, as it is now. A request that began in time may outlast its session token.
+/// Reloads the current state of an authenticated caller. Token expiry is not checked again, so a request that
+/// started in time may outlast its session token.
 ///
 /// # Errors
-/// InvalidAccessKeyId when its key, its user or its role is gone.
-pub(crate) async fn user_now(store: &Store, user: &User) -> Result<Arc<User>> {
-    let found = store.directory().user_now(user).await;
-    found.map_err(|error| unknown(error, &user.access_key))
+/// InvalidAccessKeyId if the caller's key, user or role has been deleted.
+pub(crate) async fn reload_user(store: &Store, user: &User) -> Result<Arc<User>> {
+    let found = store.settings_cache().reload_user(user).await;
+    found.map_err(|error| lookup_error(error, &user.access_key))
 }
 
-fn unknown(error: Error, access_key: &str) -> S3Error {
+fn lookup_error(error: Error, access_key: &str) -> S3Error {
     match error {
         Error::Rejected(Rejection::NoSuchAccessKey) => {
             S3Error::from(ErrorCode::InvalidAccessKeyId).with("AWSAccessKeyId", access_key)

@@ -1,19 +1,20 @@
-//! Bounds of the listeners: connections, heads, waits. Bounds of S3's documents are in [`ullage_s3_protocol::limits`],
-//! those of the data path in [`crate::limits`].
+//! Limits of the listeners: connections, request heads and timeouts. Limits on S3 documents are in
+//! [`ullage_s3_protocol::limits`], and those of the data path are in [`crate::limits`].
 
 use std::time::Duration;
 use ullage_s3_protocol::limits::COMPLETE_BODY_MAX;
 
-/// Buckets of a listing that are looked up at once, to see whether their policies let a caller list them.
-pub const BUCKETS_JUDGED_AT_ONCE: usize = 16;
-/// How long a document in a body may send nothing.
-pub const DOCUMENT_IDLE: Duration = Duration::from_secs(20);
-/// Memory of one listener for documents in bodies while they are read and understood, in bytes.
+/// How many buckets of a listing are looked up concurrently to check whether their policies let the caller
+/// list them.
+pub const CONCURRENT_BUCKET_CHECKS: usize = 16;
+/// How long a client may stall while it sends a document.
+pub const DOCUMENT_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Memory per listener for request documents while they are read and parsed, in bytes.
 pub const DOCUMENT_MEMORY: u64 = 64 * 1024 * 1024;
-/// The same for those whom nobody knows, and for forms, whose fields say who they are: they must not take what the
-/// others need.
+/// A separate budget for unauthenticated clients, and for forms, whose credentials are in the body. They must
+/// not be able to starve authenticated clients.
 pub const ANONYMOUS_MEMORY: u64 = 16 * 1024 * 1024;
-/// Memory for listings while they are made and taken by their clients, in bytes.
+/// Memory for listings while they are built and sent to clients, in bytes.
 pub const LISTING_MEMORY: u64 = 128 * 1024 * 1024;
 /// Selects that any one account may run at once. Each takes a thread, and up to 48 MiB at the limits of `s3/select/src/limits.rs`.
 pub const SELECT_SLOTS: usize = 8;
@@ -25,33 +26,36 @@ pub const SELECT_RESERVE_SLOTS: usize = 4;
 pub const SELECT_RESERVE_PAGE_MEMORY: u64 = 64 * 1024 * 1024;
 /// An account may use a reserve until it holds, in total, the reserve divided by this number.
 pub const SELECT_RESERVE_SHARES: usize = 2;
-/// Bytes of a listed object's elements at most, with the longest key percent-encoded; and of a bucket's.
+/// Maximum size in bytes of the XML for one listed object (with the longest key, percent-encoded), and for
+/// one listed bucket.
 pub const LISTED_BYTES: (u64, u64) = (4 * 1024, 256);
-/// How long an answer may take until its head is sent, and whitespace each time this has passed again, where S3 does so
-/// (`api/io/late.rs`): clients give up after a minute, some after ten seconds.
-pub const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
-/// Bytes left of a refused request's body that are read before the answer, so that the connection can be
-/// used again.
+/// How long a slow operation may run before its response headers are sent, and the interval between
+/// whitespace after that, for the operations where S3 does this (`api/io/late.rs`). Clients time out after a
+/// minute, and some after ten seconds.
+pub const RESPONSE_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
+/// If at most this many bytes of a rejected request's body remain, they are read before the response is sent,
+/// so that the connection can be reused.
 pub const DRAIN_BYTES_BEFORE: u64 = 64 * 1024;
-/// Bytes left of a refused request's body that are read after the answer, so that a client which sends first
-/// and reads later sees the answer and not a reset; then the connection is closed.
+/// Maximum number of bytes of a rejected request's body that are read after the response, before the
+/// connection is closed. This lets a client that sends everything before it reads see the response instead of
+/// a connection reset.
 pub const DRAIN_BYTES_AFTER: u64 = 16 * 1024 * 1024;
-/// How long the answer is held back for that.
+/// How long the response may be delayed while the body is drained.
 pub const DRAIN_WAIT_BEFORE: Duration = Duration::from_millis(250);
-/// How long reading after the answer may take.
+/// How long the body is drained after the response.
 pub const DRAIN_WAIT_AFTER: Duration = Duration::from_secs(5);
-/// Bytes of a document of the admin API.
+/// Maximum size of an admin API request body.
 pub const ADMIN_BODY_BYTES_MAX: usize = 64 * 1024;
-/// Objects of one DeleteObjects in flight at the metadata service.
+/// Maximum number of objects of one DeleteObjects request that are in flight at the metadata service.
 pub const DELETES_IN_FLIGHT: usize = 64;
-/// Chunks of one object that the admin API shows at most (32 TiB of default chunks are 8 million; a page of
-/// JSON must end somewhere).
+/// Maximum number of chunks of one object that the admin API returns. A JSON response needs a limit: 32 TiB
+/// is 8 million chunks of the default size.
 pub const FAT_CHUNKS_SHOWN_MAX: usize = 100_000;
-/// Buckets in one page of the admin API.
+/// Buckets per page in the admin API.
 pub const ADMIN_PAGE_BUCKETS: usize = 1000;
-/// Copies in one page of the admin API.
+/// Copies per page in the admin API.
 pub const ADMIN_PAGE_COPIES: usize = 1000;
-/// Most objects on one page of a user's FAT, and rows that one query for it scans.
+/// Maximum number of objects on one page of a user's FAT, and of rows that one query for it scans.
 pub const ADMIN_PAGE_OBJECTS: usize = 1000;
 /// A request for a user's own objects scans at least this many rows, and fewer than twice as many, unless its page is full.
 pub const ADMIN_SCAN_ROWS: usize = 10_000;

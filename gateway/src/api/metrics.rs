@@ -1,4 +1,5 @@
-//! What the listeners count. Handles of each operation are looked up once, so that no request waits for the registry's lock. The data path's own figures are in [`crate::metrics`].
+//! Metrics of the listeners. The handles for each operation are cached, so that requests do not wait for the
+//! registry's lock. The data path's metrics are in [`crate::metrics`].
 
 use http::StatusCode;
 use prometheus::core::Collector as _;
@@ -11,37 +12,37 @@ use std::time::Duration;
 use ullage_s3_protocol::S3Error;
 use ullage_s3_protocol::refusal::Refusal;
 
-/// Upper bounds of the buckets of request durations, in seconds.
+/// Upper bounds of the histogram buckets for request durations, in seconds.
 const SECONDS: [f64; 16] = [
     0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 20.0, 60.0,
 ];
-/// Further ones of what takes as long as its client does.
+/// Additional buckets for durations that depend on the client's speed.
 const LONG_SECONDS: [f64; 2] = [300.0, 1800.0];
-/// Label of requests whose operation could not be told.
+/// The label for requests whose operation could not be determined.
 const UNKNOWN: &str = "Unknown";
-/// Statuses that have a handle of their own; others are looked up.
+/// Statuses whose counters are cached. The others are looked up on each request.
 const STATUSES: [u16; 16] = [
     200, 204, 206, 304, 400, 403, 404, 405, 409, 411, 412, 416, 500, 501, 503, 507,
 ];
 
-/// Figures of one gateway's listeners.
+/// The metrics of one gateway's listeners.
 #[derive(Debug)]
 pub struct ServerMetrics {
     requests: IntCounterVec,
     durations: HistogramVec,
-    /// Time from a GET's head until the last byte of the object that it asks for is on its way.
+    /// Time from receiving the headers of a GET until the last byte of the object is sent.
     pub(crate) last_byte: Histogram,
-    operations: HashMap<&'static str, OnceLock<OfOperation>>,
-    unknown: OnceLock<OfOperation>,
-    /// Body bytes that S3's clients sent, as they came off the wire.
+    operations: HashMap<&'static str, OnceLock<OperationMetrics>>,
+    unknown: OnceLock<OperationMetrics>,
+    /// Body bytes received from S3 clients, before decoding.
     pub(crate) received: IntCounter,
-    /// Body bytes that the admin API's clients sent.
+    /// Body bytes received from admin API clients.
     pub(crate) admin_received: IntCounter,
     /// Body bytes sent to clients.
     pub(crate) sent: IntCounter,
-    /// S3 requests being answered.
+    /// S3 requests in progress.
     pub(crate) in_flight: IntGauge,
-    /// S3 requests whose client went away before the answer was whole.
+    /// S3 requests whose client disconnected before the response was complete.
     pub(crate) cancelled: IntCounter,
     refusals: IntCounterVec,
     /// Open connections to the S3 listener.
@@ -51,18 +52,18 @@ pub struct ServerMetrics {
 }
 
 #[derive(Debug)]
-struct OfOperation {
+struct OperationMetrics {
     name: &'static str,
     seconds: Histogram,
     statuses: [OnceLock<IntCounter>; STATUSES.len()],
 }
 
 impl ServerMetrics {
-    /// Registers the figures of listeners that keep `connections_max` connections open each, at most. `operations` has
-    /// the names of all operations that requests can be counted under.
+    /// Registers the metrics. `connections_max` is the connection limit of each listener, and `operations`
+    /// lists all values of the `operation` label.
     ///
     /// # Errors
-    /// When `registry` has figures of these names already.
+    /// Fails if `registry` already has metrics with these names.
     pub fn new(
         registry: &Registry,
         connections_max: usize,
@@ -83,14 +84,14 @@ impl ServerMetrics {
             requests: IntCounterVec::new(
                 Opts::new(
                     "ullage_gateway_requests_total",
-                    "S3 requests answered, by operation and HTTP status",
+                    "S3 requests served, by operation and HTTP status",
                 ),
                 &["operation", "status"],
             )?,
             durations: HistogramVec::new(
                 HistogramOpts::new(
                     "ullage_gateway_request_duration_seconds",
-                    "Time from a request's head to its answer's head",
+                    "Time from receiving the request headers to sending the response headers",
                 )
                 .buckets(SECONDS.to_vec()),
                 &["operation"],
@@ -98,7 +99,7 @@ impl ServerMetrics {
             last_byte: Histogram::with_opts(
                 HistogramOpts::new(
                     "ullage_gateway_get_last_byte_seconds",
-                    "Time from the head of a GET of an object to the last byte of its answer",
+                    "Time from receiving the headers of an object GET to sending the last byte of the response",
                 )
                 .buckets([&SECONDS[..], &LONG_SECONDS].concat()),
             )?,
@@ -108,17 +109,17 @@ impl ServerMetrics {
             admin_received: received.with_label_values(&["admin"]),
             sent: IntCounter::new(
                 "ullage_gateway_http_sent_bytes_total",
-                "Bytes of answer bodies sent by the S3 listener",
+                "Bytes of response bodies sent by the S3 listener",
             )?,
-            in_flight: IntGauge::new("ullage_gateway_requests_in_flight", "S3 requests being answered")?,
+            in_flight: IntGauge::new("ullage_gateway_requests_in_flight", "S3 requests in progress")?,
             cancelled: IntCounter::new(
                 "ullage_gateway_requests_cancelled_total",
-                "S3 requests whose client went away before the answer was whole",
+                "S3 requests whose client disconnected before the response was complete",
             )?,
             refusals: IntCounterVec::new(
                 Opts::new(
                     "ullage_gateway_refusals_total",
-                    "S3 requests refused for what is not wrong with their content, by reason",
+                    "S3 requests rejected for reasons other than their content, such as authentication, quotas or overload, by reason",
                 ),
                 &["reason"],
             )?,
@@ -128,19 +129,19 @@ impl ServerMetrics {
         for refusal in Refusal::ALL {
             metrics.refusals.with_label_values(&[refusal.label()]);
         }
-        let connections_most = prometheus::IntGaugeVec::new(
+        let connection_limits = prometheus::IntGaugeVec::new(
             Opts::new(
                 "ullage_gateway_connections_max",
-                "Connections that a listener keeps open at most",
+                "Maximum number of open connections, by listener",
             ),
             &["listener"],
         )?;
         for listener in ["s3", "admin"] {
-            connections_most
+            connection_limits
                 .with_label_values(&[listener])
                 .set(i64::try_from(connections_max).unwrap_or(i64::MAX));
         }
-        registry.register(Box::new(connections_most))?;
+        registry.register(Box::new(connection_limits))?;
         registry.register(Box::new(metrics.cancelled.clone()))?;
         registry.register(Box::new(metrics.refusals.clone()))?;
         registry.register(Box::new(connections))?;
@@ -153,34 +154,41 @@ impl ServerMetrics {
         Ok(metrics)
     }
 
-    /// Counts a request whose answer begins now.
-    pub(crate) fn answered(&self, operation: Option<&'static str>, status: StatusCode, took: Duration) {
-        let of = match operation.map(|name| (name, self.operations.get(name))) {
-            Some((name, Some(cell))) => cell.get_or_init(|| self.of(name)),
-            _ => self.unknown.get_or_init(|| self.of(UNKNOWN)),
+    /// Records a request whose response is about to be sent.
+    pub(crate) fn record_response(
+        &self,
+        operation: Option<&'static str>,
+        status: StatusCode,
+        duration: Duration,
+    ) {
+        let handles = match operation.map(|name| (name, self.operations.get(name))) {
+            Some((name, Some(cell))) => cell.get_or_init(|| self.operation_metrics(name)),
+            _ => self.unknown.get_or_init(|| self.operation_metrics(UNKNOWN)),
         };
-        of.seconds.observe(took.as_secs_f64());
-        let counter = |status: &str| self.requests.with_label_values(&[of.name, status]);
+        handles.seconds.observe(duration.as_secs_f64());
+        let counter = |status: &str| self.requests.with_label_values(&[handles.name, status]);
         match STATUSES.iter().position(|known| *known == status.as_u16()) {
-            Some(index) => of.statuses[index].get_or_init(|| counter(status.as_str())).inc(),
+            Some(index) => handles.statuses[index]
+                .get_or_init(|| counter(status.as_str()))
+                .inc(),
             None => counter(status.as_str()).inc(),
         }
     }
 
-    /// Counts a request that is not done because of `error`, if that is one of the reasons that are counted.
-    pub(crate) fn refused(&self, error: &S3Error) {
+    /// Counts a request that failed with `error`, if its cause is one of the tracked rejection reasons.
+    pub(crate) fn record_rejection(&self, error: &S3Error) {
         if let Some(refusal) = error.refusal() {
             self.refusals.with_label_values(&[refusal.label()]).inc();
         }
     }
 
-    /// How many requests were answered with a status, as its three digits, for which `counts` holds.
-    pub(crate) fn requests_with(&self, counts: impl Fn(&str) -> bool) -> u64 {
+    /// Returns the number of requests whose three-digit response status satisfies `matches_status`.
+    pub(crate) fn requests_with(&self, matches_status: impl Fn(&str) -> bool) -> u64 {
         let mut sum = 0;
         for family in self.requests.collect() {
             for metric in family.get_metric() {
                 if let [operation, status] = metric.get_label()
-                    && counts(status.value())
+                    && matches_status(status.value())
                 {
                     sum += self
                         .requests
@@ -192,8 +200,8 @@ impl ServerMetrics {
         sum
     }
 
-    fn of(&self, name: &'static str) -> OfOperation {
-        OfOperation {
+    fn operation_metrics(&self, name: &'static str) -> OperationMetrics {
+        OperationMetrics {
             name,
             seconds: self.durations.with_label_values(&[name]),
             statuses: std::array::from_fn(|_| OnceLock::new()),
@@ -201,23 +209,22 @@ impl ServerMetrics {
     }
 }
 
-/// Counts something as cancelled when it is dropped before its end.
+/// Counts a request as cancelled if it is dropped before [`CancellationGuard::disarm`] is called.
 #[derive(Debug)]
-pub(crate) struct Unfinished(Option<IntCounter>);
+pub(crate) struct CancellationGuard(Option<IntCounter>);
 
-impl Unfinished {
-    /// Something that begins now.
+impl CancellationGuard {
     pub(crate) fn new(cancelled: &IntCounter) -> Self {
         Self(Some(cancelled.clone()))
     }
 
-    /// It has ended, well or not, and not because its client went away.
-    pub(crate) fn ended(&mut self) {
+    /// Marks the request as finished, successfully or not, rather than abandoned by its client.
+    pub(crate) fn disarm(&mut self) {
         self.0 = None;
     }
 }
 
-impl Drop for Unfinished {
+impl Drop for CancellationGuard {
     fn drop(&mut self) {
         if let Some(cancelled) = self.0.take() {
             cancelled.inc();
@@ -231,12 +238,12 @@ mod tests {
     use crate::api::s3::pipeline::operation_names;
 
     #[test]
-    fn each_operation_has_one_place_among_the_cached_handles() {
+    fn each_operation_has_one_cached_handle_and_is_counted_by_status() {
         let metrics = ServerMetrics::new(&Registry::new(), 1, &operation_names()).unwrap();
         assert_eq!(metrics.operations.len(), operation_names().len());
-        metrics.answered(Some("GetObject"), StatusCode::OK, Duration::from_millis(1));
-        metrics.answered(Some("GetObject"), StatusCode::IM_A_TEAPOT, Duration::ZERO);
-        metrics.answered(None, StatusCode::BAD_REQUEST, Duration::ZERO);
+        metrics.record_response(Some("GetObject"), StatusCode::OK, Duration::from_millis(1));
+        metrics.record_response(Some("GetObject"), StatusCode::IM_A_TEAPOT, Duration::ZERO);
+        metrics.record_response(None, StatusCode::BAD_REQUEST, Duration::ZERO);
         let count = |operation, status| metrics.requests.with_label_values(&[operation, status]).get();
         assert_eq!(
             (

@@ -1,5 +1,6 @@
-//! The three APIs: S3, IAM with STS, and the admin API. They share authentication (`identity`) and bodies (`io`). The admin API uses
-//! the other two, and the S3 listener passes requests on to IAM; nothing depends the other way.
+//! The three APIs: S3, IAM with STS, and the admin API. They share authentication (`identity`) and body
+//! handling (`io`). The admin API uses the other two, and the S3 listener forwards requests to IAM. There are
+//! no dependencies in the other direction.
 
 pub mod admin;
 pub mod audit;

@@ -1,4 +1,5 @@
-//! Reservations as callers see them, by S3 or by the admin API: what is asked for, and the provisional FAT that it comes to.
+//! Reservations as they are presented to callers of the S3 and admin APIs: the requested amount, and the
+//! resulting provisional FAT.
 
 use crate::data::store::{Reserve, Store};
 use crate::error::Error;
@@ -7,57 +8,54 @@ use ullage_model::cluster_time::ClusterTime;
 use ullage_model::fat::reservation::ReservationState;
 use ullage_model::ids::{ReservationId, UserId, VendorId};
 use ullage_model::rejection::ReservationProblem;
-use ullage_model::units::{parse_bytes, parse_time};
+use ullage_model::units::{parse_bytes, parse_duration};
 use ullage_s3_protocol::time::UnixMs;
 
-/// Header by which a write names the reservation that its room is taken from.
+/// The header with which a write names the reservation that it takes its space from.
 pub(crate) const RESERVATION_HEADER: &str = "x-ullage-reservation";
-/// Cluster time may fall behind so much before the end is shown by it.
-const PAUSES_SHOWN_MS: u64 = 60_000;
-/// How a reservation's name begins.
+/// How far cluster time may fall behind the wall clock before the displayed end time is computed from cluster
+/// time.
+const CLUSTER_TIME_LAG_MAX_MS: u64 = 60_000;
 const PREFIX: &str = "reservation-";
 
 /// A reservation and its provisional FAT.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Reservation {
-    /// Its name.
+    /// The reservation's name.
     pub(crate) reservation: String,
-    /// Number of the user whose it is.
+    /// The ID of the user that owns the reservation.
     pub(crate) user: u64,
-    /// `active`, `short` of room, `used up`, `expired` or `returned`.
+    /// `active`, `short` (of space), `used up`, `expired` or `returned`.
     pub(crate) state: &'static str,
-    /// Storage class.
     pub(crate) class: String,
-    /// Plaintext bytes asked for.
+    /// The requested size, in plaintext bytes.
     pub(crate) bytes: u64,
-    /// Stored under it.
+    /// Bytes stored under the reservation.
     pub(crate) used: u64,
-    /// That can be stored yet.
+    /// Bytes that can still be stored.
     pub(crate) left: u64,
-    /// For which no vendor has room now.
+    /// Bytes for which no vendor currently has space.
     pub(crate) short: u64,
-    /// Greatest price of a vendor.
+    /// The highest vendor price that is accepted.
     pub(crate) max_price: Option<u64>,
-    /// When it was made.
     pub(crate) created: String,
-    /// When it ends, or ended.
+    /// When the reservation ends or ended.
     pub(crate) until: String,
-    /// Who keeps how much.
-    pub(crate) vendors: Vec<Kept>,
+    /// The space that each vendor has reserved.
+    pub(crate) vendors: Vec<VendorReservation>,
 }
 
-/// What one vendor keeps.
+/// One vendor's share of a reservation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Kept {
-    /// Its number.
+pub(crate) struct VendorReservation {
+    /// The vendor's ID.
     pub(crate) vendor: u64,
-    /// Its name.
     pub(crate) name: String,
-    /// Devices on which it keeps it.
+    /// The class of the devices on which the space is reserved.
     pub(crate) device_class: String,
-    /// Kept for the user, in bytes of room.
+    /// Bytes of disk space reserved for the user.
     pub(crate) reserved: u64,
-    /// Of it, in the hands of gateways that store for him.
+    /// The part of `reserved` that is leased to gateways for the user's writes.
     pub(crate) leased: u64,
 }
 
@@ -68,7 +66,7 @@ impl Reservation {
         names: &BTreeMap<VendorId, String>,
     ) -> Self {
         let row = state.row;
-        let word = match row.ended {
+        let state_name = match row.ended {
             Some(at) if at < row.until => "returned",
             Some(_) => "expired",
             None if state.short_bytes > 0 => "short",
@@ -77,33 +75,34 @@ impl Reservation {
         };
         let until = match row.ended {
             Some(at) => now.0.saturating_sub(cluster_now.since(at)),
-            // Cluster time passes as wall time does, but for pauses: it may last longer than was said.
+            // Cluster time advances like wall-clock time except during pauses, so the reservation may last
+            // longer than announced.
             None => {
                 let by_cluster = now.0.saturating_add(row.until.since(cluster_now));
-                match by_cluster > row.ends.0.saturating_add(PAUSES_SHOWN_MS) {
+                match by_cluster > row.ends.0.saturating_add(CLUSTER_TIME_LAG_MAX_MS) {
                     true => by_cluster,
                     false => row.ends.0,
                 }
             }
         };
-        let mut vendors: BTreeMap<VendorId, Kept> = BTreeMap::new();
-        let leased = state.leased.iter().map(|room| (room, room.bytes));
-        let reserved = row.rooms.iter().map(|room| (room, 0));
-        for (room, leased) in reserved.chain(leased) {
-            let kept = vendors.entry(room.vendor).or_insert_with(|| Kept {
-                vendor: room.vendor.0,
-                name: names.get(&room.vendor).cloned().unwrap_or_default(),
-                device_class: room.device_class.clone(),
+        let mut vendors: BTreeMap<VendorId, VendorReservation> = BTreeMap::new();
+        let leased = state.leased.iter().map(|space| (space, space.bytes));
+        let reserved = row.rooms.iter().map(|space| (space, 0));
+        for (space, leased) in reserved.chain(leased) {
+            let share = vendors.entry(space.vendor).or_insert_with(|| VendorReservation {
+                vendor: space.vendor.0,
+                name: names.get(&space.vendor).cloned().unwrap_or_default(),
+                device_class: space.device_class.clone(),
                 reserved: 0,
                 leased: 0,
             });
-            kept.reserved = kept.reserved.saturating_add(room.bytes);
-            kept.leased = kept.leased.saturating_add(leased);
+            share.reserved = share.reserved.saturating_add(space.bytes);
+            share.leased = share.leased.saturating_add(leased);
         }
         Self {
             reservation: row.reservation.to_string(),
             user: row.owner.0,
-            state: word,
+            state: state_name,
             class: row.class,
             bytes: row.bytes,
             used: state.used_bytes,
@@ -117,24 +116,25 @@ impl Reservation {
     }
 }
 
-/// The reservations of `owner`, or all.
+/// Returns the reservations of `owner`, or all reservations.
 ///
 /// # Errors
-/// When the metadata service does not answer.
+/// Fails if the metadata service does not respond.
 pub(crate) async fn list(store: &Store, owner: Option<UserId>) -> Result<Vec<Reservation>, Error> {
-    shown(store, owner, None).await
+    load(store, owner, None).await
 }
 
-/// One reservation, which must be `user`'s unless that is the root user.
+/// Returns one reservation, which must belong to `user` unless that is the root user.
 ///
 /// # Errors
-/// Refused when it is not; or that the metadata service does not answer.
+/// Fails if the reservation is unknown or belongs to another user, or if the metadata service does not
+/// respond.
 pub(crate) async fn show(
     store: &Store,
     user: UserId,
     reservation: ReservationId,
 ) -> Result<Reservation, Error> {
-    let found = shown(store, None, Some(reservation)).await?.pop();
+    let found = load(store, None, Some(reservation)).await?.pop();
     match found {
         None => Err(ReservationProblem::Unknown.of(reservation).into()),
         Some(found) if found.user != user.0 && user != UserId::default() => {
@@ -144,17 +144,18 @@ pub(crate) async fn show(
     }
 }
 
-/// Has room kept, and answers the provisional FAT.
+/// Reserves space and returns the provisional FAT.
 ///
 /// # Errors
-/// `NoRoom` when there is not so much; refusals; or that the metadata service does not answer.
+/// `NoRoom` if there is not enough space. Also fails if the metadata service rejects the request or does not
+/// respond.
 pub(crate) async fn make(store: &Store, reserve: Reserve) -> Result<Reservation, Error> {
     let owner = reserve.owner;
-    let made = store.reserve(reserve).await?;
-    show(store, owner, made).await
+    let id = store.reserve(reserve).await?;
+    show(store, owner, id).await
 }
 
-async fn shown(
+async fn load(
     store: &Store,
     owner: Option<UserId>,
     only: Option<ReservationId>,
@@ -163,13 +164,13 @@ async fn shown(
     let vendors = store.vendors().await?.into_iter();
     let names = vendors.map(|(row, _)| (row.vendor, row.name)).collect();
     let now = UnixMs(store.wall().0);
-    let shown = states
+    let load = states
         .into_iter()
         .map(|state| Reservation::new(state, (cluster_now, now), &names));
-    Ok(shown.collect())
+    Ok(load.collect())
 }
 
-/// Reads a reservation's name, as it is shown or its number alone.
+/// Parses a reservation's name, either as it is displayed or as a bare number.
 pub(crate) fn parse_name(text: &str) -> Option<ReservationId> {
     let text = text.trim();
     let number = text.strip_prefix(PREFIX).unwrap_or(text);
@@ -177,21 +178,15 @@ pub(crate) fn parse_name(text: &str) -> Option<ReservationId> {
     number.parse().ok().filter(|_| is_number).map(ReservationId)
 }
 
-/// Reads an amount as people write it: `100GiB`.
-///
-/// # Errors
-/// What it should have been.
+/// Parses a human-readable size such as `100GiB`. The error describes the expected format.
 pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
     parse_bytes(text)
 }
 
-/// Reads how long something is to last: `7d`, `12h`. In ms.
-///
-/// # Errors
-/// What it should have been.
-pub(crate) fn parse_life(text: &str) -> Result<u64, String> {
-    let life = parse_time(text)?;
-    Ok(u64::try_from(life.as_millis()).unwrap_or(u64::MAX))
+/// Parses a duration such as `7d` or `12h` into milliseconds. The error describes the expected format.
+pub(crate) fn parse_ttl(text: &str) -> Result<u64, String> {
+    let ttl = parse_duration(text)?;
+    Ok(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]
@@ -200,10 +195,10 @@ mod tests {
     use ullage_model::ids::ReservationId;
 
     #[test]
-    fn names_are_read_as_they_are_shown() {
+    fn parses_reservation_names_and_bare_numbers() {
         assert_eq!(parse_name("reservation-12"), Some(ReservationId(12)));
         assert_eq!(parse_name(" 12 "), Some(ReservationId(12)));
-        for wrong in [
+        for invalid in [
             "",
             "reservation-",
             "-1",
@@ -211,7 +206,7 @@ mod tests {
             "reservation-1x",
             "99999999999999999999999",
         ] {
-            assert_eq!(parse_name(wrong), None, "{wrong}");
+            assert_eq!(parse_name(invalid), None, "{invalid}");
         }
     }
 }

@@ -1,9 +1,10 @@
 //! Shares a gateway's capacity for S3 Select between accounts.
 //!
-//! A select may run for 45 minutes and cannot be paused, so a fair queue alone would let one account keep all others out. Any
-//! account may therefore fill the [`SELECT_SLOTS`] general slots, and a small reserve on top of them is open only to accounts
-//! that run few selects. A slot that becomes free goes to the waiting account that runs the fewest, and within an account to the
-//! request that has waited longest. The memory for Parquet pages has a reserve of the same kind.
+//! A select may run for 45 minutes and cannot be paused, so a fair queue alone would let one account starve
+//! all others. Any account may therefore fill the [`SELECT_SLOTS`] general slots, and a small additional
+//! reserve is open only to accounts that run few selects. A freed slot is given to the waiting account that
+//! runs the fewest selects, and within an account to the request that has waited longest. The memory for
+//! Parquet pages has a similar reserve.
 
 use crate::api::limits::{
     SELECT_PAGE_MEMORY, SELECT_RESERVE_PAGE_MEMORY, SELECT_RESERVE_SHARES, SELECT_RESERVE_SLOTS, SELECT_SLOTS,
@@ -37,7 +38,7 @@ pub(crate) struct Slot {
 struct State {
     next_id: u64,
     waiting: BTreeMap<u64, (Tenant, oneshot::Sender<()>)>,
-    /// With the bytes of page memory that each holds.
+    /// The tenant of each running select, and the bytes of page memory that it holds.
     running: BTreeMap<u64, (Tenant, u64)>,
 }
 
@@ -45,7 +46,8 @@ impl SelectSlots {
     /// Waits for a slot.
     ///
     /// # Errors
-    /// `SlowDown` after [`ADMISSION_WAIT`], or at once if the tenant already has [`ADMISSION_QUEUE`] requests waiting.
+    /// `SlowDown` after [`ADMISSION_WAIT`], or immediately if the tenant already has [`ADMISSION_QUEUE`]
+    /// requests waiting.
     pub(crate) async fn admit(&self, tenant: Tenant) -> Result<Slot, Error> {
         let (slot, started) = self.enqueue(tenant).ok_or(Error::SlowDown(BUSY))?;
         match tokio::time::timeout(ADMISSION_WAIT, started).await {
@@ -103,7 +105,7 @@ impl Drop for Slot {
 }
 
 impl State {
-    /// One item for each running select of `tenant`.
+    /// Returns the page memory of each running select of `tenant`, in bytes.
     fn page_bytes_of(&self, tenant: Tenant) -> impl Iterator<Item = u64> {
         let own = self.running.values().filter(move |(owner, _)| *owner == tenant);
         own.map(|(_, held)| *held)
@@ -153,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_free_slot_goes_to_the_account_that_runs_the_fewest() {
+    fn freed_slot_is_given_to_account_with_fewest_running_selects() {
         let slots = SelectSlots::default();
         let mut busy: Vec<Slot> = std::iter::from_fn(|| start(&slots, BUSY_TENANT)).collect();
         let other: Vec<Slot> = std::iter::from_fn(|| start(&slots, OTHER_TENANT)).collect();

@@ -1,4 +1,5 @@
-//! Vendor agents as the gateway needs them: a trait, implemented in process and over the network elsewhere.
+//! The trait through which the gateway calls vendor agents. It has an in-process and a network
+//! implementation.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -6,59 +7,63 @@ use futures::stream::BoxStream;
 use std::fmt;
 use std::time::Duration;
 use ullage_model::ids::VendorId;
-use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRefusal, HopReport, ReadRequest};
+use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection, HopReport, ReadRequest};
 use ullage_protocol::metad::VendorInfo;
 use ullage_protocol::proof::{ProveReply, ProveRequest};
 
-/// The bytes of a chunk on their way out. An error in it means that the sender stopped.
-pub type ChunkStream = BoxStream<'static, Result<ChunkPart, ChunkRefusal>>;
-/// Reports of the hops of one chunk; ends when no further report will come.
+/// The bytes of an outgoing chunk. An error means that the sender aborted the transfer.
+pub type ChunkStream = BoxStream<'static, Result<ChunkPart, ChunkRejection>>;
+/// The reports from the hops of one chunk. The stream ends when no more reports can arrive.
 pub type ReportStream = BoxStream<'static, HopReport>;
-/// Stored bytes as they are read: in order, in pieces of any size.
-pub type StoredStream = BoxStream<'static, Result<Bytes, ChunkRefusal>>;
+/// The stored bytes of a read, in order, in buffers of any size.
+pub type StoredStream = BoxStream<'static, Result<Bytes, ChunkRejection>>;
 
-/// What a probe of a path showed.
+/// The result of probing the path to a vendor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Echo {
-    /// From the probe's departure to its answer.
+pub struct ProbeResult {
     pub round_trip: Duration,
-    /// Routers and the last step between here and there, if the network tells.
+    /// The number of routers on the path plus one for the final hop, if it could be measured.
     pub hops: Option<u8>,
-    /// Probes of this kind that were sent for it and not answered.
+    /// The number of UDP probes sent for this measurement that got no reply.
     pub lost: u32,
 }
 
-/// Calls to vendor agents. Dropping a future or a stream gives the call up.
+/// A client for vendor agents. Dropping a future or a stream cancels the call.
 pub trait AgentClient: Send + Sync + fmt::Debug {
-    /// Sends a chunk to `to`, the first vendor of the header's route. The answer may come before all parts
-    /// are taken; reports come as hops store their copies.
+    /// Sends a chunk to `to`, the first vendor on the header's route. The future may resolve before all parts
+    /// have been consumed. Reports arrive as the hops store their copies.
     fn put_chunk(
         &self,
         to: VendorId,
         header: ChunkHeader,
         parts: ChunkStream,
-    ) -> BoxFuture<'static, Result<ReportStream, ChunkRefusal>>;
+    ) -> BoxFuture<'static, Result<ReportStream, ChunkRejection>>;
 
-    /// Reads frames of a copy: their stored bytes with their tags.
+    /// Reads frames of a copy, and returns their stored bytes including the authentication tags.
     fn read(
         &self,
         to: VendorId,
         request: ReadRequest,
-    ) -> BoxFuture<'static, Result<StoredStream, ChunkRefusal>>;
+    ) -> BoxFuture<'static, Result<StoredStream, ChunkRejection>>;
 
-    /// Has `to` read copies whole and sign for them.
+    /// Requests a storage proof: `to` reads the copies in full and signs the result.
     fn prove(
         &self,
         _to: VendorId,
         _request: ProveRequest,
-    ) -> BoxFuture<'static, Result<ProveReply, ChunkRefusal>> {
-        Box::pin(async { Err(ChunkRefusal::Link("this way carries no proofs".to_owned())) })
+    ) -> BoxFuture<'static, Result<ProveReply, ChunkRejection>> {
+        Box::pin(async {
+            Err(ChunkRejection::Link(
+                "this vendor client does not support storage proofs".to_owned(),
+            ))
+        })
     }
 
-    /// What a sign of life said of all vendors: where they are, among other things.
-    fn learn(&self, _vendors: &[VendorInfo]) {}
+    /// Updates the client's list of vendors, including their addresses, after a session renewal.
+    fn update_vendors(&self, _vendors: &[VendorInfo]) {}
 
-    /// How much longer than on a local network a request to `to` may take, by the measured round trip.
+    /// Returns how much longer a request to `to` may take than on a local network, based on the measured
+    /// round trip.
     fn allowance(&self, _to: VendorId) -> Duration {
         Duration::ZERO
     }
@@ -79,8 +84,8 @@ pub trait AgentClient: Send + Sync + fmt::Debug {
         Box::pin(std::future::ready(false))
     }
 
-    /// Measures the path to `to`; `None` when there is nothing to be measured.
-    fn probe(&self, _to: VendorId) -> Option<BoxFuture<'static, Result<Echo, ChunkRefusal>>> {
+    /// Measures the path to `to`. Returns `None` if there is no path to measure.
+    fn probe(&self, _to: VendorId) -> Option<BoxFuture<'static, Result<ProbeResult, ChunkRejection>>> {
         None
     }
 }

@@ -12,7 +12,7 @@
 #[cfg(test)]
 mod tests;
 
-use crate::cluster::paths::Way;
+use crate::cluster::paths::Direction;
 use crate::environment::Clock;
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -32,7 +32,7 @@ pub const LIMIT_MIN: u64 = 256 * 1024;
 pub const RATE_MIN: u32 = 8 * 1024;
 /// The bytes per second that are assumed for a link that has not been measured.
 pub const RATE_ASSUMED: u64 = LIMIT_MIN / BUFFERED.as_secs();
-/// Transfers that are smaller than this together measure latency, not the rate.
+/// Transfers whose combined size is below this measure latency rather than the rate.
 const MEASURED_BYTES_MIN: u64 = 64 * 1024;
 /// The time constant of the moving average, in seconds during which the link had work.
 const AVERAGED_S: f64 = 2.0;
@@ -112,42 +112,42 @@ impl Flows {
     /// queue. Callers hold memory for their transfers, which bounds the queue.
     ///
     /// The queue of a frozen vendor does not move: race this against [`Flows::stalled`].
-    pub async fn admit(&self, vendor: VendorId, way: Way, bytes: u64) -> Permit {
-        self.enqueue(vendor, way, bytes, 0).await
+    pub async fn admit(&self, vendor: VendorId, direction: Direction, bytes: u64) -> Permit {
+        self.enqueue(vendor, direction, bytes, 0).await
     }
 
     /// As [`Flows::admit`], but joins the queue at once, ahead of the transfers with a greater `priority` value.
     #[must_use]
-    pub fn enqueue(&self, vendor: VendorId, way: Way, bytes: u64, priority: u64) -> Admission {
-        let link = self.link(vendor, way);
+    pub fn enqueue(&self, vendor: VendorId, direction: Direction, bytes: u64, priority: u64) -> Admission {
+        let link = self.link(vendor, direction);
         let now = link.clock.monotonic();
         let mut state = link.state();
-        let (place, admitted) = if state.load(now).has_capacity() {
+        let (position, admitted) = if state.load(now).has_capacity() {
             state.start(bytes, now);
             (None, None)
         } else {
-            let (place, admitted) = state.enqueue(bytes, priority);
-            (Some(place), Some(admitted))
+            let (position, admitted) = state.enqueue(bytes, priority);
+            (Some(position), Some(admitted))
         };
         drop(state);
         Admission {
-            permit: Some(Permit::new(link, bytes, place)),
+            permit: Some(Permit::new(link, bytes, position)),
             admitted,
         }
     }
 
     /// Whether transfers wait for the link of any vendor.
     #[must_use]
-    pub fn has_backlog(&self, way: Way) -> bool {
+    pub fn has_backlog(&self, direction: Direction) -> bool {
         let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
-        let index = usize::from(way == Way::Read);
+        let index = usize::from(direction == Direction::Read);
         links.values().any(|both| both[index].state().queued > 0)
     }
 
     /// Admits a transfer of `bytes` if that needs no waiting.
     #[must_use]
-    pub fn try_admit(&self, vendor: VendorId, way: Way, bytes: u64) -> Option<Permit> {
-        let link = self.link(vendor, way);
+    pub fn try_admit(&self, vendor: VendorId, direction: Direction, bytes: u64) -> Option<Permit> {
+        let link = self.link(vendor, direction);
         let now = link.clock.monotonic();
         let mut state = link.state();
         if !state.load(now).has_capacity() {
@@ -159,9 +159,9 @@ impl Flows {
     }
 
     /// Returns once [`Load::stalled_for`] has reached `timeout`.
-    pub async fn stalled(&self, vendor: VendorId, way: Way, timeout: Duration) {
+    pub async fn stalled(&self, vendor: VendorId, direction: Direction, timeout: Duration) {
         loop {
-            let left = timeout.saturating_sub(self.load(vendor, way).stalled_for);
+            let left = timeout.saturating_sub(self.load(vendor, direction).stalled_for);
             if left.is_zero() {
                 return;
             }
@@ -171,26 +171,26 @@ impl Flows {
 
     /// The current state of a link.
     #[must_use]
-    pub fn load(&self, vendor: VendorId, way: Way) -> Load {
-        self.link(vendor, way).load()
+    pub fn load(&self, vendor: VendorId, direction: Direction) -> Load {
+        self.link(vendor, direction).load()
     }
 
     /// The measured bytes per second of a link.
     #[must_use]
-    pub fn rate(&self, vendor: VendorId, way: Way) -> Option<u64> {
-        self.load(vendor, way).rate
+    pub fn rate(&self, vendor: VendorId, direction: Direction) -> Option<u64> {
+        self.load(vendor, direction).rate
     }
 
     /// See [`Load::expected`].
     #[must_use]
-    pub fn expected(&self, vendor: VendorId, way: Way, bytes: u64) -> Duration {
-        self.load(vendor, way).expected(bytes)
+    pub fn expected(&self, vendor: VendorId, direction: Direction, bytes: u64) -> Duration {
+        self.load(vendor, direction).expected(bytes)
     }
 
     /// Records the round trip of a probe. Under load a probe also measures the queue that this gateway has built, and
     /// a limit that grew with it would lengthen that queue, so only an idle link can raise the value.
     pub fn probed(&self, vendor: VendorId, round_trip: Duration) {
-        let links = [Way::Write, Way::Read].map(|way| self.link(vendor, way));
+        let links = [Direction::Write, Direction::Read].map(|direction| self.link(vendor, direction));
         let is_idle = links.iter().all(|link| link.state().transfers == 0);
         for link in links {
             let mut state = link.state();
@@ -200,14 +200,14 @@ impl Flows {
         }
     }
 
-    /// Forgets the vendors that are not `wanted`. Their permits stay valid.
-    pub fn keep(&self, wanted: impl Fn(VendorId) -> bool) {
+    /// Forgets the vendors for which `should_keep` returns false. Their permits stay valid.
+    pub fn retain_vendors(&self, should_keep: impl Fn(VendorId) -> bool) {
         let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
-        links.retain(|vendor, _| wanted(*vendor));
+        links.retain(|vendor, _| should_keep(*vendor));
     }
 
-    fn link(&self, vendor: VendorId, way: Way) -> Arc<Link> {
-        let index = usize::from(way == Way::Read);
+    fn link(&self, vendor: VendorId, direction: Direction) -> Arc<Link> {
+        let index = usize::from(direction == Direction::Read);
         let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
         if let Some(both) = links.get(&vendor) {
             return Arc::clone(&both[index]);
@@ -232,7 +232,7 @@ impl Flows {
 }
 
 /// A position in a link's queue: the priority, then the order of arrival.
-type Place = (u64, u64);
+type QueuePosition = (u64, u64);
 
 /// A transfer that waits for its link, and resolves to its [`Permit`]. Dropping it leaves the queue.
 #[derive(Debug)]
@@ -248,20 +248,20 @@ impl Admission {
     pub fn set_priority(&mut self, priority: u64) {
         let Some(Permit {
             link,
-            place: Some(place),
+            position: Some(position),
             ..
         }) = &mut self.permit
         else {
             return;
         };
-        if place.0 == priority {
+        if position.0 == priority {
             return;
         }
         let mut state = link.state();
-        if let Some(waiter) = state.queue.remove(&*place) {
+        if let Some(waiter) = state.queue.remove(&*position) {
             state.next_ticket += 1;
-            *place = (priority, state.next_ticket);
-            state.queue.insert(*place, waiter);
+            *position = (priority, state.next_ticket);
+            state.queue.insert(*position, waiter);
         }
     }
 }
@@ -284,17 +284,17 @@ pub struct Permit {
     link: Arc<Link>,
     bytes: u64,
     remaining: u64,
-    /// Its place in the queue, if it had to wait.
-    place: Option<Place>,
+    /// Its position in the queue, if it had to wait.
+    position: Option<QueuePosition>,
 }
 
 impl Permit {
-    fn new(link: Arc<Link>, bytes: u64, place: Option<Place>) -> Self {
+    fn new(link: Arc<Link>, bytes: u64, position: Option<QueuePosition>) -> Self {
         Self {
             link,
             bytes,
             remaining: bytes,
-            place,
+            position,
         }
     }
 
@@ -329,7 +329,7 @@ impl Drop for Permit {
     fn drop(&mut self) {
         let now = self.link.clock.monotonic();
         let mut state = self.link.state();
-        let was_queued = self.place.and_then(|place| state.queue.remove(&place));
+        let was_queued = self.position.and_then(|position| state.queue.remove(&position));
         if was_queued.is_some() {
             state.queued -= self.bytes;
             return;
@@ -367,7 +367,7 @@ struct State {
     admitted: u64,
     in_flight: u64,
     /// Sizes of the waiting transfers. The queue is empty whenever `in_flight` is below the limit.
-    queue: BTreeMap<Place, (u64, oneshot::Sender<()>)>,
+    queue: BTreeMap<QueuePosition, (u64, oneshot::Sender<()>)>,
     queued: u64,
     next_ticket: u64,
     round_trip: Duration,
@@ -406,13 +406,13 @@ impl State {
         self.in_flight += bytes;
     }
 
-    fn enqueue(&mut self, bytes: u64, priority: u64) -> (Place, oneshot::Receiver<()>) {
+    fn enqueue(&mut self, bytes: u64, priority: u64) -> (QueuePosition, oneshot::Receiver<()>) {
         let (sender, receiver) = oneshot::channel();
         self.next_ticket += 1;
-        let place = (priority, self.next_ticket);
-        self.queue.insert(place, (bytes, sender));
+        let position = (priority, self.next_ticket);
+        self.queue.insert(position, (bytes, sender));
         self.queued += bytes;
-        (place, receiver)
+        (position, receiver)
     }
 
     fn admit_queued(&mut self, now: Duration) {
@@ -456,13 +456,13 @@ struct Meter {
 )]
 impl Meter {
     fn add(&mut self, bytes: u64, took: Duration, now: Duration) {
-        let kept = if self.rate(now).is_some() {
+        let decay = if self.rate(now).is_some() {
             (-took.as_secs_f64() / AVERAGED_S).exp()
         } else {
             0.0
         };
-        self.bytes = self.bytes * kept + bytes as f64;
-        self.seconds = self.seconds * kept + took.as_secs_f64();
+        self.bytes = self.bytes * decay + bytes as f64;
+        self.seconds = self.seconds * decay + took.as_secs_f64();
         self.updated = now;
     }
 

@@ -1,9 +1,10 @@
-//! Who this gateway is, over restarts: a number that its certificate names, kept in its data directory. The
-//! metadata service ends the earlier session of the same gateway when it opens another one, so the room that a
-//! killed gateway held comes back when it is started again, and not only when its session's time is over.
+//! The gateway's instance id, which is stored in its data directory, survives restarts, and appears in its
+//! certificate. When a gateway opens a session, the metadata service ends that gateway's previous session.
+//! The space leased by a gateway that was killed is therefore released as soon as it restarts, instead of
+//! when its session expires.
 //!
-//! `instance` in the directory holds the number, 16 hexadecimal digits and a line end. It is locked while the
-//! gateway runs: two processes with one number would end each other's sessions.
+//! The file `instance` contains the id as 16 hexadecimal digits and a newline. It is locked while the gateway
+//! runs, because two processes with the same id would end each other's sessions.
 
 use crate::environment::Randomness;
 use crate::error::Error;
@@ -11,12 +12,12 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Write as _};
 use std::path::Path;
 
-/// Name of the file.
 const FILE: &str = "instance";
-/// Longest file read, in bytes.
+/// At most this many bytes of the file are read.
 const BYTES_MAX: u64 = 64;
 
-/// A gateway's number. Locked, if it is kept in a directory, until dropped.
+/// A gateway's instance id. If it is stored in a directory, the file stays locked until this value is
+/// dropped.
 #[derive(Debug)]
 pub struct Instance {
     number: u64,
@@ -24,41 +25,45 @@ pub struct Instance {
 }
 
 impl Instance {
-    /// A number for this process only.
+    /// Creates an id that lasts only as long as this process.
     #[must_use]
-    pub fn passing(random: &dyn Randomness) -> Self {
+    pub fn ephemeral(random: &dyn Randomness) -> Self {
         Self {
-            number: drawn(random),
+            number: random_id(random),
             _locked: None,
         }
     }
 
-    /// The number kept in `data`; both are made if they are not there.
+    /// Loads the id from the directory `data`, and creates the directory and the id if they do not exist.
     ///
     /// # Errors
-    /// When another process has it, the file holds something else, or the directory cannot be used.
-    pub fn kept(data: &Path, random: &dyn Randomness) -> Result<Self, Error> {
+    /// If another process holds the lock, the file does not contain a valid id, or the directory cannot be
+    /// used.
+    pub fn persistent(data: &Path, random: &dyn Randomness) -> Result<Self, Error> {
         let path = data.join(FILE);
-        let refused = |reason: &dyn std::fmt::Display| {
-            Error::Config(format!("data: {} cannot be used: {reason}", path.display()))
+        let unusable = |reason: &dyn std::fmt::Display| {
+            Error::Config(format!("data: cannot use {}: {reason}", path.display()))
         };
-        let mut file = open(data, &path).map_err(|error| refused(&error))?;
+        let mut file = open(data, &path).map_err(|error| unusable(&error))?;
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                return Err(refused(&"another gateway is running with this directory"));
+                return Err(unusable(
+                    &"another gateway is already running with this data directory",
+                ));
             }
-            Err(TryLockError::Error(error)) => return Err(refused(&error)),
+            Err(TryLockError::Error(error)) => return Err(unusable(&error)),
         }
         let mut text = String::new();
         let read = (&mut file).take(BYTES_MAX).read_to_string(&mut text);
-        read.map_err(|error| refused(&error))?;
+        read.map_err(|error| unusable(&error))?;
         let number = if text.is_empty() {
-            let number = drawn(random);
-            keep(data, &mut file, number).map_err(|error| refused(&error))?;
+            let number = random_id(random);
+            persist(data, &mut file, number).map_err(|error| unusable(&error))?;
             number
         } else {
-            parsed(&text).ok_or_else(|| refused(&"it does not hold 16 hexadecimal digits"))?
+            parse_id(&text)
+                .ok_or_else(|| unusable(&"the file does not contain a gateway id (16 hexadecimal digits)"))?
         };
         Ok(Self {
             number,
@@ -66,15 +71,15 @@ impl Instance {
         })
     }
 
-    /// The number; never 0.
+    /// Returns the id, which is never 0.
     #[must_use]
     pub fn number(&self) -> u64 {
         self.number
     }
 }
 
-fn drawn(random: &dyn Randomness) -> u64 {
-    // 0 is a gateway in the metadata service's own process.
+fn random_id(random: &dyn Randomness) -> u64 {
+    // The id 0 is reserved for a gateway that runs in the metadata service's own process.
     random.number().max(1)
 }
 
@@ -88,14 +93,14 @@ fn open(data: &Path, path: &Path) -> io::Result<File> {
         .open(path)
 }
 
-fn keep(data: &Path, file: &mut File, number: u64) -> io::Result<()> {
-    // In one write: whoever is killed in between leaves an empty file or a whole one.
+fn persist(data: &Path, file: &mut File, number: u64) -> io::Result<()> {
+    // A single write, so that a crash leaves the file either empty or complete.
     file.write_all(format!("{number:016x}\n").as_bytes())?;
     file.sync_all()?;
     ullage_transport::fsync::directory(data)
 }
 
-fn parsed(text: &str) -> Option<u64> {
+fn parse_id(text: &str) -> Option<u64> {
     let digits = text.strip_suffix('\n')?;
     let well_formed = digits.len() == 16 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
     well_formed
@@ -110,23 +115,23 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn a_gateway_keeps_its_number_and_only_one_process_has_it() -> Result<(), Box<dyn std::error::Error>> {
-        let home = tempfile::tempdir()?;
-        let data = home.path().join("not/there/yet");
-        let first = Instance::kept(&data, &SystemRandomness)?;
-        let second = Instance::kept(&data, &SystemRandomness).map_err(|error| error.to_string());
+    fn id_survives_restart_and_is_locked_by_one_process() -> Result<(), Box<dyn std::error::Error>> {
+        let dir = tempfile::tempdir()?;
+        let data = dir.path().join("not/there/yet");
+        let first = Instance::persistent(&data, &SystemRandomness)?;
+        let second = Instance::persistent(&data, &SystemRandomness).map_err(|error| error.to_string());
         assert!(second.is_err_and(|error| error.contains("another gateway")));
         let number = first.number();
         drop(first);
-        assert_eq!(Instance::kept(&data, &SystemRandomness)?.number(), number);
-        assert_ne!(Instance::passing(&SystemRandomness).number(), number);
+        assert_eq!(Instance::persistent(&data, &SystemRandomness)?.number(), number);
+        assert_ne!(Instance::ephemeral(&SystemRandomness).number(), number);
         Ok(())
     }
 
     #[test]
-    fn what_is_no_number_is_refused_and_left_as_it_is() -> Result<(), Box<dyn std::error::Error>> {
-        let home = tempfile::tempdir()?;
-        let path = home.path().join(FILE);
+    fn rejects_invalid_id_file_without_modifying_it() -> Result<(), Box<dyn std::error::Error>> {
+        let dir = tempfile::tempdir()?;
+        let path = dir.path().join(FILE);
         for text in [
             "12\n",
             "0000000000000000\n",
@@ -134,9 +139,10 @@ mod tests {
             "0000000000000001",
         ] {
             fs::write(&path, text)?;
-            let refused = Instance::kept(home.path(), &SystemRandomness).map_err(|error| error.to_string());
+            let result =
+                Instance::persistent(dir.path(), &SystemRandomness).map_err(|error| error.to_string());
             assert!(
-                refused.is_err_and(|error| error.contains("hexadecimal")),
+                result.is_err_and(|error| error.contains("hexadecimal")),
                 "{text:?}"
             );
             assert_eq!(fs::read_to_string(&path)?, text);

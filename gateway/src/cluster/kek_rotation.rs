@@ -1,5 +1,5 @@
-//! A gateway's part in a change of the KEK: it opens its session with whichever of its keys is the cluster's, tells which
-//! other one it holds, and goes over to that when the cluster does.
+//! The gateway's part in KEK rotation. It opens its session with whichever of its keys the cluster currently
+//! uses, announces the other key that it holds, and switches to that key when the cluster does.
 
 use crate::cluster::session::{GatewayContext, Session};
 use crate::cluster::session_keeper::SessionKeeper;
@@ -11,17 +11,18 @@ use ullage_model::command::SessionCommand;
 use ullage_model::ids::KekId;
 use ullage_model::namespace::FEATURES_LEVEL;
 use ullage_model::namespace::encryption::kek::KekHistory;
-use ullage_model::namespace::encryption::{EncryptionAnswer, EncryptionCommand, EncryptionQuery};
-use ullage_model::query::{Answer, Query};
+use ullage_model::namespace::encryption::{EncryptionCommand, EncryptionQuery, EncryptionResponse};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::Rejection;
 use ullage_protocol::metad::{MetadError, OpenSessionReply, OpenSessionRequest};
 
-/// Opens a session with the first key of the file that the cluster takes, and says which that is.
+/// Opens a session with the first key in the KEK file that the cluster accepts, and returns that key's id
+/// with the reply.
 pub(super) async fn open_session(
     context: &GatewayContext,
     gateway: &str,
 ) -> Result<(OpenSessionReply, KekId), Error> {
-    let mut refusal = Error::WrongKek(context.kek.id());
+    let mut last_error = Error::WrongKek(context.kek.id());
     for (kek, kek_value) in context.kek.held() {
         let request = OpenSessionRequest {
             gateway: gateway.to_owned(),
@@ -31,15 +32,15 @@ pub(super) async fn open_session(
         match context.metad.open_session(request).await {
             Ok(opened) if opened.kek_value == kek_value => return Ok((opened, kek)),
             Ok(opened) => context.metad.end_session(opened.session).await?,
-            Err(refused @ MetadError::Refused(Rejection::Invalid(_))) => refusal = refused.into(),
+            Err(rejected @ MetadError::Refused(Rejection::Invalid(_))) => last_error = rejected.into(),
             Err(error) => return Err(error.into()),
         }
     }
-    Err(refusal)
+    Err(last_error)
 }
 
-/// Learns the cluster's KEKs before a session is used that was opened with `current`.
-pub(super) async fn learn(kek: &Kek, session: &Session, current: KekId) -> Result<(), Error> {
+/// Loads the cluster's KEK history. Must be called before a session that was opened with `current` is used.
+pub(super) async fn load_history(kek: &Kek, session: &Session, current: KekId) -> Result<(), Error> {
     let never_rotated = KekHistory {
         current,
         earlier: Vec::new(),
@@ -47,26 +48,27 @@ pub(super) async fn learn(kek: &Kek, session: &Session, current: KekId) -> Resul
     kek.adopt(&history(session).await?.unwrap_or(never_rotated))
 }
 
-/// Goes over to the cluster's KEK, if that has changed.
+/// Switches to the cluster's current KEK if it has changed.
 pub(crate) async fn catch_up(kek: &Kek, session: &Session) -> Result<(), Error> {
-    // Never back: an answer may have been overtaken.
+    // Only ever switch forward, because responses can arrive out of order.
     if let Some(history) = history(session).await?
         && Some(history.current) == kek.next_id()
     {
         kek.adopt(&history)?;
-        tracing::info!(kek = %history.current, "the key-encryption key has changed");
+        tracing::info!(kek = %history.current, "switched to the cluster's new key-encryption key");
     }
     Ok(())
 }
 
-/// Tells the cluster which key this gateway is ready to go over to.
+/// Reports to the cluster which key this gateway is ready to switch to.
 async fn announce(session: &Session, next: Option<KekId>) -> Result<(), Error> {
     let command = SessionCommand::Encryption(Box::new(EncryptionCommand::AnnounceKek(next)));
     session.submit(command).await.map(drop)
 }
 
-/// Announces and catches up until dropped. With one key in the file there is nothing to do.
-pub(crate) async fn follow(kek: Kek, keeper: Arc<SessionKeeper>) {
+/// Announces the next key and follows the cluster's rotation until dropped. Returns at once if the KEK file
+/// has only one key.
+pub(crate) async fn follow_rotation(kek: Kek, keeper: Arc<SessionKeeper>) {
     if kek.held().len() == 1 {
         return;
     }
@@ -85,7 +87,7 @@ pub(crate) async fn follow(kek: Kek, keeper: Arc<SessionKeeper>) {
             Ok::<(), Error>(())
         };
         if let Err(error) = round.await {
-            tracing::warn!(%error, "cannot follow the rotation of the key-encryption key; trying again");
+            tracing::warn!(%error, "cannot synchronize the key-encryption key rotation with the cluster; will retry");
         }
         tokio::time::sleep(UPKEEP_EVERY).await;
     }
@@ -98,10 +100,10 @@ async fn history(session: &Session) -> Result<Option<KekHistory>, Error> {
     let reply = session
         .query(Query::Encryption(EncryptionQuery::KekHistory))
         .await?;
-    if let Answer::Encryption(answer) = reply.answer
-        && let EncryptionAnswer::KekHistory(history) = *answer
+    if let QueryResponse::Encryption(answer) = reply.answer
+        && let EncryptionResponse::KekHistory(history) = *answer
     {
         return Ok(history);
     }
-    Err(Error::UnexpectedAnswer("the history of the KEK"))
+    Err(Error::UnexpectedAnswer("the KEK history query"))
 }

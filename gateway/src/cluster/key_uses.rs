@@ -31,7 +31,7 @@ impl Entry {
 #[derive(Debug, Default)]
 struct State {
     by_key: BTreeMap<String, Entry>,
-    /// By the monotonic clock.
+    /// Measured on the monotonic clock.
     last_report: Duration,
 }
 
@@ -69,7 +69,8 @@ impl KeyUses {
                 return;
             }
             state.last_report = monotonic;
-            // Below the level nothing is reported, and deleted keys would stay for ever.
+            // Below this format level nothing is reported, so unreported entries of deleted keys would
+            // otherwise stay forever.
             let can_report = session.view().format_level >= LIMITS_LEVEL;
             state
                 .by_key

@@ -1,45 +1,44 @@
-//! What the admin API asks of vendors themselves: their own tables. Implemented by whoever reaches the agents.
+//! The trait through which the admin API reads the vendors' local FATs. The clients of the vendor agents
+//! implement it.
 
 use futures::future::BoxFuture;
 use std::fmt;
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
 
-/// One copy as its vendor lists it.
+/// One copy, as listed in its vendor's local FAT.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalCopy {
-    /// The copy.
     pub copy: CopyId,
-    /// Plaintext bytes of its chunk.
+    /// The plaintext length of the chunk.
     pub plaintext_bytes: u64,
-    /// Devices of its pieces, in the order of the pieces.
+    /// The device of each piece, in piece order.
     pub devices: Vec<DeviceId>,
-    /// Every piece is there.
+    /// Whether all pieces are present.
     pub complete: bool,
 }
 
-/// A page of a vendor's table.
+/// One page of a vendor's local FAT.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LocalCopies {
-    /// Copies that are there; those erased are left out.
+    /// Deleted copies are omitted.
     pub copies: Vec<LocalCopy>,
-    /// Where to go on, if there may be more.
+    /// The cursor for the next page, if there may be one.
     pub next: Option<CopyId>,
 }
 
-/// Why a vendor's table cannot be shown.
+/// Why a vendor's local FAT could not be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LocalFatError {
-    /// This gateway cannot ask that vendor, or there is no such vendor.
-    #[error("{0} cannot be asked from here")]
+    /// This gateway cannot reach the vendor, or the vendor does not exist.
+    #[error("vendor {0} is unknown or cannot be reached from this gateway")]
     Unreachable(VendorId),
-    /// The vendor could not answer.
+    /// The request to the vendor failed.
     #[error("{0}")]
     Failed(String),
 }
 
-/// The vendors' own tables.
 pub trait LocalFats: Send + Sync + fmt::Debug {
-    /// A vendor's copies in the order of their names from behind `after`, of at most `limit` entries looked at.
+    /// Lists a vendor's copies in id order, starting after `after` and scanning at most `limit` entries.
     fn copies(
         &self,
         vendor: VendorId,
@@ -47,6 +46,6 @@ pub trait LocalFats: Send + Sync + fmt::Debug {
         limit: usize,
     ) -> BoxFuture<'_, Result<LocalCopies, LocalFatError>>;
 
-    /// Where a vendor's devices are (directories), as far as that is known here.
+    /// Returns the directories of a vendor's devices, as far as they are known.
     fn device_paths(&self, vendor: VendorId) -> BoxFuture<'_, Vec<(DeviceId, String)>>;
 }

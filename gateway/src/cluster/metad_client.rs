@@ -1,6 +1,8 @@
-//! The metadata service as the gateway needs it: a trait, implemented in process and over the network
-//! elsewhere. A client follows the leader and retries what surely was not done for a short while; what is
-//! unknown it reports as `MetadError::Unknown` and never repeats.
+//! The trait through which the gateway calls the metadata service. It has an in-process and a network
+//! implementation.
+//!
+//! A client follows the leader, and briefly retries requests that are known not to have been applied. If the
+//! outcome is unknown, it returns `MetadError::Unknown` and never retries.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -19,57 +21,57 @@ use ullage_protocol::metad::{
     ResolveRequest, StatusReply, SubmitReply, SubmitRequest,
 };
 use ullage_protocol::reachability::ReachabilityReport;
+use ullage_protocol::repair::RepairStatusReply;
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
-use ullage_protocol::upkeep::UpkeepReply;
 
-/// What a call answers, later.
-pub type Answered<'a, T> = BoxFuture<'a, Result<T, MetadError>>;
+pub type MetadFuture<'a, T> = BoxFuture<'a, Result<T, MetadError>>;
 
-/// A backup of the metadata as it comes. An error means that it is not whole, and so does an end without its digest.
+/// A streamed metadata backup. The backup is incomplete if the stream returns an error or ends without its
+/// digest.
 pub type BackupBytes = BoxStream<'static, io::Result<Bytes>>;
 
-/// Calls to the metadata service. Each may be dropped at any time; what it was about is unknown then.
+/// A client for the metadata service. Any call may be dropped at any time, which leaves its outcome unknown.
 pub trait MetadClient: Send + Sync + fmt::Debug {
-    /// Opens a session.
-    fn open_session(&self, request: OpenSessionRequest) -> Answered<'_, OpenSessionReply>;
-    /// A sign of life, answered with everything the gateway must know.
-    fn renew_session(&self, request: RenewSessionRequest) -> Answered<'_, RenewSessionReply>;
-    /// Asks for a provisional FAT.
-    fn allocate(&self, request: AllocateRequest) -> Answered<'_, ProvisionalFat>;
-    /// Locks room that a reservation keeps, for a session.
-    fn allocate_reserved(&self, request: AllocateReservedRequest) -> Answered<'_, ProvisionalFat>;
-    /// Asks for room to be kept for a user. Answered as a command is.
-    fn reserve(&self, request: ReserveRequest) -> Answered<'_, SubmitReply>;
-    /// Submits a command. A refusal comes as `Reply::Refused` or as `MetadError::Refused`.
-    fn submit(&self, request: SubmitRequest) -> Answered<'_, SubmitReply>;
-    /// Asks what became of a sequence; afterwards it is decided or never will be.
-    fn resolve(&self, request: ResolveRequest) -> Answered<'_, SubmitReply>;
-    /// Reads, linearizably.
-    fn query(&self, query: Query) -> Answered<'_, QueryReply>;
+    fn open_session(&self, request: OpenSessionRequest) -> MetadFuture<'_, OpenSessionReply>;
+    /// Renews a session. The reply contains all the cluster state that the gateway needs.
+    fn renew_session(&self, request: RenewSessionRequest) -> MetadFuture<'_, RenewSessionReply>;
+    /// Requests a provisional FAT.
+    fn allocate(&self, request: AllocateRequest) -> MetadFuture<'_, ProvisionalFat>;
+    /// Leases space from a reservation to a session.
+    fn allocate_reserved(&self, request: AllocateReservedRequest) -> MetadFuture<'_, ProvisionalFat>;
+    /// Requests a space reservation for a user. The reply is the same as for a command.
+    fn reserve(&self, request: ReserveRequest) -> MetadFuture<'_, SubmitReply>;
+    /// Submits a command. A rejection is returned as `Reply::Refused` or as `MetadError::Refused`.
+    fn submit(&self, request: SubmitRequest) -> MetadFuture<'_, SubmitReply>;
+    /// Returns the outcome of a sequence. After this call, the command has either been decided or never will
+    /// be.
+    fn resolve(&self, request: ResolveRequest) -> MetadFuture<'_, SubmitReply>;
+    /// Performs a linearizable read.
+    fn query(&self, query: Query) -> MetadFuture<'_, QueryReply>;
     /// Reports damaged or missing copies.
-    fn report_damaged(&self, request: ReportDamagedRequest) -> Answered<'_, ()>;
-    /// Ends a session.
-    fn end_session(&self, session: SessionId) -> Answered<'_, ()>;
-    /// A command of an operator, outside of any session. Not for what must be decided at most once.
-    fn operate(&self, command: Command) -> Answered<'_, Reply>;
-    /// State of the service, for people.
-    fn status(&self) -> Answered<'_, StatusReply>;
-    /// Tells or changes the service's own members.
-    fn members(&self, request: MembersRequest) -> Answered<'_, MembersReply>;
-    /// How copies are kept up: chunks by how they do, vendors' plans, moves.
-    fn upkeep(&self) -> Answered<'_, UpkeepReply>;
+    fn report_damaged(&self, request: ReportDamagedRequest) -> MetadFuture<'_, ()>;
+    fn end_session(&self, session: SessionId) -> MetadFuture<'_, ()>;
+    /// Submits an operator's command outside any session. Do not use this for commands that must be applied
+    /// at most once.
+    fn operate(&self, command: Command) -> MetadFuture<'_, Reply>;
+    /// Returns the service's status for display to operators.
+    fn status(&self) -> MetadFuture<'_, StatusReply>;
+    /// Lists or changes the membership of the metadata service.
+    fn members(&self, request: MembersRequest) -> MetadFuture<'_, MembersReply>;
+    /// Returns the status of repair and rebalancing: chunk counts by health, vendors' plans, and moves.
+    fn repair_status(&self) -> MetadFuture<'_, RepairStatusReply>;
     /// Starts a scrub of all devices of a vendor.
-    fn request_scrub(&self, request: ScrubRequest) -> Answered<'_, ScrubResponse>;
+    fn request_scrub(&self, request: ScrubRequest) -> MetadFuture<'_, ScrubResponse>;
     /// Reports which vendors this gateway can connect to. A gateway without a network has nothing to report.
-    fn report_reachability(&self, _report: ReachabilityReport) -> Answered<'_, ()> {
+    fn report_reachability(&self, _report: ReachabilityReport) -> MetadFuture<'_, ()> {
         Box::pin(std::future::ready(Ok(())))
     }
-    /// Makes a one-time token with which a vendor joins.
-    fn invite(&self, request: InviteRequest) -> Answered<'_, InviteReply>;
+    /// Creates a one-time join token for a vendor.
+    fn invite(&self, request: InviteRequest) -> MetadFuture<'_, InviteReply>;
     /// Reports the results of address checks, and returns the next ones. A gateway without a network gets none.
-    fn exchange_address_checks(&self, _report: AddressCheckReport) -> Answered<'_, AddressCheckOrders> {
+    fn exchange_address_checks(&self, _report: AddressCheckReport) -> MetadFuture<'_, AddressCheckOrders> {
         Box::pin(std::future::ready(Ok(AddressCheckOrders::default())))
     }
-    /// A backup of the metadata. Any node that has caught up answers.
-    fn backup(&self) -> Answered<'_, BackupBytes>;
+    /// Streams a metadata backup. Any node that has caught up can serve it.
+    fn backup(&self) -> MetadFuture<'_, BackupBytes>;
 }

@@ -1,5 +1,16 @@
-//! Paths: what this gateway has seen of each vendor, as decaying averages, and the order in which vendors are
-//! used. Two sources: probes (round trip, hops, loss) and what became of transfers. No I/O; time is passed in.
+//! Tracks the quality of the network path from this gateway to each vendor, and ranks vendors for reads and
+//! writes.
+//!
+//! Measurements come from two sources: probes give the round trip, hop count and packet loss, and transfers
+//! give latency, throughput and failures. They are kept as exponentially decaying averages, from which
+//! `score.rs` computes a score.
+//!
+//! A vendor that fails enters a cooldown, which doubles with each consecutive failure. A vendor that is
+//! cooling down, fails often, or is much slower than the others is avoided, which means that it is used only
+//! if no other vendor is available. Failures decay and slow measurements expire, because a vendor that is
+//! never used would never be measured again.
+//!
+//! This module does no I/O. Callers pass in the time.
 
 mod averages;
 mod chains;
@@ -7,11 +18,11 @@ mod distance;
 mod ranking;
 mod score;
 
-pub use ranking::{Discarded, PathView, Ranking};
+pub use ranking::{AvoidReason, PathView, Ranking};
 
 use crate::limits::{HEDGE_AFTER, HEDGE_BETWEEN, PATIENCE};
 use averages::{Averages, Mean, to_f64};
-use score::Typical;
+use score::PeerBaseline;
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -19,92 +30,95 @@ use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
 use ullage_model::traffic::{TrafficReport, TrafficState};
 
-/// Greatest score.
 pub const SCORE_MAX: u16 = 1000;
-/// Weight of the newest sample in an average.
-const NEWEST: f64 = 0.2;
-/// After a failure a vendor is used only if there is no other, for so long, doubled with each further failure.
-const COOLING: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
-/// The least of that after silence.
-const SILENT_COOLING: Duration = Duration::from_secs(8);
-/// A vendor that sent nothing at all while a hedge overtook it is read last for so many times as long as it was
-/// waited for, up to the given time.
+/// The weight of the newest sample in a moving average.
+const EWMA_WEIGHT: f64 = 0.2;
+/// The initial and the maximum cooldown. After a failure, a vendor is used only as a last resort for this
+/// long. Each further failure doubles the time.
+const COOLDOWN: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+/// The minimum cooldown after a vendor was unresponsive.
+const UNRESPONSIVE_COOLDOWN_MIN: Duration = Duration::from_secs(8);
+/// A vendor that sent nothing at all while a hedge overtook it becomes the last choice for reads. That lasts
+/// for this multiple of the time spent waiting for it, up to the given duration.
 const READ_LAST: (u32, Duration) = (20, Duration::from_secs(10));
-/// A failure is half forgotten after so long.
+/// The half-life of the failure rate, in seconds.
 const FAILURE_HALF_LIFE_S: f64 = 30.0;
-/// Slower than so many times the median is an outlier, if also slower by [`OUTLIER_MS`].
-const OUTLIER_TIMES: f64 = 8.0;
+/// A vendor is an outlier if its latency exceeds the median by this factor and also by [`OUTLIER_MS`].
+const OUTLIER_FACTOR: f64 = 8.0;
 const OUTLIER_MS: f64 = 100.0;
-/// Below this a vendor is too slow, if others are not: what a chunk's time allows for, with some air.
+/// A vendor below this throughput is too slow, unless all others are too. It is the rate that a chunk needs
+/// to arrive in time, plus a margin.
 const SLOW_BYTES_PER_S: f64 = 512.0 * 1024.0;
-/// Below this share of successes a vendor is failing.
+/// A vendor whose success rate is below this is considered to be failing.
 const AVAILABLE_MIN: f64 = 0.5;
-/// A vendor that has been too busy to take anything for so long is as good as away: writes go on without it.
-const BUSY_IS_AWAY_AFTER: Duration = Duration::from_secs(5);
-/// What was measured longer ago discards nobody: who is never used is never measured again.
-const JUDGED_FOR: Duration = Duration::from_secs(60);
-/// Slower by way of another vendor than directly, by so many times and so many ms: it is sent to directly.
+/// A vendor that has been too busy to accept anything for this long is treated as offline, and writes
+/// continue without it.
+const BUSY_IS_OFFLINE_AFTER: Duration = Duration::from_secs(5);
+/// Older measurements do not cause a vendor to be avoided, because a vendor that is never used would never be
+/// measured again.
+const MEASUREMENT_TTL: Duration = Duration::from_secs(60);
+/// If a vendor is slower through a chain than directly, by this factor and by this many milliseconds, it gets
+/// its chunks directly.
 const RELAYED_SLOWER: (f64, f64) = (4.0, 500.0);
-/// Chunks that went by way of others before that is judged: the first ones wait for connections.
+/// The number of chained transfers needed for that comparison. The first ones are slow because they wait for
+/// connections.
 const RELAYED_SAMPLES: u32 = 8;
-/// Transfers below this say nothing about throughput.
+/// Smaller transfers are not used to measure throughput.
 const THROUGHPUT_SAMPLE_BYTES: u64 = 256 * 1024;
-/// Samples from which a path's own experience counts.
-const EXPERIENCED: usize = 4;
-/// Samples from which its 95th percentile means something.
+/// The number of samples needed to derive the stall timeout from a path's own measurements.
+const TIMEOUT_SAMPLES_MIN: usize = 4;
+/// The number of samples needed for a meaningful 95th percentile.
 const P95_SAMPLES: usize = 16;
 
-/// Which way bytes went.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
-    /// To a vendor, until its receipt was there.
+pub enum Direction {
+    /// To a vendor, measured until its receipt arrives.
     Write,
-    /// From a vendor.
     Read,
 }
 
-/// One finished transfer.
+/// The measurement of one completed transfer.
 #[derive(Clone, Copy, Debug)]
-pub struct Transfer {
-    /// Which way.
-    pub way: Way,
-    /// Stored bytes.
+pub struct TransferSample {
+    pub direction: Direction,
+    /// In stored bytes.
     pub bytes: u64,
-    /// From the first word to the last.
+    /// The time from the first message to the last.
     pub took: Duration,
 }
 
-/// How badly something went.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// It was overloaded, full or not ready: nothing is wrong with it.
+    /// The vendor was overloaded, full or not ready, but is otherwise healthy.
     Busy,
-    /// It failed or was not reached.
+    /// The vendor failed or was unreachable.
     Failed,
-    /// It took a transfer and nothing more was heard of it: finding that out again costs time.
-    Silent,
-    /// It sent something untrue: a receipt that does not verify, bytes that do not open.
-    Lied,
+    /// The vendor accepted a transfer and then stopped responding. Detecting that again would cost another
+    /// timeout.
+    Unresponsive,
+    /// The vendor sent a receipt or data that failed verification.
+    InvalidData,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Path {
     write: Averages,
     read: Averages,
-    /// ms from the first byte sent until the receipt of a hop that others passed the chunk on to.
+    /// Milliseconds from the first byte sent until the receipt, for chunks that other vendors forwarded to
+    /// this one.
     relayed_ms: Mean,
     relayed: u32,
     round_trip_ms: Mean,
     distance: chains::Distance,
     hops: Option<u8>,
-    /// Share of answered probes.
-    reach: Mean,
+    /// The fraction of probes that got a reply.
+    reachability: Mean,
     failures: f64,
     failures_at: Duration,
-    in_a_row: u32,
-    /// Since when it has taken nothing, being too busy.
+    consecutive_failures: u32,
+    /// Since when the vendor has been too busy to accept anything.
     busy_since: Option<Duration>,
-    cooling_until: Duration,
+    cooldown_until: Duration,
     read_last_until: Duration,
     in_flight: u32,
     relay_trouble_until: Duration,
@@ -118,86 +132,93 @@ impl Path {
         self.failures * 0.5_f64.powf(age / FAILURE_HALF_LIFE_S)
     }
 
-    /// Share of what can be expected to succeed.
+    /// Returns the fraction of requests that are expected to succeed.
     fn available(&self, now: Duration) -> f64 {
-        (1.0 - self.failures(now)).clamp(0.0, 1.0) * self.reach.0.unwrap_or(1.0)
+        (1.0 - self.failures(now)).clamp(0.0, 1.0) * self.reachability.0.unwrap_or(1.0)
     }
 
-    fn way(&self, way: Way) -> &Averages {
-        match way {
-            Way::Write => &self.write,
-            Way::Read => &self.read,
+    fn direction(&self, direction: Direction) -> &Averages {
+        match direction {
+            Direction::Write => &self.write,
+            Direction::Read => &self.read,
         }
     }
 
-    fn way_mut(&mut self, way: Way) -> &mut Averages {
-        match way {
-            Way::Write => &mut self.write,
-            Way::Read => &mut self.read,
+    fn direction_mut(&mut self, direction: Direction) -> &mut Averages {
+        match direction {
+            Direction::Write => &mut self.write,
+            Direction::Read => &mut self.read,
         }
     }
 
-    fn forgive(&mut self, now: Duration) {
-        self.failures = self.failures(now) * (1.0 - NEWEST);
+    fn record_success(&mut self, now: Duration) {
+        self.failures = self.failures(now) * (1.0 - EWMA_WEIGHT);
         self.failures_at = now;
-        self.in_a_row = 0;
+        self.consecutive_failures = 0;
         self.busy_since = None;
-        self.cooling_until = Duration::ZERO;
+        self.cooldown_until = Duration::ZERO;
         self.read_last_until = Duration::ZERO;
     }
 
-    /// Whether it is there, though it takes nothing now. One that does not come round is as good as away.
+    /// Whether the vendor is online but temporarily busy. One that stays busy is treated as offline.
     fn is_only_busy(&self, now: Duration) -> bool {
         self.busy_since
-            .is_some_and(|since| now.saturating_sub(since) < BUSY_IS_AWAY_AFTER)
+            .is_some_and(|since| now.saturating_sub(since) < BUSY_IS_OFFLINE_AFTER)
     }
 
-    /// Why the vendor should not be used while others are there.
-    fn discarded(&self, state: VendorState, way: Way, typical: &Typical, now: Duration) -> Option<Discarded> {
-        let averages = self.way(way);
-        let is_judged = now.saturating_sub(averages.at) < JUDGED_FOR;
+    /// Returns the reason, if any, to avoid the vendor while others are available.
+    fn avoid_reason(
+        &self,
+        state: VendorState,
+        direction: Direction,
+        baseline: &PeerBaseline,
+        now: Duration,
+    ) -> Option<AvoidReason> {
+        let averages = self.direction(direction);
+        let is_fresh = now.saturating_sub(averages.at) < MEASUREMENT_TTL;
         match state {
-            VendorState::Dead | VendorState::Stale | VendorState::Revoked => Some(Discarded::State(state)),
+            VendorState::Dead | VendorState::Stale | VendorState::Revoked => Some(AvoidReason::State(state)),
             VendorState::Healthy if self.traffic != TrafficState::Normal => {
-                Some(Discarded::TrafficLimit(self.traffic))
+                Some(AvoidReason::TrafficLimit(self.traffic))
             }
-            VendorState::Healthy if self.cooling_until > now || self.available(now) < AVAILABLE_MIN => {
+            VendorState::Healthy if self.cooldown_until > now || self.available(now) < AVAILABLE_MIN => {
                 Some(if self.is_only_busy(now) {
-                    Discarded::Busy
-                } else if self.cooling_until > now {
-                    Discarded::Cooling
+                    AvoidReason::Busy
+                } else if self.cooldown_until > now {
+                    AvoidReason::CoolingDown
                 } else {
-                    Discarded::Failing
+                    AvoidReason::Failing
                 })
             }
-            VendorState::Healthy if way == Way::Read && self.read_last_until > now => Some(Discarded::Busy),
-            VendorState::Healthy if !is_judged => None,
-            VendorState::Healthy if typical.is_outlier(averages) => Some(Discarded::Outlier),
-            VendorState::Healthy if typical.is_too_slow(averages) => Some(Discarded::TooSlow),
+            VendorState::Healthy if direction == Direction::Read && self.read_last_until > now => {
+                Some(AvoidReason::Busy)
+            }
+            VendorState::Healthy if !is_fresh => None,
+            VendorState::Healthy if baseline.is_outlier(averages) => Some(AvoidReason::Outlier),
+            VendorState::Healthy if baseline.is_too_slow(averages) => Some(AvoidReason::TooSlow),
             VendorState::Healthy => None,
         }
     }
 }
 
-/// All paths of one gateway.
 #[derive(Debug, Default)]
 pub struct PathTable {
     paths: Mutex<HashMap<VendorId, Path>>,
 }
 
 impl PathTable {
-    /// A transfer began: [`PathTable::ended`] must follow.
+    /// Records the start of a transfer. The caller must call [`PathTable::ended`] afterwards.
     pub fn began(&self, vendor: VendorId) {
         self.with(vendor, |path| path.in_flight += 1);
     }
 
-    /// A transfer is over, whatever became of it.
+    /// Records the end of a transfer, regardless of its outcome.
     pub fn ended(&self, vendor: VendorId) {
         self.with(vendor, |path| path.in_flight = path.in_flight.saturating_sub(1));
     }
 
-    /// Takes over the traffic reports of the vendors that have limits.
-    pub fn learn_traffic(&self, reports: &[(VendorId, TrafficReport)]) {
+    /// Replaces the traffic states with those in the reports of the vendors that have traffic limits.
+    pub fn update_traffic(&self, reports: &[(VendorId, TrafficReport)]) {
         let mut paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
         paths
             .values_mut()
@@ -207,12 +228,12 @@ impl PathTable {
         }
     }
 
-    /// A transfer succeeded.
-    pub fn succeeded(&self, vendor: VendorId, now: Duration, transfer: Transfer) {
+    /// Records a successful direct transfer.
+    pub fn succeeded(&self, vendor: VendorId, now: Duration, transfer: TransferSample) {
         self.with(vendor, |path| {
-            path.forgive(now);
+            path.record_success(now);
             path.last_direct_transfer = Some(now);
-            let averages = path.way_mut(transfer.way);
+            let averages = path.direction_mut(transfer.direction);
             averages.add(transfer.took, now);
             if transfer.bytes >= THROUGHPUT_SAMPLE_BYTES {
                 let seconds = transfer.took.as_secs_f64().max(1e-6);
@@ -228,11 +249,12 @@ impl PathTable {
         paths.get(&vendor)?.last_direct_transfer
     }
 
-    /// A transfer to a vendor by way of others succeeded. That says little about this gateway's own path to it, but
-    /// when it takes much longer than that, the vendor is sent to directly for a while.
+    /// Records a successful transfer through other vendors. It says little about this gateway's own path to
+    /// the vendor, but if such transfers are much slower than direct ones, the vendor gets its chunks
+    /// directly for a while.
     pub fn succeeded_by_relay(&self, vendor: VendorId, now: Duration, took: Duration) {
         self.with(vendor, |path| {
-            path.forgive(now);
+            path.record_success(now);
             path.relayed_ms.add(took.as_secs_f64() * 1000.0);
             path.relayed = path.relayed.saturating_add(1);
             let (Some(relayed), Some(direct)) = (path.relayed_ms.0, path.write.ms.0) else {
@@ -241,25 +263,25 @@ impl PathTable {
             let (times, more_ms) = RELAYED_SLOWER;
             let is_slower = relayed > direct * times && relayed > direct + more_ms;
             if is_slower && path.relayed >= RELAYED_SAMPLES {
-                path.relay_trouble_until = now + COOLING.1;
+                path.relay_trouble_until = now + COOLDOWN.1;
                 (path.relayed_ms, path.relayed) = (Mean::default(), 0);
             }
         });
     }
 
-    /// A transfer has taken this long and is not waited for any more: the next ones are waited for somewhat longer,
-    /// in case the vendor is only slow.
-    pub fn outwaited(&self, vendor: VendorId, way: Way, now: Duration, waited: Duration) {
+    /// Records that a transfer timed out after `waited`. This lengthens later timeouts somewhat, in case the
+    /// vendor is only slow.
+    pub fn timed_out(&self, vendor: VendorId, direction: Direction, now: Duration, waited: Duration) {
         self.with(vendor, |path| {
-            let averages = path.way_mut(way);
+            let averages = path.direction_mut(direction);
             averages.ms.add(waited.as_secs_f64() * 1000.0);
             averages.recent.add(waited / 3);
             averages.at = now;
         });
     }
 
-    /// A read that has gone on for this long was overtaken by one from another vendor. `was_silent`: the vendor
-    /// sent nothing in that time, for this read or any other.
+    /// Records that a read from another vendor overtook this one after `waited`. `was_silent` means that the
+    /// vendor sent nothing in that time, for this read or any other.
     pub fn overtaken(&self, vendor: VendorId, now: Duration, waited: Duration, was_silent: bool) {
         self.with(vendor, |path| {
             if was_silent {
@@ -273,59 +295,60 @@ impl PathTable {
         });
     }
 
-    /// A transfer failed.
+    /// Records a failed transfer, and starts or extends the vendor's cooldown unless it was only briefly
+    /// busy.
     pub fn failed(&self, vendor: VendorId, now: Duration, fault: Fault) {
         self.with(vendor, |path| {
             let weight = match fault {
-                Fault::Busy => NEWEST / 2.0,
-                Fault::Failed | Fault::Silent => NEWEST,
-                Fault::Lied => 1.0,
+                Fault::Busy => EWMA_WEIGHT / 2.0,
+                Fault::Failed | Fault::Unresponsive => EWMA_WEIGHT,
+                Fault::InvalidData => 1.0,
             };
             let failures = path.failures(now);
             path.failures = failures + weight * (1.0 - failures);
             path.failures_at = now;
-            path.in_a_row = path.in_a_row.saturating_add(1);
+            path.consecutive_failures = path.consecutive_failures.saturating_add(1);
             path.busy_since = match fault {
                 Fault::Busy => path.busy_since.or(Some(now)),
-                Fault::Failed | Fault::Silent | Fault::Lied => None,
+                Fault::Failed | Fault::Unresponsive | Fault::InvalidData => None,
             };
-            if fault != Fault::Busy || path.in_a_row > 2 {
-                let rest = COOLING.0 * 2_u32.saturating_pow(path.in_a_row.min(8) - 1);
-                let rest = match fault {
-                    Fault::Lied => COOLING.1,
-                    Fault::Silent => rest.clamp(SILENT_COOLING, COOLING.1),
-                    Fault::Busy | Fault::Failed => rest.min(COOLING.1),
+            if fault != Fault::Busy || path.consecutive_failures > 2 {
+                let cooldown = COOLDOWN.0 * 2_u32.saturating_pow(path.consecutive_failures.min(8) - 1);
+                let cooldown = match fault {
+                    Fault::InvalidData => COOLDOWN.1,
+                    Fault::Unresponsive => cooldown.clamp(UNRESPONSIVE_COOLDOWN_MIN, COOLDOWN.1),
+                    Fault::Busy | Fault::Failed => cooldown.min(COOLDOWN.1),
                 };
-                path.cooling_until = path.cooling_until.max(now + rest);
+                path.cooldown_until = path.cooldown_until.max(now + cooldown);
             }
         });
     }
 
-    /// A probe was answered, after `lost` that were not.
+    /// Records a successful probe that followed `lost` probes without a reply.
     pub fn probed(&self, vendor: VendorId, round_trip: Duration, hops: Option<u8>, lost: u32) {
         self.with(vendor, |path| {
             path.round_trip_ms.add(round_trip.as_secs_f64() * 1000.0);
             path.distance.probed(round_trip);
             path.hops = hops.or(path.hops);
-            (0..lost).for_each(|_| path.reach.add(0.0));
-            path.reach.add(1.0);
+            (0..lost).for_each(|_| path.reachability.add(0.0));
+            path.reachability.add(1.0);
         });
     }
 
-    /// A vendor was not reached by a probe of any kind.
-    pub fn unreached(&self, vendor: VendorId) {
-        self.with(vendor, |path| path.reach.add(0.0));
+    /// Records that no kind of probe reached the vendor.
+    pub fn probe_failed(&self, vendor: VendorId) {
+        self.with(vendor, |path| path.reachability.add(0.0));
     }
 
-    /// A vendor could not be reached from another one, which may be the other one's fault: for a while it is
-    /// sent to directly.
+    /// Records that another vendor could not forward a chunk to `vendor`. That may be the sender's fault, so
+    /// `vendor` gets its chunks directly for a while.
     pub fn relay_failed(&self, vendor: VendorId, now: Duration) {
         self.with(vendor, |path| {
-            path.relay_trouble_until = path.relay_trouble_until.max(now + COOLING.1)
+            path.relay_trouble_until = path.relay_trouble_until.max(now + COOLDOWN.1)
         });
     }
 
-    /// Whether any of `vendors` should not be reached by way of another one.
+    /// Whether any of `vendors` should get its chunks directly instead of through a chain.
     #[must_use]
     pub fn has_relay_trouble(&self, vendors: &[VendorId], now: Duration) -> bool {
         let paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
@@ -336,32 +359,32 @@ impl PathTable {
         })
     }
 
-    /// How long a transfer may stand still, no byte moved and no word heard: some times what the path's transfers
-    /// take, within bounds.
+    /// Returns how long a transfer may go without moving bytes or receiving a message. This is a multiple of
+    /// the path's recent transfer times, within fixed limits.
     #[must_use]
-    pub fn patience(&self, vendor: VendorId, way: Way) -> Duration {
-        let (first, least, most) = PATIENCE;
-        let slow = self.slow(vendor, way, EXPERIENCED);
-        slow.map_or(first, |slow| slow.saturating_mul(4).clamp(least, most))
+    pub fn stall_timeout(&self, vendor: VendorId, direction: Direction) -> Duration {
+        let (initial, min, max) = PATIENCE;
+        let p95 = self.p95(vendor, direction, TIMEOUT_SAMPLES_MIN);
+        p95.map_or(initial, |p95| p95.saturating_mul(4).clamp(min, max))
     }
 
-    /// How long a read may take before another copy is tried too.
+    /// Returns how long a read may take before it is hedged to another copy.
     #[must_use]
     pub fn hedge_after(&self, vendor: VendorId) -> Duration {
-        let slow = self.slow(vendor, Way::Read, P95_SAMPLES);
-        slow.map_or(HEDGE_AFTER, |slow| slow.clamp(HEDGE_BETWEEN.0, HEDGE_BETWEEN.1))
+        let p95 = self.p95(vendor, Direction::Read, P95_SAMPLES);
+        p95.map_or(HEDGE_AFTER, |p95| p95.clamp(HEDGE_BETWEEN.0, HEDGE_BETWEEN.1))
     }
 
-    /// Forgets vendors that are not meant and have nothing in flight.
-    pub fn keep(&self, is_meant: impl Fn(VendorId) -> bool) {
+    /// Forgets the vendors for which `should_keep` returns false, unless they have transfers in flight.
+    pub fn retain_vendors(&self, should_keep: impl Fn(VendorId) -> bool) {
         let mut paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
-        paths.retain(|vendor, path| path.in_flight > 0 || is_meant(*vendor));
+        paths.retain(|vendor, path| path.in_flight > 0 || should_keep(*vendor));
     }
 
-    /// The 95th percentile of recent transfers, if there were at least `samples`.
-    fn slow(&self, vendor: VendorId, way: Way, samples: usize) -> Option<Duration> {
+    /// Returns the 95th percentile of recent transfer times, if there are at least `samples` of them.
+    fn p95(&self, vendor: VendorId, direction: Direction, samples: usize) -> Option<Duration> {
         let paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
-        paths.get(&vendor)?.way(way).recent.p95(samples)
+        paths.get(&vendor)?.direction(direction).recent.p95(samples)
     }
 
     fn with(&self, vendor: VendorId, change: impl FnOnce(&mut Path)) {

@@ -1,4 +1,10 @@
-//! Reads in progress, as far as the metadata service must wait for them before copies are erased. Pure but for a
+//! Tracks the reads in progress, so that the metadata service does not delete copies that they may still
+//! need.
+//!
+//! A read registers before it looks up where its bytes are stored, and records the latest log index that the
+//! session has seen. Each session renewal reports the lowest such index. The metadata service deletes a copy
+//! only after every live session has reported an index past the point at which the copy became garbage. A
+//! read stops counting after [`READ_LIFE`], and must then register again. This module is pure apart from a
 //! lock.
 
 use crate::limits::READ_LIFE;
@@ -7,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// The reads of one session.
+/// The reads in progress in one session.
 #[derive(Debug, Default)]
 pub struct Readers {
     latest: AtomicU64,
@@ -17,40 +23,40 @@ pub struct Readers {
 #[derive(Debug, Default)]
 struct State {
     next: u64,
-    /// (log index seen before it asked, number) → when it began.
+    /// The start time of each read, keyed by the latest log index seen before its lookup and a serial number.
     active: BTreeMap<(u64, u64), Duration>,
 }
 
-/// A read in progress; over when dropped.
+/// A registered read. Dropping it ends the registration.
 #[derive(Debug)]
 pub struct Reader {
-    name: (u64, u64),
+    key: (u64, u64),
     began: Duration,
-    of: Arc<Readers>,
+    readers: Arc<Readers>,
 }
 
 impl Readers {
-    /// An answer as of `index` was seen.
+    /// Records that a response reflected the log up to `index`.
     pub fn observe(&self, index: u64) {
         self.latest.fetch_max(index, Ordering::AcqRel);
     }
 
-    /// Begins a read. To be called before the metadata service is asked where the bytes are.
+    /// Registers a read. Must be called before the metadata service is queried for the location of the bytes.
     #[must_use]
-    pub fn enter(self: &Arc<Self>, now: Duration) -> Reader {
+    pub fn register(self: &Arc<Self>, now: Duration) -> Reader {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let name = (self.latest.load(Ordering::Acquire), state.next);
+        let key = (self.latest.load(Ordering::Acquire), state.next);
         state.next += 1;
-        state.active.insert(name, now);
+        state.active.insert(key, now);
         Reader {
-            name,
+            key,
             began: now,
-            of: Arc::clone(self),
+            readers: Arc::clone(self),
         }
     }
 
-    /// No read that began before this log index was applied is still going on: what `SessionRow` calls
-    /// `observed_index`. Reads that lived too long do not count; they are cut.
+    /// Returns the session's `observed_index` (see `SessionRow`): no read that began before this log index
+    /// was applied is still in progress. Reads whose registration has expired are dropped and do not count.
     #[must_use]
     pub fn observed_index(&self, now: Duration) -> u64 {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
@@ -66,17 +72,17 @@ impl Readers {
 }
 
 impl Reader {
-    /// Whether the read has lived so long that nobody waits for it any more.
+    /// Whether the registration has expired, so that it does not delay deletions any more.
     #[must_use]
-    pub fn is_overdue(&self, now: Duration) -> bool {
+    pub fn is_expired(&self, now: Duration) -> bool {
         now.saturating_sub(self.began) >= READ_LIFE
     }
 }
 
 impl Drop for Reader {
     fn drop(&mut self) {
-        let mut state = self.of.state.lock().unwrap_or_else(PoisonError::into_inner);
-        state.active.remove(&self.name);
+        let mut state = self.readers.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.active.remove(&self.key);
     }
 }
 
@@ -88,18 +94,18 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn the_oldest_read_holds_the_observed_index_until_it_ends_or_is_overdue() {
+    fn oldest_read_holds_back_observed_index_until_it_ends_or_expires() {
         let readers = Arc::new(Readers::default());
         readers.observe(5);
-        let first = readers.enter(Duration::ZERO);
+        let first = readers.register(Duration::ZERO);
         readers.observe(9);
-        let second = readers.enter(Duration::from_secs(1));
+        let second = readers.register(Duration::from_secs(1));
         assert_eq!(readers.observed_index(Duration::from_secs(2)), 5);
         drop(first);
         assert_eq!(readers.observed_index(Duration::from_secs(2)), 9);
         readers.observe(12);
         let late = Duration::from_secs(1) + READ_LIFE;
-        assert!(second.is_overdue(late));
+        assert!(second.is_expired(late));
         assert_eq!(readers.observed_index(late), 12);
     }
 }

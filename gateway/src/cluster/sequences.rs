@@ -1,100 +1,106 @@
-//! The sequence window of a session: numbers for commands, and which outcomes are known. Pure but for a lock.
+//! A session's sequence window. It assigns a sequence number to each command, and tracks which outcomes the
+//! gateway knows.
+//!
+//! The metadata service stores each outcome until a session renewal acknowledges it, and limits how many may
+//! be unacknowledged. The session therefore renews early when the window fills up, and new commands wait
+//! while it is full. This module is pure apart from a lock.
 
 use crate::limits::SEQUENCES_UNTOLD;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Notify;
 
-/// Numbers the commands of one session.
+/// Assigns sequence numbers to the commands of one session.
 #[derive(Debug)]
 pub struct Sequences {
     state: Mutex<State>,
-    told: Notify,
+    window_advanced: Notify,
 }
 
 #[derive(Debug)]
 struct State {
     next: u64,
-    /// Given out, outcome not known yet.
+    /// Sequences that have been assigned and whose outcome is not known yet.
     open: BTreeSet<u64>,
-    /// The metadata service has heard that all below are known.
-    told: u64,
+    /// All sequences below this have been acknowledged to the metadata service.
+    acknowledged: u64,
 }
 
-/// A sequence in use. Dropping it says that its outcome is known, or that nobody will ever ask for it.
+/// A sequence in use. Dropping it declares that its outcome is known or will never be requested.
 #[derive(Debug)]
 pub struct Sequence {
-    /// The number.
     pub number: u64,
-    of: Arc<Sequences>,
+    sequences: Arc<Sequences>,
 }
 
 impl Default for Sequences {
     fn default() -> Self {
         Self {
-            // 0 is left out, so that "below 1" can mean "none".
+            // Start at 1, so that "below 1" means "none".
             state: Mutex::new(State {
                 next: 1,
                 open: BTreeSet::new(),
-                told: 1,
+                acknowledged: 1,
             }),
-            told: Notify::new(),
+            window_advanced: Notify::new(),
         }
     }
 }
 
 impl Sequences {
-    /// The next sequence, after a wait when the window is full. `wake` is notified when the window gets so
-    /// full that the session should renew early.
+    /// Returns the next sequence, and waits first if the window is full. Notifies `wake` when the window is
+    /// so full that the session should renew early.
     pub async fn take(self: &Arc<Self>, wake: &Notify) -> Sequence {
         loop {
-            let told = self.told.notified();
-            let (taken, untold) = self.try_take();
-            if untold >= SEQUENCES_UNTOLD.0 {
+            let advanced = self.window_advanced.notified();
+            let (taken, unacknowledged) = self.try_take();
+            if unacknowledged >= SEQUENCES_UNTOLD.0 {
                 wake.notify_one();
             }
             if let Some(number) = taken {
                 return Sequence {
                     number,
-                    of: Arc::clone(self),
+                    sequences: Arc::clone(self),
                 };
             }
-            told.await;
+            advanced.await;
         }
     }
 
-    /// All outcomes below this are known.
+    /// Returns the sequence below which all outcomes are known.
     #[must_use]
     pub fn acknowledged_below(&self) -> u64 {
         let state = self.lock();
         state.open.first().copied().unwrap_or(state.next)
     }
 
-    /// The metadata service has heard that all outcomes below `acknowledged_below` are known.
-    pub fn was_told(&self, acknowledged_below: u64) {
-        self.lock().told = acknowledged_below;
-        self.told.notify_waiters();
+    /// Records that the metadata service has received the acknowledgement of all outcomes below
+    /// `acknowledged_below`.
+    pub fn record_acknowledged(&self, acknowledged_below: u64) {
+        self.lock().acknowledged = acknowledged_below;
+        self.window_advanced.notify_waiters();
     }
 
-    /// Whether so many sequences are untold that the session should renew early.
+    /// Whether so many sequences are unacknowledged that the session should renew early.
     #[must_use]
-    pub fn should_tell(&self) -> bool {
+    pub fn should_renew_early(&self) -> bool {
         let state = self.lock();
         let known = state.open.first().copied().unwrap_or(state.next);
-        // Telling must help: a window held open by one old command is not renewed over and over.
-        known - state.told >= SEQUENCES_UNTOLD.0 / 2
+        // Count only what a renewal could acknowledge, so that one old command that holds the window open
+        // does not cause endless renewals.
+        known - state.acknowledged >= SEQUENCES_UNTOLD.0 / 2
     }
 
     fn try_take(&self) -> (Option<u64>, u64) {
         let mut state = self.lock();
-        let untold = state.next - state.told;
-        if untold >= SEQUENCES_UNTOLD.1 {
-            return (None, untold);
+        let unacknowledged = state.next - state.acknowledged;
+        if unacknowledged >= SEQUENCES_UNTOLD.1 {
+            return (None, unacknowledged);
         }
         let number = state.next;
         state.next += 1;
         state.open.insert(number);
-        (Some(number), untold)
+        (Some(number), unacknowledged)
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, State> {
@@ -104,7 +110,7 @@ impl Sequences {
 
 impl Drop for Sequence {
     fn drop(&mut self) {
-        self.of.lock().open.remove(&self.number);
+        self.sequences.lock().open.remove(&self.number);
     }
 }
 
@@ -117,7 +123,7 @@ mod tests {
     use tokio::sync::Notify;
 
     #[tokio::test(start_paused = true)]
-    async fn the_oldest_open_sequence_bounds_what_is_acknowledged_and_the_window_holds() {
+    async fn oldest_open_sequence_limits_acknowledgement_and_full_window_blocks() {
         let sequences = Arc::new(Sequences::default());
         let wake = Notify::new();
         let first = sequences.take(&wake).await;
@@ -129,12 +135,12 @@ mod tests {
         let full = tokio::time::timeout(Duration::from_secs(1), sequences.take(&wake)).await;
         assert!(full.is_err(), "the window is full");
         assert!(
-            !sequences.should_tell(),
-            "the oldest is open: telling would not help"
+            !sequences.should_renew_early(),
+            "a renewal would not help while the oldest sequence is open"
         );
         drop(first);
-        assert!(sequences.should_tell());
-        sequences.was_told(sequences.acknowledged_below());
+        assert!(sequences.should_renew_early());
+        sequences.record_acknowledged(sequences.acknowledged_below());
         sequences.take(&wake).await;
     }
 }

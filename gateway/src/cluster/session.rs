@@ -1,19 +1,32 @@
-//! A session: the gateway's replicated identity. Commands go out under its sequences, room is taken from its
-//! leases, reads are registered with it. Opening, renewing and upkeep are `session_keeper.rs`.
+//! A session is the gateway's replicated identity in the metadata service. Commands are submitted under its
+//! sequence numbers, space is taken from its leases, and reads are registered with it. `session_keeper.rs`
+//! opens, renews and maintains it.
+//!
+//! Sequence numbers ensure that a command is applied at most once. If a submission is known not to have been
+//! applied, it is retried with backoff. If its response is lost, the gateway resolves the sequence: the
+//! metadata service either returns the stored outcome or abandons the sequence for good, and the command is
+//! then safe to submit under a new one. If the sequence cannot be resolved in time, the caller gets
+//! `Error::OutcomeUnknown`.
+//!
+//! A lease request needs more care, because the access tokens are only in its response. If that response is
+//! lost and the lease turns out to exist, the gateway returns the lease and requests another.
+//!
+//! Once a session has ended, it is never used again. The keeper opens a new one, and requests that still hold
+//! the old one fail or register again.
 
 pub(crate) mod origin;
 mod reserve;
 
 use crate::cluster::agent_client::AgentClient;
-use crate::cluster::by_rule::{ByRule, ByRules};
+use crate::cluster::class_verdicts::{ClassVerdictCache, ClassVerdicts};
 use crate::cluster::flow::Flows;
 use crate::cluster::key_uses::KeyUses;
+use crate::cluster::leases::{LeasePool, Now, ReservationKey, ReservationPools};
 use crate::cluster::metad_client::MetadClient;
 use crate::cluster::paths::PathTable;
 use crate::cluster::readers::{Reader, Readers};
-use crate::cluster::rooms::{Now, Reserved, ReservedRooms, Rooms};
 use crate::cluster::sequences::{Sequence, Sequences};
-use crate::cluster::transfers::TransferSums;
+use crate::cluster::transfers::TransferCounters;
 use crate::environment::{Clock, Randomness};
 use crate::error::Error;
 use crate::kek::Kek;
@@ -41,44 +54,43 @@ use ullage_model::query::Query;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::traffic::TrafficReport;
-use ullage_model::units::room_bound;
+use ullage_model::units::max_disk_space;
 use ullage_protocol::frames::BlobKey;
 use ullage_protocol::metad::{
     AllocateRequest, AllocateReservedRequest, MetadError, OpenSessionReply, ProvisionalFat, QueryReply,
     RenewSessionReply, ResolveRequest, SubmitReply, SubmitRequest, VendorInfo,
 };
 
-/// What the gateway knows of the cluster, replaced as a whole at each sign of life.
+/// The gateway's snapshot of the cluster state. Each session renewal replaces it as a whole.
 #[derive(Clone, Debug)]
-pub struct View {
-    /// Cluster time when it was read.
+pub struct ClusterView {
+    /// The cluster time at which the snapshot was read.
     pub cluster_time: ClusterTime,
-    /// The gateway's clock then.
-    pub read_at: Duration,
-    /// The gateway's clock when it was asked for: what was done before is in it.
-    pub asked_at: Duration,
-    /// All vendors.
+    /// When the snapshot was received, on the gateway's monotonic clock.
+    pub received_at: Duration,
+    /// When it was requested, on the same clock. It includes every change that was completed before then.
+    pub requested_at: Duration,
     pub vendors: BTreeMap<VendorId, Arc<VendorInfo>>,
     /// All classes by name, defined or built in.
     pub classes: BTreeMap<String, Arc<ClassRow>>,
     /// The names in `classes` that have no definition, and follow `STANDARD`.
     pub undefined_classes: Vec<&'static str>,
-    /// Inlining.
+    /// The cap and the budget for inline blobs.
     pub inline: InlineRow,
     /// The cluster's format level; 0 while it is not known.
     pub format_level: u32,
-    /// What the rules of its classes find of its vendors: see [`View::by_rule`].
-    pub by_rules: ByRules,
+    /// See [`ClusterView::verdicts`].
+    pub class_verdicts: ClassVerdictCache,
     /// The traffic of vendors whose owners have set limits.
     pub traffic: BTreeMap<VendorId, TrafficReport>,
     /// Placement rules that follow from limited trust in vendors.
     pub trust: TrustRules,
 }
 
-impl View {
-    /// What a reply says, asked for at `asked_at` and read at `read_at`.
+impl ClusterView {
+    /// Builds the view from a renewal reply.
     #[must_use]
-    pub fn of(mut reply: RenewSessionReply, asked_at: Duration, read_at: Duration) -> Self {
+    pub fn of(mut reply: RenewSessionReply, requested_at: Duration, received_at: Duration) -> Self {
         let mut undefined_classes = Vec::new();
         if reply.format_level >= BUILT_IN_LEVEL
             && let Some(standard) = reply.classes.iter().find(|it| it.name == STANDARD).cloned()
@@ -92,10 +104,10 @@ impl View {
         }
         Self {
             undefined_classes,
-            by_rules: ByRules::of(reply.classes.iter().map(|class| class.name.clone())),
+            class_verdicts: ClassVerdictCache::new(reply.classes.iter().map(|class| class.name.clone())),
             cluster_time: reply.cluster_time,
-            read_at,
-            asked_at,
+            received_at,
+            requested_at,
             vendors: reply
                 .vendors
                 .into_iter()
@@ -113,7 +125,7 @@ impl View {
         }
     }
 
-    /// State of a vendor as the metadata service sees it; unknown ones are dead.
+    /// Returns a vendor's state according to the metadata service. Unknown vendors count as dead.
     #[must_use]
     pub fn state(&self, vendor: VendorId) -> VendorState {
         self.vendors
@@ -121,20 +133,19 @@ impl View {
             .map_or(VendorState::Dead, |info| info.row.state)
     }
 
-    /// What the rule of one of its classes finds of each vendor.
+    /// Returns the verdict of the placement rule of `class` on each vendor.
     #[must_use]
-    pub fn by_rule(&self, class: &ClassRow) -> Option<&ByRule> {
-        self.by_rules.get(class, &self.vendors)
+    pub fn verdicts(&self, class: &ClassRow) -> Option<&ClassVerdicts> {
+        self.class_verdicts.get(class, &self.vendors)
     }
 
-    /// The failure domains of those of `vendors` that are known.
+    /// Returns the failure domains of `vendors`, skipping unknown ones.
     #[must_use]
     pub fn sites<'a>(&self, vendors: impl IntoIterator<Item = &'a VendorId>) -> Vec<Site<'_>> {
         let known = vendors.into_iter().filter_map(|vendor| self.vendors.get(vendor));
         known.map(|info| self.trust.site(&info.row)).collect()
     }
 
-    /// All vendors with their states.
     #[must_use]
     pub fn states(&self) -> Vec<(VendorId, VendorState)> {
         self.vendors
@@ -144,130 +155,115 @@ impl View {
     }
 }
 
-/// What every session of one gateway shares.
+/// State that is shared by all sessions of one gateway.
 #[derive(Debug)]
 pub struct GatewayContext {
-    /// The metadata service.
     pub metad: Arc<dyn MetadClient>,
-    /// Vendor agents.
     pub agents: Arc<dyn AgentClient>,
-    /// Clocks.
     pub clock: Arc<dyn Clock>,
-    /// Randomness.
     pub random: Arc<dyn Randomness>,
-    /// The key-encryption key.
     pub kek: Kek,
-    /// Paths to vendors.
     pub paths: PathTable,
     /// Measured rates and bytes in flight of the links to vendors.
     pub flows: Flows,
-    /// What went to and from vendors.
-    pub transfers: TransferSums,
+    /// Bytes transferred to and from vendors that have not been reported yet.
+    pub transfers: TransferCounters,
     /// Recent uses of access keys.
     pub key_uses: KeyUses,
-    /// Metrics.
     pub metrics: Metrics,
 }
 
-/// What is left over when requests end early, to be told to the metadata service.
+/// Work that requests leave behind, which the keeper sends to the metadata service in the background.
 #[derive(Debug, Default)]
-pub struct Leftovers {
-    /// Building blobs to be abandoned.
+pub struct DeferredWork {
+    /// Building blobs that must be abandoned.
     pub blobs: BTreeSet<BlobId>,
-    /// Copies found damaged or missing.
+    /// Copies that were found to be damaged or missing.
     pub damaged: BTreeMap<(VendorId, ullage_model::ids::CopyId), DamagedCopy>,
 }
 
-/// One session.
 #[derive(Debug)]
 pub struct Session {
-    /// Its id.
     pub id: SessionId,
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The epoch.
     pub epoch: Epoch,
-    /// Room it holds, for anybody.
-    pub rooms: Arc<Rooms>,
-    /// Room it holds of reservations.
-    pub reserved: ReservedRooms,
-    /// Its reads.
+    /// The leases for general use.
+    pub lease_pool: Arc<LeasePool>,
+    /// The leases from reservations.
+    pub reserved: ReservationPools,
     pub readers: Arc<Readers>,
-    /// Its sequences.
     pub sequences: Arc<Sequences>,
-    /// Wakes the keeper: something is due early.
+    /// Wakes the keeper when work is due early.
     pub wake: Arc<Notify>,
     context: Arc<GatewayContext>,
     blobs: AtomicU64,
-    gone: AtomicBool,
-    view: RwLock<Arc<View>>,
-    leftovers: Mutex<Leftovers>,
+    ended: AtomicBool,
+    view: RwLock<Arc<ClusterView>>,
+    deferred: Mutex<DeferredWork>,
 }
 
 impl Session {
-    /// A session that was opened, with the first view of the cluster.
+    /// Creates a newly opened session with its first view of the cluster.
     #[must_use]
     pub fn new(
         context: Arc<GatewayContext>,
         opened: &OpenSessionReply,
-        view: View,
+        view: ClusterView,
         wake: Arc<Notify>,
     ) -> Self {
         Self {
             id: opened.session,
             cluster: opened.cluster,
             epoch: opened.epoch,
-            rooms: Arc::new(Rooms::default()),
-            reserved: ReservedRooms::default(),
+            lease_pool: Arc::new(LeasePool::default()),
+            reserved: ReservationPools::default(),
             readers: Arc::new(Readers::default()),
             sequences: Arc::new(Sequences::default()),
             wake,
             context,
             blobs: AtomicU64::new(0),
-            gone: AtomicBool::new(false),
+            ended: AtomicBool::new(false),
             view: RwLock::new(Arc::new(view)),
-            leftovers: Mutex::new(Leftovers::default()),
+            deferred: Mutex::new(DeferredWork::default()),
         }
     }
 
-    /// The cluster as last heard of.
+    /// Returns the latest view of the cluster.
     #[must_use]
-    pub fn view(&self) -> Arc<View> {
+    pub fn view(&self) -> Arc<ClusterView> {
         Arc::clone(&self.view.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Replaces the view.
-    pub fn set_view(&self, view: View) {
+    pub fn set_view(&self, view: ClusterView) {
         *self.view.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(view);
     }
 
-    /// Both clocks.
+    /// Returns the local time and the extrapolated cluster time.
     #[must_use]
     pub fn now(&self) -> Now {
         let view = self.view();
         let local = self.context.clock.monotonic();
-        let passed = local.saturating_sub(view.read_at).as_millis();
+        let elapsed = local.saturating_sub(view.received_at).as_millis();
         Now {
             local,
-            cluster: view.cluster_time.plus(u64::try_from(passed).unwrap_or(u64::MAX)),
+            cluster: view.cluster_time.plus(u64::try_from(elapsed).unwrap_or(u64::MAX)),
         }
     }
 
-    /// Whether the session has ended.
     #[must_use]
-    pub fn is_gone(&self) -> bool {
-        self.gone.load(Ordering::Acquire)
+    pub fn has_ended(&self) -> bool {
+        self.ended.load(Ordering::Acquire)
     }
 
-    /// The metadata service said that the session has ended: the keeper opens another one.
-    pub fn lost(&self) {
-        if !self.gone.swap(true, Ordering::AcqRel) {
-            tracing::warn!(session = %self.id, "the session has ended; opening another one");
+    /// Records that the metadata service has ended the session, and wakes the keeper to open a new one.
+    pub fn mark_ended(&self) {
+        if !self.ended.swap(true, Ordering::AcqRel) {
+            tracing::warn!(session = %self.id, "the metadata service has ended the gateway's session; opening a new one");
         }
         self.wake.notify_one();
     }
 
-    /// A fresh blob: its name, its key and its key wrapped.
+    /// Allocates a blob id and a data key. Returns the key in usable and in wrapped form.
     #[must_use]
     pub fn new_blob(&self) -> (BlobKey, WrappedKey) {
         let blob = BlobId {
@@ -279,50 +275,51 @@ impl Session {
         (BlobKey::new(blob, &key), wrapped)
     }
 
-    /// Registers a read: to be called before asking where bytes are.
+    /// Registers a read. Must be called before the location of the bytes is queried.
     #[must_use]
-    pub fn enter_read(&self) -> Reader {
-        self.readers.enter(self.context.clock.monotonic())
+    pub fn register_read(&self) -> Reader {
+        self.readers.register(self.context.clock.monotonic())
     }
 
-    /// Asks for the replicated state.
+    /// Queries the replicated state, retrying transient failures.
     ///
     /// # Errors
-    /// When the metadata service does not answer.
+    /// If the metadata service does not respond.
     pub async fn query(&self, query: Query) -> Result<QueryReply, Error> {
-        let mut patience = Patience::new(&*self.context.clock, SUBMIT_PATIENCE);
+        let mut backoff = RetryBackoff::new(&*self.context.clock, SUBMIT_PATIENCE);
         loop {
             match self.context.metad.query(query.clone()).await {
                 Ok(reply) => {
                     self.readers.observe(reply.index);
                     return Ok(reply);
                 }
-                // A question changes nothing: one whose answer was lost is asked again.
+                // Queries have no side effects, so it is safe to retry one whose response was lost.
                 Err(
                     error @ (MetadError::Unavailable(_) | MetadError::Overloaded | MetadError::Unknown(_)),
                 ) => {
-                    patience.wait(error).await?;
+                    backoff.wait(error).await?;
                 }
                 Err(error) => return Err(error.into()),
             }
         }
     }
 
-    /// Has `command` decided exactly once, and answers its outcome. A refusal is an error.
+    /// Submits `command` so that it is decided exactly once, and returns its outcome.
     ///
     /// # Errors
-    /// A refusal; `OutcomeUnknown` when it could not be learned in time whether it was done; otherwise it was
-    /// surely not done.
+    /// A rejection, or `OutcomeUnknown` if the outcome could not be determined in time. After any other
+    /// error, the command has definitely not been applied.
     pub async fn submit(&self, command: SessionCommand) -> Result<Reply, Error> {
         let command = origin::attach(command, &*self.context.clock);
         let began = self.context.clock.monotonic();
         for _ in 0..ABANDONED_RETRIES {
             let sequence = self.sequences.take(&self.wake).await;
             match self.submit_once(&command, &sequence).await? {
-                // Surely not done: the next sequence says it again, unless that has taken all the time there is.
+                // The command was definitely not applied. Submit it again under the next sequence, unless the
+                // time is up.
                 Reply::Abandoned | Reply::Refused(Rejection::SequenceAbandoned(_)) => {
-                    let passed = self.context.clock.monotonic().saturating_sub(began);
-                    if passed > SUBMIT_PATIENCE + RESOLVE_PATIENCE {
+                    let elapsed = self.context.clock.monotonic().saturating_sub(began);
+                    if elapsed > SUBMIT_PATIENCE + RESOLVE_PATIENCE {
                         break;
                     }
                 }
@@ -330,15 +327,17 @@ impl Session {
                     self.wake.notify_one();
                     tokio::time::sleep(RETRY_PAUSE.1).await;
                 }
-                Reply::Refused(rejection) => return Err(self.refused(rejection)),
+                Reply::Refused(rejection) => return Err(self.rejection_to_error(rejection)),
                 reply => return Ok(reply),
             }
         }
-        Err(Error::Unavailable("every try was abandoned".to_owned()))
+        Err(Error::Unavailable(
+            "the command was abandoned on every attempt and has not been applied".to_owned(),
+        ))
     }
 
     async fn submit_once(&self, command: &SessionCommand, sequence: &Sequence) -> Result<Reply, Error> {
-        let mut patience = Patience::new(&*self.context.clock, SUBMIT_PATIENCE);
+        let mut backoff = RetryBackoff::new(&*self.context.clock, SUBMIT_PATIENCE);
         loop {
             let request = SubmitRequest {
                 session: self.id,
@@ -352,15 +351,15 @@ impl Session {
                 }
                 Err(MetadError::Unknown(reason)) => return self.resolve(sequence, reason).await,
                 Err(MetadError::Refused(rejection)) => return Ok(Reply::Refused(rejection)),
-                Err(error) => patience.wait(error).await?,
+                Err(error) => backoff.wait(error).await?,
             }
         }
     }
 
-    /// Asks what became of a sequence until there is an answer.
+    /// Requests the outcome of a sequence, and retries until there is a response or the timeout expires.
     async fn resolve(&self, sequence: &Sequence, reason: String) -> Result<Reply, Error> {
         self.context.metrics.outcomes_resolved.inc();
-        let mut patience = Patience::new(&*self.context.clock, RESOLVE_PATIENCE);
+        let mut backoff = RetryBackoff::new(&*self.context.clock, RESOLVE_PATIENCE);
         loop {
             let request = ResolveRequest {
                 session: self.id,
@@ -370,20 +369,21 @@ impl Session {
                 Ok(SubmitReply { index, reply, .. }) => {
                     self.readers.observe(index);
                     return match reply {
-                        // Nothing is known of a session or a sequence that was forgotten.
+                        // The outcome cannot be determined once the session or the sequence has been
+                        // forgotten.
                         Reply::Refused(Rejection::SessionGone | Rejection::SequenceForgotten(_)) => {
-                            self.lost();
+                            self.mark_ended();
                             Err(Error::OutcomeUnknown(reason))
                         }
                         reply => Ok(reply),
                     };
                 }
                 Err(MetadError::Refused(Rejection::SessionGone | Rejection::SequenceForgotten(_))) => {
-                    self.lost();
+                    self.mark_ended();
                     return Err(Error::OutcomeUnknown(reason));
                 }
                 Err(error) => {
-                    if patience.wait(error).await.is_err() {
+                    if backoff.wait(error).await.is_err() {
                         return Err(Error::OutcomeUnknown(reason));
                     }
                 }
@@ -391,86 +391,97 @@ impl Session {
         }
     }
 
-    fn refused(&self, rejection: Rejection) -> Error {
+    fn rejection_to_error(&self, rejection: Rejection) -> Error {
         if rejection == Rejection::SessionGone {
-            self.lost();
+            self.mark_ended();
         }
         rejection.into()
     }
 
-    /// A blob that is being built is given up; the keeper says so to the metadata service.
+    /// Queues a building blob to be abandoned. The keeper submits the command.
     pub fn abandon(&self, blob: BlobId) {
-        let mut leftovers = self.leftovers.lock().unwrap_or_else(PoisonError::into_inner);
-        if leftovers.blobs.len() < LEFTOVERS_MAX {
-            leftovers.blobs.insert(blob);
+        let mut deferred = self.deferred.lock().unwrap_or_else(PoisonError::into_inner);
+        if deferred.blobs.len() < LEFTOVERS_MAX {
+            deferred.blobs.insert(blob);
         } else {
-            // The end of the session abandons what is dropped here.
-            tracing::warn!(%blob, "too many blobs wait to be abandoned");
+            // A blob that is not queued is abandoned when the session ends.
+            tracing::warn!(%blob, "the queue of blobs to abandon is full; this blob will be cleaned up when the session ends");
         }
-        drop(leftovers);
+        drop(deferred);
         self.wake.notify_one();
     }
 
-    /// A copy was found damaged, or (`lost`) not there; the keeper reports it.
-    pub fn damaged(&self, vendor: VendorId, copy: DamagedCopy) {
-        let mut leftovers = self.leftovers.lock().unwrap_or_else(PoisonError::into_inner);
-        if leftovers.damaged.len() < LEFTOVERS_MAX {
-            leftovers.damaged.insert((vendor, copy.copy), copy);
+    /// Queues a damaged or missing (`lost`) copy for the keeper to report.
+    pub fn report_damaged(&self, vendor: VendorId, copy: DamagedCopy) {
+        let mut deferred = self.deferred.lock().unwrap_or_else(PoisonError::into_inner);
+        if deferred.damaged.len() < LEFTOVERS_MAX {
+            deferred.damaged.insert((vendor, copy.copy), copy);
         }
-        drop(leftovers);
+        drop(deferred);
         self.wake.notify_one();
     }
 
-    /// Takes what is left over, to tell it.
     #[must_use]
-    pub fn take_leftovers(&self) -> Leftovers {
-        std::mem::take(&mut *self.leftovers.lock().unwrap_or_else(PoisonError::into_inner))
+    pub fn take_deferred_work(&self) -> DeferredWork {
+        std::mem::take(&mut *self.deferred.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// All room it holds, that of reservations last.
+    /// Returns all lease pools, with the general pool first.
     #[must_use]
-    pub fn all_rooms(&self) -> Vec<Arc<Rooms>> {
+    pub fn lease_pools(&self) -> Vec<Arc<LeasePool>> {
         let mut all = self.reserved.all();
-        all.insert(0, Arc::clone(&self.rooms));
+        all.insert(0, Arc::clone(&self.lease_pool));
         all
     }
 
-    /// Vendors that have `room` bytes left in `rooms` for `class` and are not too far away for it, with what they have.
+    /// Returns the vendors that have `space` bytes left in `lease_pool` for `class` and meet its latency
+    /// constraint, with their unused bytes.
     #[must_use]
-    pub fn with_room(&self, rooms: &Rooms, class: &ClassRow, room: u64) -> Vec<(VendorId, u64)> {
-        let far = self.context.paths.too_far(class);
-        let mut vendors = rooms.vendors(class, room, self.now());
-        vendors.retain(|(vendor, _)| far.iter().all(|(far, _)| far != vendor));
+    pub fn vendors_with_space(
+        &self,
+        lease_pool: &LeasePool,
+        class: &ClassRow,
+        space: u64,
+    ) -> Vec<(VendorId, u64)> {
+        let distant = self.context.paths.too_far(class);
+        let mut vendors = lease_pool.vendors(class, space, self.now());
+        vendors.retain(|(vendor, _)| distant.iter().all(|(distant, _)| distant != vendor));
         vendors
     }
 
-    /// Asks for a provisional FAT of `class` for `rooms` in the background, unless that goes on already.
-    pub fn ask_for_room(self: &Arc<Self>, rooms: &Arc<Rooms>, class: &Arc<ClassRow>) {
-        let Some(bytes) = rooms.begin_asking(&class.name, self.now()) else {
+    /// Requests a lease of `class` for `lease_pool` in the background, unless a request is already in
+    /// progress.
+    pub fn request_lease(self: &Arc<Self>, lease_pool: &Arc<LeasePool>, class: &Arc<ClassRow>) {
+        let Some(bytes) = lease_pool.begin_request(&class.name, self.now()) else {
             return;
         };
         let session = Arc::clone(self);
-        let (rooms, class) = (Arc::clone(rooms), Arc::clone(class));
+        let (lease_pool, class) = (Arc::clone(lease_pool), Arc::clone(class));
         tokio::spawn(async move {
-            let answer = session.allocate(&rooms, &class, bytes).await;
-            let outcome = if answer.is_ok() { "granted" } else { "refused" };
+            let result = session.allocate(&lease_pool, &class, bytes).await;
+            let outcome = if result.is_ok() { "granted" } else { "refused" };
             session.context.metrics.leases.with_label_values(&[outcome]).inc();
-            let answer = answer.map_err(|error| (NO_ROOM_KEPT, error));
-            rooms.answered(&class.name, session.now(), answer);
+            let result = result.map_err(|error| (NO_ROOM_KEPT, error));
+            lease_pool.finish_request(&class.name, session.now(), result);
         });
     }
 
-    async fn allocate(&self, rooms: &Rooms, class: &ClassRow, bytes: u64) -> Result<ProvisionalFat, Error> {
-        let reserved = rooms.reserved();
+    async fn allocate(
+        &self,
+        lease_pool: &LeasePool,
+        class: &ClassRow,
+        bytes: u64,
+    ) -> Result<ProvisionalFat, Error> {
+        let reserved = lease_pool.reserved();
         match self.allocate_once(reserved, class, bytes).await {
             Err(Error::NoRoom(_)) if reserved.is_none() => {}
             other => return other,
         }
-        // What this gateway holds for other classes and does not use may be just what is missing.
+        // The space that this gateway holds unused for other classes may be exactly what is missing.
         self.wake.notify_one();
-        for (lease, rows) in self.rooms.give_up_others(&class.name) {
+        for (lease, rows) in self.lease_pool.release_other_classes(&class.name) {
             if let Err(error) = self.submit(SessionCommand::ShrinkLease { lease, rows }).await {
-                tracing::debug!(%lease, %error, "cannot shrink a lease of another class");
+                tracing::debug!(%lease, %error, "cannot shrink a lease of another class to free space");
             }
         }
         self.allocate_once(None, class, bytes).await
@@ -478,61 +489,63 @@ impl Session {
 
     async fn allocate_once(
         &self,
-        reserved: Option<Reserved>,
+        reserved: Option<ReservationKey>,
         class: &ClassRow,
         bytes: u64,
     ) -> Result<ProvisionalFat, Error> {
-        let least_bytes = room_bound(class.chunk_bytes, class.pieces);
-        let far = self.context.paths.too_far(class);
-        let mut patience = Patience::new(&*self.context.clock, ROOM_WAIT);
+        let min_bytes = max_disk_space(class.chunk_bytes, class.pieces);
+        let distant = self.context.paths.too_far(class);
+        let mut backoff = RetryBackoff::new(&*self.context.clock, ROOM_WAIT);
         let mut outdated = 0;
         loop {
             let sequence = self.sequences.take(&self.wake).await;
-            let room = AllocateRequest {
+            let request = AllocateRequest {
                 session: self.id,
                 sequence: sequence.number,
                 class: class.name.clone(),
-                bytes: bytes.max(least_bytes),
-                least_bytes,
-                avoid: far.iter().map(|(vendor, _)| *vendor).collect(),
+                bytes: bytes.max(min_bytes),
+                least_bytes: min_bytes,
+                avoid: distant.iter().map(|(vendor, _)| *vendor).collect(),
             };
-            let asked = match reserved {
+            let response = match reserved {
                 Some((reservation, user)) => self.context.metad.allocate_reserved(AllocateReservedRequest {
-                    room,
+                    room: request,
                     reservation,
                     user,
                 }),
-                None => self.context.metad.allocate(room),
+                None => self.context.metad.allocate(request),
             };
-            match asked.await {
+            match response.await {
                 Ok(fat) => return Ok(fat),
                 Err(MetadError::Refused(rejection))
                     if is_outdated_choice(&rejection) && outdated < OUTDATED_CHOICE_RETRIES =>
                 {
                     outdated += 1;
                 }
-                Err(MetadError::Refused(rejection)) => return Err(self.refused(rejection)),
+                Err(MetadError::Refused(rejection)) => return Err(self.rejection_to_error(rejection)),
                 Err(MetadError::Unknown(reason)) => {
-                    // The lease may be there, but its grants were lost with the answer.
+                    // The lease may exist, but its access tokens were lost with the response.
                     if let Reply::Lease { lease, .. } = self.resolve(&sequence, reason).await? {
                         self.return_lease(lease).await?;
                     }
-                    let reason = "an allocation was not answered".to_owned();
-                    patience.wait(MetadError::Unavailable(reason)).await?;
+                    let reason = "no response to a lease request".to_owned();
+                    backoff.wait(MetadError::Unavailable(reason)).await?;
                 }
                 Err(error @ (MetadError::Unavailable(_) | MetadError::Overloaded)) => {
-                    patience.wait(error).await?;
+                    backoff.wait(error).await?;
                 }
-                Err(MetadError::NoRoom(why)) => return Err(Error::NoRoom(but_for_far(why, &far, class))),
+                Err(MetadError::NoRoom(shortage)) => {
+                    return Err(Error::NoRoom(note_distant_vendors(shortage, &distant, class)));
+                }
                 Err(error) => return Err(error.into()),
             }
         }
     }
 
-    /// Returns a lease; one that is closed already is fine.
+    /// Returns a lease to the metadata service. Succeeds if the lease is already closed.
     ///
     /// # Errors
-    /// When the metadata service does not answer.
+    /// If the metadata service does not respond.
     pub async fn return_lease(&self, lease: LeaseId) -> Result<(), Error> {
         match self.submit(SessionCommand::ReturnLease { lease }).await {
             Ok(_) | Err(Error::Rejected(Rejection::LeaseClosed(_))) => Ok(()),
@@ -541,49 +554,53 @@ impl Session {
     }
 }
 
-/// Whether room was refused because a vendor or the class changed between the leader's choice and its command: it chooses
-/// only what the rules allow. Asked again, under a new sequence, it chooses anew.
+/// Whether a request for space was rejected because a vendor or the class changed between the leader's choice
+/// and its command. The leader chooses only what the rules allow, so these rejections have no other cause. A
+/// retry under a new sequence makes it choose again.
 fn is_outdated_choice(rejection: &Rejection) -> bool {
     matches!(rejection, Rejection::Placement(_) | Rejection::NoRoom { .. })
 }
 
-/// Why there is no room for `class`, where vendors that are too `far` away were left out.
-fn but_for_far(why: String, far: &[(VendorId, u64)], class: &ClassRow) -> String {
-    match (far.len(), class.bounds.max_latency_ms) {
-        (0, _) | (_, None) => why,
-        (far, Some(most)) => format!("{why}; {far} vendors are farther from this gateway than {most} ms"),
+/// Extends the `reason` why `class` has no space with the number of vendors that were excluded as too
+/// distant.
+fn note_distant_vendors(reason: String, distant: &[(VendorId, u64)], class: &ClassRow) -> String {
+    match (distant.len(), class.bounds.max_latency_ms) {
+        (0, _) | (_, None) => reason,
+        (distant, Some(max_ms)) => {
+            format!("{reason}; {distant} vendors are farther from this gateway than {max_ms} ms")
+        }
     }
 }
 
-/// Patience with something that may be tried again: pauses that double, and an end.
+/// Exponential backoff with a deadline.
 #[derive(Debug)]
-pub struct Patience<'a> {
+pub struct RetryBackoff<'a> {
     clock: &'a dyn Clock,
-    until: Duration,
-    pause: Duration,
+    deadline: Duration,
+    delay: Duration,
 }
 
-impl<'a> Patience<'a> {
-    /// Patience that lasts for `lasts`.
+impl<'a> RetryBackoff<'a> {
+    /// Creates a backoff whose deadline is `timeout` from now.
     #[must_use]
-    pub fn new(clock: &'a dyn Clock, lasts: Duration) -> Self {
+    pub fn new(clock: &'a dyn Clock, timeout: Duration) -> Self {
         Self {
             clock,
-            until: clock.monotonic() + lasts,
-            pause: RETRY_PAUSE.0,
+            deadline: clock.monotonic() + timeout,
+            delay: RETRY_PAUSE.0,
         }
     }
 
-    /// Waits before the next try.
+    /// Waits before the next attempt.
     ///
     /// # Errors
-    /// `error`, when patience is at its end.
+    /// Returns `error` if the next attempt would be after the deadline.
     pub async fn wait(&mut self, error: MetadError) -> Result<(), Error> {
-        if self.clock.monotonic() + self.pause > self.until {
+        if self.clock.monotonic() + self.delay > self.deadline {
             return Err(error.into());
         }
-        tokio::time::sleep(self.pause).await;
-        self.pause = (self.pause * 2).min(RETRY_PAUSE.1);
+        tokio::time::sleep(self.delay).await;
+        self.delay = (self.delay * 2).min(RETRY_PAUSE.1);
         Ok(())
     }
 }

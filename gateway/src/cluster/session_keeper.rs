@@ -1,9 +1,23 @@
-//! Keeps the gateway's session alive: opens it, renews it, opens another one when it was lost, looks after its
-//! leases and tells what is left over.
+//! Keeps the gateway's session alive. The keeper opens the session, renews it, and opens a new one if it has
+//! ended.
+//!
+//! It runs two loops. The renewal loop renews the session periodically, or early when the sequence window
+//! fills up. Each renewal acknowledges outcomes, reports the oldest read in progress, and fetches a new view
+//! of the cluster. The maintenance loop requests, renews and returns leases, and sends deferred work and
+//! usage reports.
+//!
+//! Requests can also trigger a renewal, for example when they name an unknown class. Only one renewal runs at
+//! a time, and callers that were waiting share its result, including a failure, so that waits do not add up
+//! during an outage. If the view is older than the session's TTL, the process or the metadata service was
+//! stalled, and the session is renewed before it is used.
+//!
+//! A renewal also reconciles leases. Closing leases are dropped and recalled ones are shrunk. A lease that
+//! the gateway does not know is returned, but only once the response that would have delivered it must have
+//! been lost.
 
 use crate::cluster::kek_rotation;
-use crate::cluster::rooms::{LeaseDuty, Rooms};
-use crate::cluster::session::{GatewayContext, Session, View};
+use crate::cluster::leases::{LeaseAction, LeasePool};
+use crate::cluster::session::{ClusterView, GatewayContext, Session};
 use crate::error::Error;
 use crate::limits::{
     METAD_PATIENCE_ALLOCATE, PERHAPS_GONE, REFRESH_AFTER, RENEW_EVERY, RETRY_PAUSE, UPKEEP_EVERY,
@@ -20,19 +34,19 @@ use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_protocol::metad::{MetadError, RenewSessionReply, RenewSessionRequest, ReportDamagedRequest};
 
-/// Holds the present session and runs what keeps it.
+/// Holds the current session and runs its background tasks.
 #[derive(Debug)]
 pub struct SessionKeeper {
     context: Arc<GatewayContext>,
     gateway: String,
     current: RwLock<Arc<Session>>,
     wake_renewal: Arc<Notify>,
-    wake_upkeep: Notify,
+    wake_maintenance: Notify,
     renewing: tokio::sync::Mutex<()>,
-    /// When the last attempt to give a sign of life began that brought no answer, and why it did not.
-    silence: Mutex<Option<(Duration, Error)>>,
-    /// Leases the metadata service named at the last renewal that this gateway does not hold, with the time since
-    /// when it names them.
+    /// The start time and the error of the last failed attempt to renew or reopen the session.
+    last_failure: Mutex<Option<(Duration, Error)>>,
+    /// Leases that the last renewal listed but this gateway does not hold, each with the time when it was
+    /// first listed.
     unknown_leases: Mutex<BTreeMap<LeaseId, Duration>>,
 }
 
@@ -40,8 +54,8 @@ impl SessionKeeper {
     /// Opens the first session.
     ///
     /// # Errors
-    /// `Error::Rejected` when the cluster's data was sealed under another key; or when the metadata service does
-    /// not answer.
+    /// `Error::Rejected` if the cluster's data was encrypted under a different key, or an error if the
+    /// metadata service does not respond.
     pub async fn open(context: Arc<GatewayContext>, gateway: String) -> Result<Arc<Self>, Error> {
         let wake = Arc::new(Notify::new());
         let session = open_session(&context, &gateway, &wake).await?;
@@ -50,32 +64,33 @@ impl SessionKeeper {
             gateway,
             current: RwLock::new(session),
             wake_renewal: wake,
-            wake_upkeep: Notify::new(),
+            wake_maintenance: Notify::new(),
             renewing: tokio::sync::Mutex::new(()),
-            silence: Mutex::default(),
+            last_failure: Mutex::default(),
             unknown_leases: Mutex::default(),
         }))
     }
 
-    /// The present session.
+    /// Returns the current session, which may have ended.
     #[must_use]
     pub fn session(&self) -> Arc<Session> {
         Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// The present session, if it has not ended; otherwise one that is opened now. One that was not heard of for
-    /// as long as sessions live is asked for first.
+    /// Returns the current session, or opens a new one if it has ended. A session that has not been renewed
+    /// within its TTL is renewed first.
     ///
     /// # Errors
-    /// When no session can be opened.
+    /// If no session can be opened.
     pub async fn live_session(&self) -> Result<Arc<Session>, Error> {
         let session = self.session();
-        if session.is_gone() {
+        if session.has_ended() {
             self.reopen().await?;
             return Ok(self.session());
         }
         if self.view_age() >= PERHAPS_GONE {
-            // This process stood still, or the metadata service did: the session has ended without a word.
+            // This process or the metadata service was stalled, so the session has probably expired without
+            // notice.
             self.renew_unless(|keeper| keeper.view_age() < PERHAPS_GONE)
                 .await?;
             return Ok(self.session());
@@ -83,27 +98,27 @@ impl SessionKeeper {
         Ok(session)
     }
 
-    /// Runs renewal and upkeep until dropped.
+    /// Runs the renewal and maintenance loops until dropped.
     pub async fn run(self: Arc<Self>) {
-        tokio::join!(self.run_renewal(), self.run_upkeep());
+        tokio::join!(self.run_renewal(), self.run_maintenance());
     }
 
-    /// Renews the session and takes over what the metadata service says.
+    /// Renews the session and applies the cluster state in the reply.
     ///
     /// # Errors
-    /// When it does not answer, or no session can be opened in place of a lost one.
+    /// If the metadata service does not respond, or the session has ended and no new one can be opened.
     pub async fn renew(&self) -> Result<(), Error> {
         self.renew_unless(|_| false).await
     }
 
     async fn renew_unless(&self, is_done: impl FnOnce(&Self) -> bool) -> Result<(), Error> {
-        let came = self.context.clock.monotonic();
-        let one_at_a_time = self.renewing.lock().await;
+        let called_at = self.context.clock.monotonic();
+        let guard = self.renewing.lock().await;
         if is_done(self) {
             return Ok(());
         }
         let now = self.context.clock.monotonic();
-        self.heard_since(came)?;
+        self.check_failure_since(called_at)?;
         let session = self.session();
         let acknowledged_below = session.sequences.acknowledged_below();
         let request = RenewSessionRequest {
@@ -114,57 +129,60 @@ impl SessionKeeper {
         match self.context.metad.renew_session(request).await {
             Ok(reply) => {
                 session.readers.observe(reply.index);
-                session.sequences.was_told(acknowledged_below);
-                self.take_over(&session, reply, now);
+                session.sequences.record_acknowledged(acknowledged_below);
+                self.apply_renewal(&session, reply, now);
                 Ok(())
             }
             Err(MetadError::Refused(Rejection::SessionGone)) => {
-                session.lost();
-                drop(one_at_a_time);
+                session.mark_ended();
+                drop(guard);
                 self.reopen().await
             }
-            Err(error) => Err(self.unheard(now, error.into())),
+            Err(error) => Err(self.record_failure(now, error.into())),
         }
     }
 
-    /// Whoever came before an attempt that brought no answer is told so with it: were each to try for itself, one
-    /// after the other, those who come while the metadata service is away would wait longer and longer.
+    /// Shares the failure of an attempt with the callers that were already waiting when it began. If each of
+    /// them made its own attempt in turn, waits would grow longer and longer while the metadata service is
+    /// unavailable.
     ///
     /// # Errors
-    /// Why an attempt failed that began after `came`.
-    fn heard_since(&self, came: Duration) -> Result<(), Error> {
-        let silence = self.silence.lock().unwrap_or_else(PoisonError::into_inner);
-        match &*silence {
-            Some((began, error)) if *began > came => Err(error.clone()),
+    /// The error of a failed attempt that began after `called_at`.
+    fn check_failure_since(&self, called_at: Duration) -> Result<(), Error> {
+        let last_failure = self.last_failure.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*last_failure {
+            Some((began, error)) if *began > called_at => Err(error.clone()),
             _ => Ok(()),
         }
     }
 
-    /// Notes that the attempt that began at `began` failed with `error`.
-    fn unheard(&self, began: Duration, error: Error) -> Error {
-        let mut silence = self.silence.lock().unwrap_or_else(PoisonError::into_inner);
-        *silence = Some((began, error.clone()));
+    /// Records that the attempt that began at `began` failed with `error`.
+    fn record_failure(&self, began: Duration, error: Error) -> Error {
+        let mut last_failure = self.last_failure.lock().unwrap_or_else(PoisonError::into_inner);
+        *last_failure = Some((began, error.clone()));
         error
     }
 
-    /// Renews, once for all who wait for that and [`REFRESH_AFTER`] after the last time or later: a client names
-    /// something that this gateway has not heard of. Whatever was done before this call is known then.
+    /// Refreshes the view because a client named something that this gateway does not know. Afterwards the
+    /// view includes every change that was completed before this call. Concurrent callers share one renewal,
+    /// which happens no sooner than [`REFRESH_AFTER`] after the previous one.
     ///
     /// # Errors
     /// As [`SessionKeeper::renew`].
     pub async fn refresh(&self) -> Result<(), Error> {
-        let came = self.context.clock.monotonic();
+        let called_at = self.context.clock.monotonic();
         tokio::time::sleep(REFRESH_AFTER.saturating_sub(self.view_age())).await;
-        self.renew_unless(|keeper| keeper.session().view().asked_at > came)
+        self.renew_unless(|keeper| keeper.session().view().requested_at > called_at)
             .await
     }
 
-    /// Renews unless all of `vendors` are known; answers whether one was not. They are named by what the metadata
-    /// service said, so it knows them, however fresh what it said last of all vendors is.
+    /// Renews the session unless all of `vendors` are in the view, and returns whether any was missing. The
+    /// ids come from the metadata service, so it knows these vendors, and the renewal is needed however
+    /// recent the view is.
     ///
     /// # Errors
     /// As [`SessionKeeper::renew`].
-    pub async fn learn(&self, vendors: &[VendorId]) -> Result<bool, Error> {
+    pub async fn ensure_vendors_known(&self, vendors: &[VendorId]) -> Result<bool, Error> {
         let knows_all = |keeper: &Self| {
             let view = keeper.session().view();
             vendors.iter().all(|vendor| view.vendors.contains_key(vendor))
@@ -176,17 +194,17 @@ impl SessionKeeper {
         Ok(true)
     }
 
-    /// Ends the session in good order: leases are returned by its end.
+    /// Ends the session cleanly, which also returns its leases.
     ///
     /// # Errors
-    /// When the metadata service does not answer.
+    /// If the metadata service does not respond.
     pub async fn close(&self) -> Result<(), Error> {
         let session = self.session();
-        for rooms in session.all_rooms() {
-            let _ = rooms.retire_all();
+        for lease_pool in session.lease_pools() {
+            let _ = lease_pool.retire_all();
         }
         futures::future::join(
-            self.context.transfers.tell_last(&session),
+            self.context.transfers.report_at_shutdown(&session),
             self.context.key_uses.report_at_shutdown(&session),
         )
         .await;
@@ -198,63 +216,71 @@ impl SessionKeeper {
     }
 
     async fn reopen(&self) -> Result<(), Error> {
-        let came = self.context.clock.monotonic();
-        let _one_at_a_time = self.renewing.lock().await;
-        if !self.session().is_gone() {
+        let called_at = self.context.clock.monotonic();
+        let _guard = self.renewing.lock().await;
+        if !self.session().has_ended() {
             return Ok(());
         }
         let now = self.context.clock.monotonic();
-        self.heard_since(came)?;
+        self.check_failure_since(called_at)?;
         let opened = open_session(&self.context, &self.gateway, &self.wake_renewal).await;
-        let session = opened.map_err(|error| self.unheard(now, error))?;
+        let session = opened.map_err(|error| self.record_failure(now, error))?;
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = session;
         Ok(())
     }
 
-    fn take_over(&self, session: &Arc<Session>, reply: RenewSessionReply, asked_at: Duration) {
-        let all = session.all_rooms();
-        let held: BTreeSet<LeaseId> = all.iter().flat_map(|rooms| rooms.held()).collect();
+    fn apply_renewal(&self, session: &Arc<Session>, reply: RenewSessionReply, requested_at: Duration) {
+        let all = session.lease_pools();
+        let held: BTreeSet<LeaseId> = all.iter().flat_map(|lease_pool| lease_pool.lease_ids()).collect();
         let mut unknown_leases = Vec::new();
         for row in &reply.leases {
             let known = held.contains(&row.lease);
             if row.state == LeaseState::Closing {
-                all.iter().for_each(|rooms| rooms.closed(row.lease));
+                all.iter().for_each(|lease_pool| lease_pool.closed(row.lease));
             } else if !known {
                 unknown_leases.push(row.lease);
             } else if row.recalled {
-                self.give_back(session, row.lease);
+                self.shrink_recalled(session, row.lease);
             }
         }
-        learn_vendors(&self.context, &reply);
-        session.set_view(View::of(reply, asked_at, self.context.clock.monotonic()));
-        for lease in self.lost(unknown_leases) {
+        update_vendors(&self.context, &reply);
+        session.set_view(ClusterView::of(
+            reply,
+            requested_at,
+            self.context.clock.monotonic(),
+        ));
+        for lease in self.orphaned(unknown_leases) {
             let session = Arc::clone(session);
             tokio::spawn(async move {
                 if let Err(error) = session.return_lease(lease).await {
-                    tracing::warn!(%lease, %error, "cannot return a lease whose grants were lost");
+                    tracing::warn!(%lease, %error, "cannot return a lease whose access tokens were lost");
                 }
             });
         }
     }
 
-    /// Those of `unknown_leases` that have been there for longer than an answer may take that makes one: theirs was lost.
-    /// Renewals may follow each other quickly, so that being named twice says nothing.
-    fn lost(&self, unknown_leases: Vec<LeaseId>) -> Vec<LeaseId> {
+    /// Returns those of `unknown_leases` that have been listed for longer than a lease request can take,
+    /// which means that their response was lost. Being listed twice is not enough, because renewals can
+    /// follow each other quickly.
+    fn orphaned(&self, unknown_leases: Vec<LeaseId>) -> Vec<LeaseId> {
         let now = self.context.clock.monotonic();
-        let mut known = self.unknown_leases.lock().unwrap_or_else(PoisonError::into_inner);
-        let since = |lease: LeaseId| (lease, known.get(&lease).copied().unwrap_or(now));
-        let named: BTreeMap<LeaseId, Duration> = unknown_leases.into_iter().map(since).collect();
-        let (lost, kept) = named
+        let mut first_listed = self.unknown_leases.lock().unwrap_or_else(PoisonError::into_inner);
+        let since = |lease: LeaseId| (lease, first_listed.get(&lease).copied().unwrap_or(now));
+        let listed: BTreeMap<LeaseId, Duration> = unknown_leases.into_iter().map(since).collect();
+        let (orphaned, remaining) = listed
             .into_iter()
             .partition(|(_, since)| now.saturating_sub(*since) >= METAD_PATIENCE_ALLOCATE);
-        *known = kept;
-        let lost: BTreeMap<LeaseId, Duration> = lost;
-        lost.into_keys().collect()
+        *first_listed = remaining;
+        let orphaned: BTreeMap<LeaseId, Duration> = orphaned;
+        orphaned.into_keys().collect()
     }
 
-    fn give_back(&self, session: &Arc<Session>, lease: LeaseId) {
-        let all = session.all_rooms();
-        let rows: Vec<_> = all.iter().flat_map(|rooms| rooms.recall(lease)).collect();
+    fn shrink_recalled(&self, session: &Arc<Session>, lease: LeaseId) {
+        let all = session.lease_pools();
+        let rows: Vec<_> = all
+            .iter()
+            .flat_map(|lease_pool| lease_pool.recall(lease))
+            .collect();
         if rows.is_empty() {
             return;
         }
@@ -270,24 +296,26 @@ impl SessionKeeper {
         let mut due = RENEW_EVERY;
         loop {
             let _ = tokio::time::timeout(due, self.wake_renewal.notified()).await;
-            self.wake_upkeep.notify_one();
+            self.wake_maintenance.notify_one();
             due = match self.renew_if_due().await {
                 Ok(()) => RENEW_EVERY.saturating_sub(self.view_age()).max(RETRY_PAUSE.0),
                 Err(error) => {
-                    tracing::warn!(%error, "cannot renew the session");
+                    tracing::warn!(%error, "cannot renew the session with the metadata service; will retry");
                     RETRY_PAUSE.1
                 }
             };
         }
     }
 
-    /// A wake-up may be meant for upkeep only; a renewal is due by time, by untold outcomes or by loss.
+    /// A wake-up may be meant only for the maintenance loop. A renewal is due if the interval has passed, too
+    /// many outcomes are unacknowledged, or the session has ended.
     async fn renew_if_due(&self) -> Result<(), Error> {
         let session = self.session();
-        if session.is_gone() {
+        if session.has_ended() {
             return self.reopen().await;
         }
-        if self.view_age() + Duration::from_millis(1) >= RENEW_EVERY || session.sequences.should_tell() {
+        if self.view_age() + Duration::from_millis(1) >= RENEW_EVERY || session.sequences.should_renew_early()
+        {
             return self.renew().await;
         }
         Ok(())
@@ -297,51 +325,51 @@ impl SessionKeeper {
         self.context
             .clock
             .monotonic()
-            .saturating_sub(self.session().view().read_at)
+            .saturating_sub(self.session().view().received_at)
     }
 
-    async fn run_upkeep(&self) {
+    async fn run_maintenance(&self) {
         loop {
-            let _ = tokio::time::timeout(UPKEEP_EVERY, self.wake_upkeep.notified()).await;
+            let _ = tokio::time::timeout(UPKEEP_EVERY, self.wake_maintenance.notified()).await;
             let session = self.session();
-            self.keep_leases(&session).await;
-            self.tell_leftovers(&session).await;
+            self.maintain_leases(&session).await;
+            self.flush_deferred_work(&session).await;
             let now = self.context.clock.monotonic();
-            self.context.transfers.tell(&session, now).await;
+            self.context.transfers.report_if_due(&session, now).await;
             let wall = self.context.clock.wall();
             self.context.key_uses.report_if_due(&session, now, wall).await;
-            self.show(&session);
+            self.update_metrics(&session);
         }
     }
 
-    async fn keep_leases(&self, session: &Arc<Session>) {
+    async fn maintain_leases(&self, session: &Arc<Session>) {
         session.reserved.forget_unused(session.now());
-        for rooms in session.all_rooms() {
-            keep_leases_of(session, &rooms).await;
+        for lease_pool in session.lease_pools() {
+            maintain_pool(session, &lease_pool).await;
         }
     }
 
-    async fn tell_leftovers(&self, session: &Arc<Session>) {
-        let mut leftovers = session.take_leftovers();
-        while let Some(blob) = leftovers.blobs.pop_first() {
+    async fn flush_deferred_work(&self, session: &Arc<Session>) {
+        let mut deferred = session.take_deferred_work();
+        while let Some(blob) = deferred.blobs.pop_first() {
             match session.submit(SessionCommand::AbandonBlob { blob }).await {
                 Ok(_) => self.context.metrics.blobs_abandoned.inc(),
-                // It became an object after all, or was abandoned before.
+                // The blob was finalized after all, or has already been abandoned.
                 Err(Error::Rejected(_)) => {}
-                // The end of the session abandons them.
+                // Ending the session abandons its blobs.
                 Err(Error::SessionLost) => return,
                 Err(error) => {
-                    tracing::warn!(%blob, %error, "cannot abandon a blob yet");
+                    tracing::warn!(%blob, %error, "cannot abandon the blob of an incomplete upload; will retry");
                     session.abandon(blob);
                     break;
                 }
             }
         }
-        for blob in leftovers.blobs {
+        for blob in deferred.blobs {
             session.abandon(blob);
         }
         let mut by_vendor: BTreeMap<VendorId, Vec<_>> = BTreeMap::new();
-        for ((vendor, _), copy) in leftovers.damaged {
+        for ((vendor, _), copy) in deferred.damaged {
             by_vendor.entry(vendor).or_default().push(copy);
         }
         for (vendor, copies) in by_vendor {
@@ -352,17 +380,21 @@ impl SessionKeeper {
                     copies: copies.to_vec(),
                 };
                 if let Err(error) = self.context.metad.report_damaged(request).await {
-                    // Whoever reads the copy next finds it damaged again.
-                    tracing::warn!(%vendor, %error, "cannot report damaged copies");
+                    // The next read of the copy will detect the damage again.
+                    tracing::warn!(%vendor, %error, "cannot report damaged copies to the metadata service");
                 }
             }
         }
     }
 
-    fn show(&self, session: &Session) {
+    fn update_metrics(&self, session: &Session) {
         let metrics = &self.context.metrics;
-        let sums = session.all_rooms().into_iter().map(|rooms| rooms.sums());
-        let (leases, unused) = sums.fold((0, 0u64), |all, one| (all.0 + one.0, all.1.saturating_add(one.1)));
+        let counts = session
+            .lease_pools()
+            .into_iter()
+            .map(|lease_pool| lease_pool.totals());
+        let (leases, unused) =
+            counts.fold((0, 0u64), |all, one| (all.0 + one.0, all.1.saturating_add(one.1)));
         metrics.leases_open.set(i64::try_from(leases).unwrap_or(i64::MAX));
         metrics
             .lease_unused_bytes
@@ -378,44 +410,44 @@ impl SessionKeeper {
     }
 }
 
-/// Does what is due for the leases of `rooms`.
-async fn keep_leases_of(session: &Arc<Session>, rooms: &Arc<Rooms>) {
-    for duty in rooms.duties(session.now()) {
-        let done = match duty {
-            LeaseDuty::Ask(class) => {
+/// Performs the actions that are due for the leases in `lease_pool`.
+async fn maintain_pool(session: &Arc<Session>, lease_pool: &Arc<LeasePool>) {
+    for action in lease_pool.due_actions(session.now()) {
+        let result = match action {
+            LeaseAction::Request(class) => {
                 if let Some(class) = session.view().classes.get(&class) {
-                    session.ask_for_room(rooms, class);
+                    session.request_lease(lease_pool, class);
                 }
                 Ok(())
             }
-            LeaseDuty::Return(lease) => session.return_lease(lease).await,
-            LeaseDuty::Renew(lease) => renew_lease(session, rooms, lease).await,
+            LeaseAction::Return(lease) => session.return_lease(lease).await,
+            LeaseAction::Renew(lease) => renew_lease(session, lease_pool, lease).await,
         };
-        if let Err(error) = done {
-            // One not returned ends by its deadline; one not renewed is tried again in a moment.
-            tracing::warn!(session = %session.id, %error, "cannot look after a lease");
+        if let Err(error) = result {
+            // A lease that was not returned expires at its deadline. A failed renewal is retried shortly.
+            tracing::warn!(session = %session.id, %error, "cannot renew or return a lease");
         }
     }
 }
 
-async fn renew_lease(session: &Session, rooms: &Rooms, lease: LeaseId) -> Result<(), Error> {
+async fn renew_lease(session: &Session, lease_pool: &LeasePool, lease: LeaseId) -> Result<(), Error> {
     let command = SessionCommand::RenewLease {
         lease,
         duration_ms: LEASE_MS,
     };
     match session.submit(command).await {
-        Ok(Reply::Deadline(deadline)) => rooms.renewed(lease, deadline),
-        Ok(_) => return Err(Error::UnexpectedAnswer("renew lease")),
-        Err(Error::Rejected(Rejection::LeaseClosed(_))) => rooms.closed(lease),
+        Ok(Reply::Deadline(deadline)) => lease_pool.renewed(lease, deadline),
+        Ok(_) => return Err(Error::UnexpectedAnswer("a lease renewal")),
+        Err(Error::Rejected(Rejection::LeaseClosed(_))) => lease_pool.closed(lease),
         Err(error) => return Err(error),
     }
     Ok(())
 }
 
 /// Passes the vendors' addresses to the agent client, and their names to the log.
-fn learn_vendors(context: &GatewayContext, reply: &RenewSessionReply) {
-    context.agents.learn(&reply.vendors);
-    context.paths.learn_traffic(&reply.traffic);
+fn update_vendors(context: &GatewayContext, reply: &RenewSessionReply) {
+    context.agents.update_vendors(&reply.vendors);
+    context.paths.update_traffic(&reply.traffic);
     for info in &reply.vendors {
         ullage_transport::vendor_names::record(info.row.vendor, &info.row.name);
     }
@@ -432,15 +464,15 @@ async fn open_session(
         acknowledged_below: 1,
         observed_index: 0,
     };
-    let asked_at = context.clock.monotonic();
+    let requested_at = context.clock.monotonic();
     let reply = context.metad.renew_session(request).await?;
     let index = reply.index;
-    learn_vendors(context, &reply);
-    let view = View::of(reply, asked_at, context.clock.monotonic());
+    update_vendors(context, &reply);
+    let view = ClusterView::of(reply, requested_at, context.clock.monotonic());
     let session = Session::new(Arc::clone(context), &opened, view, Arc::clone(wake));
     session.readers.observe(index);
-    Box::pin(kek_rotation::learn(&context.kek, &session, kek)).await?;
+    Box::pin(kek_rotation::load_history(&context.kek, &session, kek)).await?;
     context.metrics.sessions.inc();
-    tracing::info!(session = %session.id, cluster = %session.cluster, "session opened");
+    tracing::info!(session = %session.id, cluster = %session.cluster, "opened a session with the metadata service");
     Ok(Arc::new(session))
 }

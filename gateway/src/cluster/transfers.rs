@@ -1,5 +1,6 @@
-//! What went between this gateway and each vendor, by device class: added up here, and told to the metadata service now and
-//! then, which keeps the vendors' accounts. A gateway that is killed takes with it what it had not told yet.
+//! Counts the bytes transferred between this gateway and each vendor, by device class, and periodically
+//! reports them to the metadata service for the vendor ledgers. A gateway that is killed loses the counts
+//! that it has not reported yet.
 
 use crate::cluster::session::Session;
 use crate::error::Error;
@@ -8,137 +9,143 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use ullage_model::command::SessionCommand;
-use ullage_model::fat::account::{ACCOUNTS_LEVEL, Transfers};
+use ullage_model::fat::ledger::{LEDGER_LEVEL, Transfers};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::TRANSFERS_PER_REPORT;
 
-/// Bytes to and from devices of one class.
+/// Bytes written to and read from the devices of one class.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Sums {
+struct ByteCounts {
     device_class: String,
     written: u64,
     read: u64,
 }
 
 #[derive(Debug, Default)]
-struct Untold {
-    by_vendor: BTreeMap<VendorId, Vec<Sums>>,
-    /// When something was last told.
-    told: Duration,
+struct UnreportedTransfers {
+    by_vendor: BTreeMap<VendorId, Vec<ByteCounts>>,
+    /// The time of the last report.
+    last_report: Duration,
 }
 
-/// What has not been told yet.
+/// The byte counts that have not been reported yet.
 #[derive(Debug, Default)]
-pub struct TransferSums(Mutex<Untold>);
+pub struct TransferCounters(Mutex<UnreportedTransfers>);
 
-impl TransferSums {
-    /// A vendor has signed for a copy of so many stored bytes.
+impl TransferCounters {
+    /// Records `bytes` stored bytes for which a vendor has signed a receipt.
     pub fn written(&self, vendor: VendorId, device_class: &str, bytes: u64) {
         self.add(vendor, device_class, bytes, 0);
     }
 
-    /// So many stored bytes came from a vendor, and were verified.
+    /// Records `bytes` stored bytes that were read from a vendor and verified.
     pub fn read(&self, vendor: VendorId, device_class: &str, bytes: u64) {
         self.add(vendor, device_class, 0, bytes);
     }
 
     fn add(&self, vendor: VendorId, device_class: &str, written: u64, read: u64) {
-        let mut untold = self.lock();
-        let of = untold.by_vendor.entry(vendor).or_default();
-        let at = of.iter().position(|sums| sums.device_class == device_class);
+        let mut unreported = self.lock();
+        let classes = unreported.by_vendor.entry(vendor).or_default();
+        let at = classes
+            .iter()
+            .position(|counts| counts.device_class == device_class);
         let at = at.unwrap_or_else(|| {
-            of.push(Sums {
+            classes.push(ByteCounts {
                 device_class: device_class.to_owned(),
-                ..Sums::default()
+                ..ByteCounts::default()
             });
-            of.len() - 1
+            classes.len() - 1
         });
-        of[at].written = of[at].written.saturating_add(written);
-        of[at].read = of[at].read.saturating_add(read);
+        classes[at].written = classes[at].written.saturating_add(written);
+        classes[at].read = classes[at].read.saturating_add(read);
     }
 
-    /// All there is, if it is time to tell it.
-    fn due(&self, now: Duration) -> Vec<Transfers> {
-        let mut untold = self.lock();
-        if untold.by_vendor.is_empty() || now.saturating_sub(untold.told) < TRANSFERS_TOLD_EVERY {
+    /// Takes all counts if a report is due.
+    fn take_due(&self, now: Duration) -> Vec<Transfers> {
+        let mut unreported = self.lock();
+        if unreported.by_vendor.is_empty()
+            || now.saturating_sub(unreported.last_report) < TRANSFERS_TOLD_EVERY
+        {
             return Vec::new();
         }
-        untold.told = now;
-        let by_vendor = std::mem::take(&mut untold.by_vendor);
-        let of = |(vendor, sums): (VendorId, Vec<Sums>)| {
-            sums.into_iter().map(move |sums| Transfers {
+        unreported.last_report = now;
+        let by_vendor = std::mem::take(&mut unreported.by_vendor);
+        let to_rows = |(vendor, counts): (VendorId, Vec<ByteCounts>)| {
+            counts.into_iter().map(move |counts| Transfers {
                 vendor,
-                device_class: sums.device_class,
-                written_bytes: sums.written,
-                read_bytes: sums.read,
+                device_class: counts.device_class,
+                written_bytes: counts.written,
+                read_bytes: counts.read,
             })
         };
-        by_vendor.into_iter().flat_map(of).collect()
+        by_vendor.into_iter().flat_map(to_rows).collect()
     }
 
-    /// Tells it, if it is time to.
-    pub async fn tell(&self, session: &Session, now: Duration) {
-        let due = self.due(now);
-        if session.view().format_level < ACCOUNTS_LEVEL {
-            // Nobody keeps accounts yet.
+    /// Sends a report if one is due.
+    pub async fn report_if_due(&self, session: &Session, now: Duration) {
+        let due = self.take_due(now);
+        if session.view().format_level < LEDGER_LEVEL {
+            // Vendor ledgers do not exist below this format level.
             return;
         }
         for transfers in due.chunks(TRANSFERS_PER_REPORT) {
-            let told = session
+            let result = session
                 .submit(SessionCommand::NoteTransfers(transfers.to_vec()))
                 .await;
-            match told {
+            match result {
                 Ok(_) => {}
-                // Told twice it would count twice.
+                // Do not retry, because a duplicate report would be counted twice.
                 Err(error @ (Error::OutcomeUnknown(_) | Error::Rejected(_))) => {
-                    tracing::warn!(%error, "what went to and from vendors may be missing in their accounts");
+                    tracing::warn!(%error, "cannot report vendor traffic; it may be missing from the vendor ledgers");
                 }
-                // Surely not done: it goes with the next report.
+                // The report was definitely not applied, so add its counts to the next one.
                 Err(error) => {
-                    tracing::debug!(%error, "what went to and from vendors is told later");
-                    for of in transfers {
-                        self.add(of.vendor, &of.device_class, of.written_bytes, of.read_bytes);
+                    tracing::debug!(%error, "cannot report vendor traffic; will include it in the next report");
+                    for row in transfers {
+                        self.add(row.vendor, &row.device_class, row.written_bytes, row.read_bytes);
                     }
                 }
             }
         }
     }
 
-    /// Tells what is left, before the session ends.
-    pub async fn tell_last(&self, session: &Session) {
-        let told = self.tell(session, Duration::MAX);
-        if tokio::time::timeout(TRANSFERS_LAST_WAIT, told).await.is_err() {
-            tracing::warn!("what went to and from vendors last is missing in their accounts");
+    /// Reports the remaining counts before the session ends.
+    pub async fn report_at_shutdown(&self, session: &Session) {
+        let report = self.report_if_due(session, Duration::MAX);
+        if tokio::time::timeout(TRANSFERS_LAST_WAIT, report).await.is_err() {
+            tracing::warn!(
+                "the final vendor traffic report timed out at shutdown; that traffic is missing from the vendor ledgers"
+            );
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Untold> {
+    fn lock(&self) -> MutexGuard<'_, UnreportedTransfers> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{TRANSFERS_TOLD_EVERY, TransferSums, Transfers};
+    use super::{TRANSFERS_TOLD_EVERY, TransferCounters, Transfers};
     use ullage_model::ids::VendorId;
 
     #[test]
-    fn everything_is_told_once_and_not_too_often() {
-        let sums = TransferSums::default();
-        sums.written(VendorId(1), "hdd", 5);
-        sums.written(VendorId(1), "ssd", 1);
-        sums.read(VendorId(1), "hdd", 7);
-        let of = |device_class: &str, written_bytes, read_bytes| Transfers {
+    fn reports_each_count_once_and_at_most_once_per_interval() {
+        let counts = TransferCounters::default();
+        counts.written(VendorId(1), "hdd", 5);
+        counts.written(VendorId(1), "ssd", 1);
+        counts.read(VendorId(1), "hdd", 7);
+        let row = |device_class: &str, written_bytes, read_bytes| Transfers {
             vendor: VendorId(1),
             device_class: device_class.to_owned(),
             written_bytes,
             read_bytes,
         };
         let now = TRANSFERS_TOLD_EVERY;
-        assert_eq!(sums.due(now), [of("hdd", 5, 7), of("ssd", 1, 0)]);
-        sums.read(VendorId(1), "hdd", 2);
-        assert_eq!(sums.due(now * 3 / 2), []);
-        assert_eq!(sums.due(now * 2), [of("hdd", 0, 2)]);
-        assert_eq!(sums.due(now * 9), []);
+        assert_eq!(counts.take_due(now), [row("hdd", 5, 7), row("ssd", 1, 0)]);
+        counts.read(VendorId(1), "hdd", 2);
+        assert_eq!(counts.take_due(now * 3 / 2), []);
+        assert_eq!(counts.take_due(now * 2), [row("hdd", 0, 2)]);
+        assert_eq!(counts.take_due(now * 9), []);
     }
 }

@@ -1,31 +1,31 @@
-//! Cuts plaintext into chunks and seals it frame by frame into one buffer per chunk: the only copy that is made of
-//! a body. Pure but for the buffers; where chunks go is not known here.
+//! Splits plaintext into chunks and encrypts it frame by frame into one buffer per chunk. This is the only
+//! time that a body is copied in memory. The module is pure apart from its buffers, and does not know where
+//! chunks are sent.
 
 use crate::memory::PooledBuffer;
 use bytes::{Buf, Bytes};
 use ullage_model::ids::Digest;
-use ullage_protocol::frames::{BlobKey, CryptError, FRAME, FrameName};
+use ullage_protocol::frames::{BlobKey, CryptError, FRAME, FramePosition};
 
-/// A chunk as it travels and is stored.
+/// An encrypted chunk, in the form in which it is sent and stored.
 #[derive(Clone, Debug)]
 pub struct SealedChunk {
-    /// Its index in the blob.
+    /// The chunk's index in its blob.
     pub index: u32,
-    /// Plaintext bytes.
     pub plaintext_bytes: u64,
-    /// Its frames with their tags.
+    /// The encrypted frames with their authentication tags.
     pub stored: Bytes,
 }
 
 impl SealedChunk {
-    /// BLAKE3 of the stored bytes. Costs a pass over them.
+    /// Computes the BLAKE3 digest of the stored bytes, which takes one pass over them.
     #[must_use]
     pub fn digest(&self) -> Digest {
         Digest::of(&self.stored)
     }
 }
 
-/// Cuts one blob.
+/// Splits one blob into chunks.
 #[derive(Debug)]
 pub struct Chunker {
     key: BlobKey,
@@ -33,19 +33,19 @@ pub struct Chunker {
     frame: u64,
     index: u32,
     total: u64,
-    filling: Option<Filling>,
+    filling: Option<PartialChunk>,
 }
 
 #[derive(Debug)]
-struct Filling {
+struct PartialChunk {
     buffer: PooledBuffer,
-    /// Where the frame being filled starts in the buffer; it is plaintext yet.
+    /// The offset in the buffer of the frame that is being filled, which is still plaintext.
     frame_start: usize,
     plaintext_bytes: u64,
 }
 
 impl Chunker {
-    /// Cuts a blob into chunks of `chunk_bytes` (whole frames) under `key`.
+    /// Creates a chunker that encrypts with `key`. `chunk_bytes` must be a whole number of frames.
     #[must_use]
     pub fn new(key: BlobKey, chunk_bytes: u64) -> Self {
         Self {
@@ -64,33 +64,36 @@ impl Chunker {
         self.filling.is_none()
     }
 
-    /// Plaintext bytes pushed so far.
+    /// Returns the number of plaintext bytes pushed so far.
     #[must_use]
     pub fn total(&self) -> u64 {
         self.total
     }
 
-    /// The buffer of the next chunk.
+    /// Supplies the buffer for the next chunk.
     pub fn fill(&mut self, buffer: PooledBuffer) {
-        self.filling = Some(Filling {
+        self.filling = Some(PartialChunk {
             buffer,
             frame_start: 0,
             plaintext_bytes: 0,
         });
     }
 
-    /// Takes bytes off `data`: all of them, or, if a chunk became full and more bytes follow it, some; then that
-    /// chunk is answered. A frame is sealed only when the next byte is there, because the last one of a blob is
-    /// sealed as such.
+    /// Consumes `data`. If a chunk is full and more bytes follow, returns that chunk and leaves the remaining
+    /// bytes in `data`. A frame is sealed only when the next byte has arrived, because the last frame of a
+    /// blob is sealed differently.
     ///
     /// # Errors
-    /// Never for frames of the right length; see [`BlobKey::seal`].
+    /// Only for a frame of the wrong length; see [`BlobKey::seal`].
     ///
     /// # Panics
-    /// When [`Chunker::needs_buffer`].
+    /// If [`Chunker::needs_buffer`] is true.
     pub fn push(&mut self, data: &mut Bytes) -> Result<Option<SealedChunk>, CryptError> {
         while data.has_remaining() {
-            let filling = self.filling.as_mut().expect("a chunk is filled into a buffer");
+            let filling = self
+                .filling
+                .as_mut()
+                .expect("fill() must supply a buffer before push()");
             if filling.plaintext_bytes == self.chunk_bytes {
                 return self.seal_chunk(false).map(Some);
             }
@@ -98,7 +101,7 @@ impl Chunker {
             if in_frame == FRAME {
                 filling.seal_frame(
                     &self.key,
-                    FrameName {
+                    FramePosition {
                         index: self.frame,
                         last: false,
                     },
@@ -106,11 +109,12 @@ impl Chunker {
                 self.frame += 1;
                 continue;
             }
-            let room = (FRAME - in_frame) as u64;
-            let taken = room
+            let frame_left = (FRAME - in_frame) as u64;
+            let taken = frame_left
                 .min(self.chunk_bytes - filling.plaintext_bytes)
                 .min(data.len() as u64);
-            // Both bounds are below 2^32: a frame and the length of a slice in memory.
+            // The length fits: it is limited by the frame size, which is below 2^32, and by the length of a
+            // slice in memory.
             let part = data.split_to(usize::try_from(taken).unwrap_or(usize::MAX));
             filling.buffer.bytes.extend_from_slice(&part);
             filling.plaintext_bytes += taken;
@@ -119,7 +123,7 @@ impl Chunker {
         Ok(None)
     }
 
-    /// The last chunk; `None` for a blob without bytes.
+    /// Seals and returns the last chunk, or `None` for an empty blob.
     ///
     /// # Errors
     /// As [`Chunker::push`].
@@ -134,10 +138,10 @@ impl Chunker {
         let mut filling = self
             .filling
             .take()
-            .expect("a chunk is sealed after it was filled");
+            .expect("a chunk must have a buffer when it is sealed");
         filling.seal_frame(
             &self.key,
-            FrameName {
+            FramePosition {
                 index: self.frame,
                 last,
             },
@@ -153,8 +157,8 @@ impl Chunker {
     }
 }
 
-impl Filling {
-    fn seal_frame(&mut self, key: &BlobKey, name: FrameName) -> Result<(), CryptError> {
+impl PartialChunk {
+    fn seal_frame(&mut self, key: &BlobKey, name: FramePosition) -> Result<(), CryptError> {
         let tag = key.seal(name, &mut self.buffer.bytes[self.frame_start..])?;
         self.buffer.bytes.extend_from_slice(&tag);
         self.frame_start = self.buffer.bytes.len();
@@ -170,7 +174,7 @@ mod tests {
     use std::sync::Arc;
     use ullage_model::ids::BlobId;
     use ullage_model::units::stored_bytes;
-    use ullage_protocol::frames::{BlobKey, FRAME, STORED_FRAME, TAG, frame_name};
+    use ullage_protocol::frames::{BlobKey, FRAME, STORED_FRAME, TAG, frame_position};
 
     const CHUNK: u64 = 3 * FRAME as u64;
 
@@ -201,16 +205,16 @@ mod tests {
             assert!(chunk.plaintext_bytes == CHUNK || at + 1 == chunks.len());
             for (frame, stored) in chunk.stored.chunks(STORED_FRAME).enumerate() {
                 let mut plain = vec![0; stored.len() - TAG];
-                let name = frame_name(chunk.index, frame as u64, CHUNK, len as u64);
+                let name = frame_position(chunk.index, frame as u64, CHUNK, len as u64);
                 key().open(name, stored, &mut plain).unwrap();
                 opened.extend_from_slice(&plain);
             }
         }
-        assert_eq!(opened, body, "{len} bytes by {step}");
+        assert_eq!(opened, body, "{len} bytes pushed in steps of {step}");
     }
 
     #[test]
-    fn bodies_of_every_shape_come_apart_and_together_again() {
+    fn bodies_of_all_boundary_lengths_round_trip() {
         let chunk = usize::try_from(CHUNK).unwrap();
         for len in [
             0,

@@ -1,5 +1,5 @@
-//! The data path: bodies become chunks at vendors, and chunks become bodies. It knows users by id and buckets by
-//! row, and no protocol.
+//! The data path, which turns bodies into chunks at vendors and chunks back into bodies. It identifies users
+//! by id and buckets by row, and is independent of any client protocol.
 
 mod address_checks;
 pub mod chunker;

@@ -4,10 +4,10 @@ use crate::cluster::session::Session;
 use crate::error::Error;
 use crate::kek::{Kek, KmsVersion, ObjectKey};
 use ullage_model::namespace::encryption::kms::{KmsKey, KmsKeyName};
-use ullage_model::namespace::encryption::{EncryptionAnswer, EncryptionQuery};
+use ullage_model::namespace::encryption::{EncryptionQuery, EncryptionResponse};
 use ullage_model::namespace::rows::{KmsEncryption, ObjectEncryption};
 use ullage_model::namespace::rows::{Metadata, WrappedKey};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::EncryptionProblem;
 use ullage_model::rejection::Rejection;
 
@@ -60,10 +60,10 @@ pub(super) async fn open_by_kms(
     kms: &KmsEncryption,
 ) -> Result<ObjectKey, Error> {
     let query = EncryptionQuery::Key(KmsKeyName::Id(kms.key), Some(kms.version));
-    let Answer::Encryption(answer) = session.query(Query::Encryption(query)).await?.answer else {
+    let QueryResponse::Encryption(answer) = session.query(Query::Encryption(query)).await?.answer else {
         return Err(Error::UnexpectedAnswer("a KMS key"));
     };
-    let EncryptionAnswer::Key(Some((key, material))) = *answer else {
+    let EncryptionResponse::Key(Some((key, material))) = *answer else {
         return Err(Error::UnexpectedAnswer("the KMS key of an object"));
     };
     let opened = usable(kek, &key, &material)?.open(&kms.object_key, &kms.context);

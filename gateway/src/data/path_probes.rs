@@ -1,7 +1,7 @@
 //! When the paths to vendors are probed: each every so often, at a time of its own, a bounded number at once, and
 //! those that are gone no more. How a probe is sent is the agent client's business, what it means the path table's.
 
-use crate::cluster::session::View;
+use crate::cluster::session::ClusterView;
 use crate::data::engine::Engine;
 use crate::limits::{PROBE_EVERY, PROBES_IN_FLIGHT, UPKEEP_EVERY};
 use futures::stream::FuturesUnordered;
@@ -52,7 +52,7 @@ pub async fn run(engine: Arc<Engine>) {
 }
 
 /// Vendors that came are probed soon, each at a time of its own; those that went, or are given up, no more.
-fn follow(engine: &Engine, view: &View, due: &mut BTreeMap<VendorId, Instant>) {
+fn follow(engine: &Engine, view: &ClusterView, due: &mut BTreeMap<VendorId, Instant>) {
     let is_gone = |state| matches!(state, VendorState::Dead | VendorState::Revoked);
     due.retain(|&vendor, _| !is_gone(view.state(vendor)));
     for (&vendor, info) in &view.vendors {
@@ -63,17 +63,17 @@ fn follow(engine: &Engine, view: &View, due: &mut BTreeMap<VendorId, Instant>) {
     engine
         .context
         .paths
-        .keep(|vendor| view.vendors.contains_key(&vendor));
+        .retain_vendors(|vendor| view.vendors.contains_key(&vendor));
     engine
         .context
         .flows
-        .keep(|vendor| view.vendors.contains_key(&vendor));
+        .retain_vendors(|vendor| view.vendors.contains_key(&vendor));
 }
 
 fn take(
     engine: &Engine,
     vendor: VendorId,
-    probed: Result<crate::cluster::agent_client::Echo, ullage_protocol::chunk::ChunkRefusal>,
+    probed: Result<crate::cluster::agent_client::ProbeResult, ullage_protocol::chunk::ChunkRejection>,
 ) {
     let metrics = &engine.context.metrics;
     match probed {
@@ -87,7 +87,7 @@ fn take(
         Err(refusal) => {
             tracing::debug!(%vendor, %refusal, "a vendor is not reached by probes");
             metrics.probes.with_label_values(&["unreached"]).inc();
-            engine.context.paths.unreached(vendor);
+            engine.context.paths.probe_failed(vendor);
         }
     }
 }

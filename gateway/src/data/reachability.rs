@@ -17,11 +17,12 @@ use ullage_protocol::reachability::{
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
-/// A check that overran its timeout by this much shows that the gateway itself was starved of CPU, and is not counted.
+/// A check that overruns its timeout by this much is ignored, because the gateway itself must have been
+/// starved of CPU.
 const STARVED_AFTER: Duration = Duration::from_secs(1);
 const CHECKS_IN_FLIGHT: usize = 64;
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
-/// Characters of an error that are reported.
+/// Reported errors are truncated to this many characters.
 const ERROR_LENGTH_MAX: usize = 120;
 
 /// Consecutive failures of one vendor's checks.
@@ -31,14 +32,14 @@ struct Failures {
     error: String,
 }
 
-/// By vendor: the address that was checked, and the failures since the last success.
+/// For each vendor, the address that was checked and the failures since the last success.
 type Results = BTreeMap<VendorId, (String, Option<Failures>)>;
 
 fn lock(results: &Mutex<Results>) -> MutexGuard<'_, Results> {
     results.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Checks and reports until it is dropped.
+/// Runs the checks and reports until the future is dropped.
 pub async fn run(engine: Arc<Engine>) {
     let results = Mutex::default();
     futures::future::join(
@@ -107,7 +108,7 @@ async fn keep_reporting(engine: &Engine, results: &Mutex<Results>) {
         if report != ReachabilityReport::default()
             && let Err(error) = engine.context.metad.report_reachability(report).await
         {
-            tracing::debug!(%error, "cannot report which vendors are reachable");
+            tracing::debug!(%error, "cannot report vendor reachability to the metadata service");
         }
         sleep(REPORT_INTERVAL).await;
     }

@@ -1,6 +1,7 @@
-//! Buckets and users as cached by this gateway. Absence is never cached. What a cached entry decides is checked
-//! again by every command, which names the versions of the settings; reads name none, so entries are looked up
-//! again after a while.
+//! This gateway's cache of buckets, users and accounts. A failed lookup is never cached.
+//!
+//! Every command carries the settings versions that it was authorized under, and is rejected if they are
+//! stale. Reads carry no versions, so entries also expire after `SETTINGS_KEPT`.
 
 mod account_quotas;
 mod builtin;
@@ -30,11 +31,11 @@ use ullage_model::namespace::lookup::BucketSettings;
 use ullage_model::namespace::request::BucketRef;
 use ullage_model::namespace::rows::{BucketDocumentKind, BucketRow};
 use ullage_model::namespace::tenant_limits::AccountQuotaRow;
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::Rejection;
 use ullage_s3_policy::{Policy, PolicyKind};
 
-/// What commands name of a bucket.
+/// Returns the bucket's ID and settings version, which commands carry.
 #[must_use]
 pub fn bucket_ref(row: &BucketRow) -> BucketRef {
     BucketRef {
@@ -43,34 +44,33 @@ pub fn bucket_ref(row: &BucketRow) -> BucketRef {
     }
 }
 
-/// A bucket: its row, and the documents by which requests are judged.
+/// A bucket's row, with the documents that requests are evaluated against.
 #[derive(Debug)]
 pub struct Bucket {
-    /// Its row.
     pub row: BucketRow,
-    /// Its CORS rules.
     pub cors: Option<Document>,
-    /// Its settings that have rows of their own.
+    /// The settings that are stored in separate rows.
     pub features: BucketFeatures,
     documents: Vec<(BucketDocumentKind, Document)>,
-    policy: Option<Readable>,
+    policy: Option<StoredPolicy>,
     policy_is_public: bool,
 }
 
-/// A policy as it was stored, read once. What cannot be read shuts everybody out but root, who can replace it.
+/// A stored policy, parsed once. A policy that cannot be parsed denies access to everyone except root, who
+/// can replace it.
 #[derive(Debug)]
-enum Readable {
+enum StoredPolicy {
     Policy(Policy),
-    Unreadable,
+    Invalid,
 }
 
-impl Readable {
-    fn new(text: &str, kind: PolicyKind<'_>, whose: &str) -> Self {
+impl StoredPolicy {
+    fn new(text: &str, kind: PolicyKind<'_>, owner: &str) -> Self {
         match Policy::parse(text, kind) {
             Ok(policy) => Self::Policy(policy),
             Err(error) => {
-                error!(%error, whose, "a stored policy cannot be read and denies everything");
-                Self::Unreadable
+                error!(%error, owner, "cannot parse a stored policy; it denies all access until it is replaced");
+                Self::Invalid
             }
         }
     }
@@ -78,7 +78,7 @@ impl Readable {
     fn policy(&self) -> &Policy {
         match self {
             Self::Policy(policy) => policy,
-            Self::Unreadable => Policy::deny_everything(),
+            Self::Invalid => Policy::deny_everything(),
         }
     }
 }
@@ -91,12 +91,12 @@ impl Bucket {
             match kind {
                 BucketDocumentKind::Cors => cors = Some(Document::new(text)),
                 BucketDocumentKind::Policy => {
-                    policy = Some(Readable::new(&text, PolicyKind::Bucket(&row.name), &row.name));
+                    policy = Some(StoredPolicy::new(&text, PolicyKind::Bucket(&row.name), &row.name));
                 }
                 _ => others.push((kind, Document::new(text))),
             }
         }
-        if let Some(Readable::Policy(policy)) = &mut policy {
+        if let Some(StoredPolicy::Policy(policy)) = &mut policy {
             let is_other = |named: &AccountId| {
                 features
                     .grants
@@ -116,7 +116,7 @@ impl Bucket {
         }
     }
 
-    /// Another document by which requests are judged than its policy and its CORS rules.
+    /// Returns a cached document other than the policy and the CORS rules.
     #[must_use]
     pub fn document(&self, kind: BucketDocumentKind) -> Option<&Document> {
         self.documents
@@ -124,39 +124,41 @@ impl Bucket {
             .find_map(|(of, document)| (*of == kind).then_some(document))
     }
 
-    /// Whether its policy would let in the public, and its settings do not let it: then the policy grants anonymous
-    /// callers and other accounts nothing.
+    /// Returns whether the bucket has a public policy while `RestrictPublicBuckets` is on. The policy then
+    /// grants nothing to anonymous callers and other accounts.
     #[must_use]
-    pub fn keeps_out_public(&self) -> bool {
+    pub fn restricts_public_policy(&self) -> bool {
         self.blocks(|it| it.restrict_public_buckets) && self.policy_is_public
     }
 
-    /// Its policy, as of the row's settings version.
+    /// Returns the bucket policy as of the row's settings version.
     #[must_use]
     pub fn policy(&self) -> Option<&Policy> {
-        self.policy.as_ref().map(Readable::policy)
+        self.policy.as_ref().map(StoredPolicy::policy)
     }
 }
 
-/// A document that only a protocol understands. What the protocol makes of it is kept with it, so that it is read once.
+/// A document that is opaque to the data path. The API's parsed form is cached with it, so that it is parsed
+/// only once.
 #[derive(Debug)]
 pub struct Document {
     text: String,
-    read: OnceLock<Box<dyn Any + Send + Sync>>,
+    parsed: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 impl Document {
     fn new(text: String) -> Self {
         Self {
             text,
-            read: OnceLock::new(),
+            parsed: OnceLock::new(),
         }
     }
 
-    /// What `read` makes of the text. Every caller must read it as the same type: another one gets nothing.
-    pub fn read_as<T: Any + Send + Sync>(&self, read: impl FnOnce(&str) -> T) -> Option<&T> {
-        let read = self.read.get_or_init(|| Box::new(read(&self.text)));
-        (**read).downcast_ref()
+    /// Returns the text as parsed by `parse`. All callers must use the same type `T`; any other type gets
+    /// `None`.
+    pub fn parse_as<T: Any + Send + Sync>(&self, parse: impl FnOnce(&str) -> T) -> Option<&T> {
+        let parse = self.parsed.get_or_init(|| Box::new(parse(&self.text)));
+        (**parse).downcast_ref()
     }
 }
 
@@ -178,17 +180,18 @@ struct Cached<T> {
 #[derive(Debug)]
 struct Entries<T> {
     by_name: HashMap<String, Cached<T>>,
-    /// Of all entries together.
+    /// The total over all entries.
     document_bytes: usize,
-    /// Raised whenever something is known to have changed: what was asked for before is not kept.
-    changes: u64,
+    /// Incremented on every invalidation. The result of a lookup that started earlier is not cached.
+    invalidations: u64,
 }
 
-/// When a look-up began: its answer is as old as that, and may be overtaken by a change.
+/// The time and invalidation count at the start of a lookup. The result's age counts from then, and a later
+/// invalidation makes it stale.
 #[derive(Clone, Copy, Debug)]
-struct Asked {
+struct LookupStart {
     at: Duration,
-    changes: u64,
+    invalidations: u64,
 }
 
 impl<T> Entries<T> {
@@ -198,8 +201,8 @@ impl<T> Entries<T> {
     }
 
     fn remove(&mut self, name: &str) {
-        if let Some(gone) = self.by_name.remove(name) {
-            self.document_bytes -= gone.document_bytes;
+        if let Some(removed) = self.by_name.remove(name) {
+            self.document_bytes -= removed.document_bytes;
         }
     }
 
@@ -209,7 +212,7 @@ impl<T> Entries<T> {
     }
 }
 
-/// What was looked up lately, bounded in entries and in bytes of their documents.
+/// A cache of recent lookups, limited by the number of entries and the total size of their documents.
 #[derive(Debug)]
 struct Cache<T>(RwLock<Entries<T>>);
 
@@ -218,7 +221,7 @@ impl<T> Default for Cache<T> {
         Self(RwLock::new(Entries {
             by_name: HashMap::new(),
             document_bytes: 0,
-            changes: 0,
+            invalidations: 0,
         }))
     }
 }
@@ -230,19 +233,19 @@ impl<T> Cache<T> {
         (now.saturating_sub(cached.at) < SETTINGS_KEPT).then(|| Arc::clone(&cached.entry))
     }
 
-    fn asked(&self, at: Duration) -> Asked {
+    fn start_lookup(&self, at: Duration) -> LookupStart {
         let entries = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        Asked {
+        LookupStart {
             at,
-            changes: entries.changes,
+            invalidations: entries.invalidations,
         }
     }
 
-    fn put(&self, name: &str, asked: Asked, entry: T, document_bytes: usize) -> Arc<T> {
-        let (entry, at) = (Arc::new(entry), asked.at);
+    fn put(&self, name: &str, start_lookup: LookupStart, entry: T, document_bytes: usize) -> Arc<T> {
+        let (entry, at) = (Arc::new(entry), start_lookup.at);
         let mut entries = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let is_newer = entries.by_name.get(name).is_some_and(|cached| cached.at > at);
-        if asked.changes != entries.changes || is_newer {
+        if start_lookup.invalidations != entries.invalidations || is_newer {
             return entry;
         }
         entries.remove(name);
@@ -261,43 +264,41 @@ impl<T> Cache<T> {
         entry
     }
 
-    /// It is not there.
+    /// Removes an entry that a lookup did not find. This does not invalidate lookups in flight.
     fn remove(&self, name: &str) {
         let mut entries = self.0.write().unwrap_or_else(PoisonError::into_inner);
         entries.remove(name);
     }
 
-    /// It changed.
-    fn forget_name(&self, name: &str) {
+    /// Invalidates the entry for `name`, and all lookups in flight.
+    fn invalidate_name(&self, name: &str) {
         let mut entries = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        entries.changes += 1;
+        entries.invalidations += 1;
         entries.remove(name);
     }
 
-    /// These changed.
-    fn forget(&self, is_meant: impl Fn(&T) -> bool) {
+    /// Invalidates the matching entries, and all lookups in flight.
+    fn invalidate(&self, is_affected: impl Fn(&T) -> bool) {
         let mut entries = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        entries.changes += 1;
-        entries.retain(|cached| !is_meant(&cached.entry));
+        entries.invalidations += 1;
+        entries.retain(|cached| !is_affected(&cached.entry));
     }
 }
 
-/// Cached settings.
 #[derive(Debug)]
 pub struct SettingsCache {
     context: Arc<GatewayContext>,
     keeper: Arc<SessionKeeper>,
     buckets: Cache<Bucket>,
     users: Cache<User>,
-    /// Apart from `users`, where an access key is found without a session token.
+    /// Separate from `users`, where an access key can be found without a session token.
     token_holders: Cache<User>,
     accounts: Cache<AccountRow>,
-    /// By the account's number. Most accounts have no quota, so that is cached too.
+    /// Keyed by account number. Most accounts have no quota, so the absence of one is cached too.
     account_quotas: Cache<Option<AccountQuotaRow>>,
 }
 
 impl SettingsCache {
-    /// Nothing cached yet.
     #[must_use]
     pub fn new(context: Arc<GatewayContext>, keeper: Arc<SessionKeeper>) -> Self {
         Self {
@@ -311,10 +312,10 @@ impl SettingsCache {
         }
     }
 
-    /// The bucket of this name.
+    /// Returns the bucket called `name`.
     ///
     /// # Errors
-    /// `Rejected(NoSuchBucket)`, or when the metadata service does not answer.
+    /// `Rejected(NoSuchBucket)`, or the metadata service does not respond.
     pub async fn bucket(&self, name: &str) -> Result<Arc<Bucket>, Error> {
         let bucket = match self.buckets.get(name, self.context.clock.monotonic()) {
             Some(bucket) => bucket,
@@ -326,91 +327,93 @@ impl SettingsCache {
         Ok(bucket)
     }
 
-    /// The bucket of this name as it was last looked up, however long ago: asks nobody, and is no ground to allow anything.
+    /// Returns the cached bucket, however old, without querying the metadata service. The result must not be
+    /// used to authorize anything.
     #[must_use]
     pub fn bucket_last_seen(&self, name: &str) -> Option<Arc<Bucket>> {
         let entries = self.buckets.0.read().unwrap_or_else(PoisonError::into_inner);
         entries.by_name.get(name).map(|cached| Arc::clone(&cached.entry))
     }
 
-    /// Whether `row` is still the bucket of its name; the cache is fresh afterwards.
+    /// Checks that the bucket's name still refers to the same bucket as `row`, and refreshes the cache.
     ///
     /// # Errors
-    /// `Rejected(NoSuchBucket)` when there is none of that name any more, `StaleSettings` when it is another one.
+    /// `Rejected(NoSuchBucket)` if the bucket was deleted, or `StaleSettings` if another bucket now has the
+    /// name.
     pub async fn confirm_bucket(&self, row: &BucketRow) -> Result<(), Error> {
-        let now = self.look_up_bucket(&row.name).await?;
-        if now.bucket == row.bucket {
+        let current = self.look_up_bucket(&row.name).await?;
+        if current.bucket == row.bucket {
             Ok(())
         } else {
             Err(Error::StaleSettings)
         }
     }
 
-    /// Settings of one of these changed: they are looked up afresh next time.
-    pub fn forget(&self, user: UserId, bucket: BucketId) {
-        self.buckets.forget(|it| it.row.bucket == bucket);
-        self.forget_user(user);
+    /// Invalidates a user and a bucket after the settings of either changed.
+    pub fn invalidate(&self, user: UserId, bucket: BucketId) {
+        self.buckets.invalidate(|it| it.row.bucket == bucket);
+        self.invalidate_user(user);
     }
 
-    /// A setting changed that counts for all buckets of this account.
-    pub fn forget_buckets_of(&self, account: AccountId) {
-        self.buckets.forget(|it| it.account() == account);
+    /// Invalidates all buckets of `account` after an account-wide setting changed.
+    pub fn invalidate_buckets_of(&self, account: AccountId) {
+        self.buckets.invalidate(|it| it.account() == account);
     }
 
-    /// The bucket of this name changed or went.
-    pub fn forget_bucket(&self, name: &str) {
-        self.buckets.forget_name(name);
+    /// Invalidates a bucket that was changed or deleted.
+    pub fn invalidate_bucket(&self, name: &str) {
+        self.buckets.invalidate_name(name);
     }
 
     async fn look_up_bucket(&self, name: &str) -> Result<Arc<Bucket>, Error> {
-        let asked = self.buckets.asked(self.context.clock.monotonic());
+        let lookup = self.buckets.start_lookup(self.context.clock.monotonic());
         let query = Query::Bucket(name.to_owned());
         let (settings, features) = match self.keeper.session().query(query).await?.answer {
-            Answer::Bucket(Some(settings)) => (settings, BucketFeatures::default()),
-            Answer::BucketWithFeatures(settings, features) => (settings, *features),
-            Answer::Bucket(None) => {
+            QueryResponse::Bucket(Some(settings)) => (settings, BucketFeatures::default()),
+            QueryResponse::BucketWithFeatures(settings, features) => (settings, *features),
+            QueryResponse::Bucket(None) => {
                 self.buckets.remove(name);
                 return Err(Rejection::NoSuchBucket.into());
             }
-            _ => return Err(Error::UnexpectedAnswer("a bucket")),
+            _ => return Err(Error::UnexpectedAnswer("get bucket")),
         };
         let document_bytes = settings.documents.iter().map(|(_, text)| text.len()).sum();
         let bucket = Bucket::new(settings, features);
-        Ok(self.buckets.put(name, asked, bucket, document_bytes))
+        Ok(self.buckets.put(name, lookup, bucket, document_bytes))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Asked, Cache};
+    use super::{Cache, LookupStart};
     use std::time::Duration;
 
     const SOON: Duration = Duration::from_millis(1);
 
     #[test]
-    fn an_answer_that_a_change_overtook_is_used_once_and_not_kept() {
+    fn lookup_that_races_with_invalidation_is_returned_but_not_cached() {
         let cache = Cache::<u8>::default();
-        let asked = cache.asked(Duration::ZERO);
-        cache.forget_name("bucket");
-        assert_eq!(*cache.put("bucket", asked, 1, 0), 1);
+        let lookup = cache.start_lookup(Duration::ZERO);
+        cache.invalidate_name("bucket");
+        assert_eq!(*cache.put("bucket", lookup, 1, 0), 1);
         assert_eq!(cache.get("bucket", SOON), None);
-        let asked = cache.asked(SOON);
-        cache.put("bucket", asked, 2, 0);
-        // One that was asked for before comes late.
-        let earlier = Asked {
+        let lookup = cache.start_lookup(SOON);
+        cache.put("bucket", lookup, 2, 0);
+        // The result of an older lookup arrives late.
+        let earlier = LookupStart {
             at: Duration::ZERO,
-            ..asked
+            ..lookup
         };
         cache.put("bucket", earlier, 1, 0);
         assert_eq!(cache.get("bucket", SOON).as_deref(), Some(&2));
         cache.remove("other");
-        let asked = cache.asked(SOON);
+        let lookup = cache.start_lookup(SOON);
         cache.remove("another");
-        cache.put("kept", asked, 3, 0);
+        cache.put("kept", lookup, 3, 0);
         assert_eq!(
             cache.get("kept", SOON).as_deref(),
             Some(&3),
-            "absence is no change"
+            "removing a missing entry must not invalidate lookups in flight"
         );
     }
 }

@@ -1,10 +1,14 @@
-//! The gateway's data path for whoever speaks a protocol in front of it: objects, parts, listings, settings. It
-//! knows users by id and buckets by row, and no protocol.
+//! The interface between the gateway's APIs and its data path: objects, parts, listings and settings. It
+//! identifies users by ID and buckets by row, and is independent of any client protocol.
 //!
-//! Calls that change something name the settings they were decided under. `Error::StaleSettings` means: the caches
-//! are fresh now, look up, authorize and try again (within bounds).
+//! Every call that reaches the metadata service can fail because that service rejects it or does not respond.
+//! The methods document only their other errors.
+//!
+//! A call that changes something carries the settings versions that it was authorized under.
+//! `Error::StaleSettings` means that those versions were outdated and the caches have been invalidated: the
+//! caller should look up the settings, authorize the request and retry, a limited number of times.
 
-// Before the modules, which use it.
+// Must be defined before the modules that use it.
 macro_rules! expect_answer {
     ($answer:expr, $pattern:pat => $value:expr, $what:literal) => {
         match $answer {
@@ -15,7 +19,6 @@ macro_rules! expect_answer {
 }
 
 mod access;
-mod accounts;
 mod admin;
 mod audits;
 mod checkout;
@@ -25,6 +28,7 @@ pub mod edit;
 pub mod encryption;
 pub mod grants;
 pub mod identity;
+mod ledgers;
 pub mod lifecycle;
 pub mod lock;
 mod move_controls;
@@ -42,8 +46,8 @@ mod trust;
 mod versions;
 
 pub use checkout::Offer;
-pub use copy::{Copied, CopyRequest};
-pub use multipart::{CompleteRequest, Completed, NewUpload, PartFacts};
+pub use copy::{CopiedObject, CopyRequest};
+pub use multipart::{CompleteRequest, CompletedUpload, NewUpload, PartSummary};
 pub use operators::UserObjects;
 pub use parts::CopyPartRequest;
 pub use reservations::Reserve;
@@ -65,9 +69,9 @@ use crate::cluster::kek_rotation;
 use crate::cluster::key_uses::KeyUses;
 use crate::cluster::metad_client::MetadClient;
 use crate::cluster::paths::{PathTable, PathView};
-use crate::cluster::session::{GatewayContext, View};
+use crate::cluster::session::{ClusterView, GatewayContext};
 use crate::cluster::session_keeper::SessionKeeper;
-use crate::cluster::transfers::TransferSums;
+use crate::cluster::transfers::TransferCounters;
 use crate::config::GatewayConfig;
 use crate::environment::{Clock, Randomness};
 use crate::error::Error;
@@ -85,27 +89,20 @@ use ullage_model::namespace::request::{Actor, BucketRef};
 use ullage_model::namespace::rows::{
     BucketAccess, BucketDocumentKind, BucketRow, BucketUsageRow, VersionRow,
 };
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 
-/// What a store is made of.
+/// The dependencies of a [`Store`].
 #[derive(Clone, Debug)]
 pub struct StoreParts {
-    /// Name of the gateway, for people.
+    /// A human-readable name for the gateway.
     pub name: String,
-    /// The metadata service.
     pub metad: Arc<dyn MetadClient>,
-    /// Vendor agents.
     pub agents: Arc<dyn AgentClient>,
-    /// Clocks.
     pub clock: Arc<dyn Clock>,
-    /// Randomness.
     pub random: Arc<dyn Randomness>,
-    /// The key-encryption key.
     pub kek: Kek,
-    /// Metrics.
     pub metrics: Metrics,
-    /// The operator's settings.
     pub config: GatewayConfig,
 }
 
@@ -128,11 +125,10 @@ impl Drop for Background {
 }
 
 impl Store {
-    /// Opens a session and starts what keeps it. Must be called within a tokio runtime.
+    /// Opens a session and starts its background tasks. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// `Error::Rejected` when the cluster's data was sealed under another key; or when the metadata service does
-    /// not answer.
+    /// `Error::Rejected` if the cluster's data was sealed under another KEK.
     pub fn start(parts: StoreParts) -> BoxFuture<'static, Result<Self, Error>> {
         Box::pin(async move {
             let context = Arc::new(GatewayContext {
@@ -143,15 +139,18 @@ impl Store {
                 random: parts.random,
                 kek: parts.kek,
                 paths: PathTable::default(),
-                transfers: TransferSums::default(),
+                transfers: TransferCounters::default(),
                 key_uses: KeyUses::default(),
                 metrics: parts.metrics,
             });
             let keeper = SessionKeeper::open(Arc::clone(&context), parts.name).await?;
             let engine = Arc::new(Engine {
                 directory: SettingsCache::new(Arc::clone(&context), Arc::clone(&keeper)),
-                upload_memory: Budget::new(parts.config.upload_memory, "memory for uploads is used up"),
-                read_memory: Budget::new(READ_MEMORY, "memory for reads is used up"),
+                upload_memory: Budget::new(
+                    parts.config.upload_memory,
+                    "the gateway's upload memory is exhausted",
+                ),
+                read_memory: Budget::new(READ_MEMORY, "the gateway's read memory is exhausted"),
                 hedges: Hedges::default(),
                 windows: Arc::default(),
                 pool: Arc::new(BufferPool::default()),
@@ -161,7 +160,7 @@ impl Store {
                 context,
             });
             let tasks = vec![
-                tokio::spawn(kek_rotation::follow(
+                tokio::spawn(kek_rotation::follow_rotation(
                     engine.context.kek.clone(),
                     Arc::clone(&keeper),
                 )),
@@ -178,10 +177,8 @@ impl Store {
         })
     }
 
-    /// Ends the session in good order. Requests that are still running fail.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer; the session then ends by itself.
+    /// Closes the session gracefully. Requests that are still running fail. If the metadata service does not
+    /// respond, this returns an error and the session expires later.
     pub fn shutdown(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             let tasks =
@@ -193,25 +190,25 @@ impl Store {
         })
     }
 
-    /// Buckets and users, cached.
+    /// Returns the cache of buckets and users.
     #[must_use]
-    pub fn directory(&self) -> &SettingsCache {
+    pub fn settings_cache(&self) -> &SettingsCache {
         &self.engine.directory
     }
 
-    /// Whether the gateway has a live session.
+    /// Returns whether the gateway has a live session.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        !self.engine.keeper.session().is_gone()
+        !self.engine.keeper.session().has_ended()
     }
 
-    /// The cluster as last heard of: vendors, classes, inlining.
+    /// Returns the latest known state of the cluster: vendors, classes and inlining.
     #[must_use]
-    pub fn view(&self) -> Arc<View> {
+    pub fn view(&self) -> Arc<ClusterView> {
         self.engine.keeper.session().view()
     }
 
-    /// Paths to vendors as seen from this gateway.
+    /// Returns this gateway's measurements of its path to each vendor.
     #[must_use]
     pub fn paths(&self) -> Vec<PathView> {
         let context = &self.engine.context;
@@ -223,10 +220,8 @@ impl Store {
             .collect()
     }
 
-    /// Stores a body as an object or as a part of an upload, whichever `upload` finishes as.
-    ///
-    /// # Errors
-    /// See [`put`].
+    /// Stores a body as an object or as a part of a multipart upload, depending on how `upload` finishes. See
+    /// [`put`].
     pub async fn put<U: Upload>(
         &self,
         request: &PutRequest,
@@ -235,19 +230,16 @@ impl Store {
         put(&self.engine, request, upload).await
     }
 
-    /// The version of this name without its bytes.
+    /// Returns the metadata of the version that `name` refers to.
     ///
     /// # Errors
-    /// `Rejected(NoSuchBucket)` or `StaleSettings` when there is no such key and the bucket is another one now;
-    /// or when the metadata service does not answer.
+    /// If the key is not found, fails with `Rejected(NoSuchBucket)` if the bucket was deleted, or with
+    /// `StaleSettings` if it was recreated.
     pub async fn head(&self, bucket: &BucketRow, name: &ObjectName) -> Result<Lookup<FoundVersion>, Error> {
         self.head_with_part(bucket, name, None).await
     }
 
-    /// As [`Store::head`], with what is known of its part of this number, if one is named and there.
-    ///
-    /// # Errors
-    /// As [`Store::head`].
+    /// Like [`Store::head`], but also returns information about `part`, if it is given and exists.
     pub async fn head_with_part(
         &self,
         bucket: &BucketRow,
@@ -258,11 +250,11 @@ impl Store {
         self.confirm_absence(bucket, version).await
     }
 
-    /// The version of this name, ready to be read. `range` is what is wanted most likely: where those bytes are
-    /// comes with the version.
+    /// Opens the version that `name` refers to for reading. `range` is the range that is most likely to be
+    /// read; its locations are fetched together with the version.
     ///
     /// # Errors
-    /// As [`Store::head`].
+    /// The same as [`Store::head`].
     pub async fn open(
         &self,
         bucket: &BucketRow,
@@ -273,23 +265,20 @@ impl Store {
         self.confirm_absence(bucket, object).await
     }
 
-    /// A page of a bucket's keys.
-    ///
-    /// # Errors
-    /// As [`Store::head`], when the page is empty.
+    /// Returns a page of a bucket's keys. If the page is empty, this can fail like [`Store::head`].
     pub async fn list(&self, bucket: &BucketRow, request: ListRequest) -> Result<ListReply, Error> {
-        let answer = self.query(Query::List(request)).await?;
-        let page = expect_answer!(answer, Answer::List(page) => page, "a listing")?;
+        let response = self.query(Query::List(request)).await?;
+        let page = expect_answer!(response, QueryResponse::List(page) => page, "list objects")?;
         if page.objects.is_empty() && page.common_prefixes.is_empty() {
             self.engine.directory.confirm_bucket(bucket).await?;
         }
         Ok(page)
     }
 
-    /// Makes a bucket.
+    /// Creates a bucket.
     ///
     /// # Errors
-    /// `Rejected(BucketExists)`, or that the metadata service does not answer.
+    /// `Rejected(BucketExists)` if the name is taken.
     pub async fn create_bucket(
         &self,
         actor: Actor,
@@ -304,15 +293,13 @@ impl Store {
             access,
             now: self.engine.context.clock.wall(),
         };
-        self.engine.directory.forget_bucket(name);
+        self.engine.directory.invalidate_bucket(name);
         let reply = self.submit_as(command, actor).await?;
         expect_answer!(reply, Reply::Bucket(bucket) => bucket, "create bucket")
     }
 
-    /// A document of a bucket's settings as it is now, whatever is cached.
-    ///
-    /// # Errors
-    /// As [`Store::head`], when there is none.
+    /// Returns the current version of a bucket's settings document, bypassing the cache. If there is none,
+    /// this can fail like [`Store::head`].
     pub async fn bucket_document(
         &self,
         bucket: &BucketRow,
@@ -322,18 +309,16 @@ impl Store {
             bucket: bucket.bucket,
             kind,
         };
-        let answer = self.query(query).await?;
-        let found = expect_answer!(answer, Answer::BucketDocument(found) => found, "a bucket's document")?;
+        let response = self.query(query).await?;
+        let found =
+            expect_answer!(response, QueryResponse::BucketDocument(found) => found, "get bucket document")?;
         if found.is_none() {
             self.engine.directory.confirm_bucket(bucket).await?;
         }
         Ok(found)
     }
 
-    /// Sets a document of a bucket's settings, or deletes it.
-    ///
-    /// # Errors
-    /// A refusal, or that the metadata service does not answer.
+    /// Sets or deletes one of a bucket's settings documents.
     pub async fn set_bucket_document(
         &self,
         actor: Actor,
@@ -348,54 +333,41 @@ impl Store {
             document,
         };
         let set = self.submit(command, Some((actor, bucket))).await;
-        self.engine.directory.forget(actor.user, bucket.bucket);
-        expect_answer!(set?, Reply::Done => (), "set a bucket's document")
+        self.engine.directory.invalidate(actor.user, bucket.bucket);
+        expect_answer!(set?, Reply::Done => (), "set bucket document")
     }
 
-    /// Buckets by name that start with `prefix`, those after `after`; and whether there are more.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns the buckets whose names start with `prefix` and sort after `after`, in name order, and whether
+    /// there are more.
     pub async fn buckets(
         &self,
         prefix: String,
         after: Option<String>,
         limit: usize,
     ) -> Result<(Vec<BucketRow>, bool), Error> {
-        let answer = self.query(Query::Buckets { prefix, after, limit }).await?;
-        expect_answer!(answer, Answer::Buckets(rows, more) => (rows, more), "buckets")
+        let response = self.query(Query::Buckets { prefix, after, limit }).await?;
+        expect_answer!(response, QueryResponse::Buckets(rows, more) => (rows, more), "buckets")
     }
 
-    /// Exact usage of a bucket.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns the exact usage of a bucket.
     pub async fn usage(&self, bucket: BucketId) -> Result<BucketUsageRow, Error> {
         let usage = self.usage_of(vec![bucket]).await?;
         usage.first().copied().ok_or(Error::UnexpectedAnswer("usage"))
     }
 
-    /// Exact usage of each of these buckets, of which there are at most `LIST_PAGE_KEYS_MAX`.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns the exact usage of each of at most `LIST_PAGE_KEYS_MAX` buckets.
     pub async fn usage_of(&self, buckets: Vec<BucketId>) -> Result<Vec<BucketUsageRow>, Error> {
-        let answer = self.query(Query::Usage(buckets)).await?;
-        expect_answer!(answer, Answer::Usage(usage) => usage, "usage")
+        let response = self.query(Query::Usage(buckets)).await?;
+        expect_answer!(response, QueryResponse::Usage(usage) => usage, "usage")
     }
 
-    /// The user of an access key, cached. See [`SettingsCache::user`].
-    ///
-    /// # Errors
-    /// As there.
+    /// Returns the cached user of an access key. See [`SettingsCache::user`].
     pub async fn user(&self, access_key: &str) -> Result<Arc<User>, Error> {
         self.engine.directory.user(access_key).await
     }
 
-    /// Where the bytes of a version are, from byte `offset` on: every chunk's every copy. Empty at the end.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns the locations of all copies of a version's chunks, starting at byte `offset`. The result is
+    /// empty at the end of the version.
     pub async fn locate(
         &self,
         version: &VersionRow,
@@ -404,32 +376,29 @@ impl Store {
         let bytes = version.bytes.saturating_sub(offset);
         match get::source_of(version) {
             Some(source) if bytes > 0 => {
-                let answer = self
+                let response = self
                     .query(Query::Locate {
                         source,
                         offset,
                         bytes,
                     })
                     .await?;
-                expect_answer!(answer, Answer::Located(spans) => spans, "where bytes are")
+                expect_answer!(response, QueryResponse::Located(spans) => spans, "locate data")
             }
             _ => Ok(Vec::new()),
         }
     }
 
-    /// Takes over what the metadata service says now, without waiting for the next sign of life: after a class was
-    /// changed through this gateway, for example.
-    ///
-    /// # Errors
-    /// When it does not answer.
+    /// Refreshes the view of the cluster without waiting for the next session renewal, for example after a
+    /// class was changed through this gateway.
     pub async fn refresh(&self) -> Result<(), Error> {
         self.engine.keeper.renew().await
     }
 
-    async fn query(&self, query: Query) -> Result<Answer, Error> {
+    async fn query(&self, query: Query) -> Result<QueryResponse, Error> {
         let mut session = self.engine.keeper.live_session().await?;
         if query.check_level(session.view().format_level).is_err() {
-            // The upgrade may have been finalized since this gateway last heard of it.
+            // The upgrade may have been finalized since this gateway last refreshed its view.
             self.refresh().await?;
             session = self.engine.keeper.live_session().await?;
             let level = session.view().format_level;
@@ -452,25 +421,25 @@ impl Store {
         .await
     }
 
-    /// Submits a command that does not depend on the session; one that was not done because the session had ended
-    /// is submitted under the next one.
+    /// Submits a command that is not tied to a particular session. If it was not applied because the session
+    /// had ended, it is resubmitted under the next session.
     async fn submit(
         &self,
         command: SessionCommand,
         settings: Option<(Actor, BucketRef)>,
     ) -> Result<Reply, Error> {
         let keeper = &self.engine.keeper;
-        let mut done = keeper.live_session().await?.submit(command.clone()).await;
-        if done == Err(Error::SessionLost) {
-            done = keeper.live_session().await?.submit(command).await;
+        let mut result = keeper.live_session().await?.submit(command.clone()).await;
+        if result == Err(Error::SessionLost) {
+            result = keeper.live_session().await?.submit(command).await;
         }
-        if let (Err(Error::StaleSettings), Some((actor, bucket))) = (&done, settings) {
-            self.engine.directory.forget(actor.user, bucket.bucket);
+        if let (Err(Error::StaleSettings), Some((actor, bucket))) = (&result, settings) {
+            self.engine.directory.invalidate(actor.user, bucket.bucket);
         }
-        done
+        result
     }
 
-    /// Nothing was found: is it because the bucket was deleted, or made again, behind the cache?
+    /// If nothing was found, checks whether the bucket was deleted or recreated since it was cached.
     async fn confirm_absence<T>(&self, bucket: &BucketRow, found: Lookup<T>) -> Result<Lookup<T>, Error> {
         if matches!(found, Lookup::Nothing) {
             self.engine.directory.confirm_bucket(bucket).await?;

@@ -136,7 +136,7 @@ async fn requests<A: Api>(
         let (answers, leaving) = (Arc::clone(&answers), Arc::clone(&leaving));
         let client = proxies.client(request.headers(), peer);
         async move {
-            let mut response = answers.answer(request, client).await;
+            let mut response = answers.respond(request, client).await;
             if leaving.load(Ordering::Acquire) {
                 // So that the client's next request goes to another gateway.
                 let close = HeaderValue::from_static("close");

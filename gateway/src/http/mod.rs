@@ -10,8 +10,8 @@ pub(crate) mod listener;
 pub use ending::Ending;
 
 use crate::api::admin::{AdminApi, Console};
-use crate::api::context::{ApiContext, CurrentRootKeys, Readiness, S3Place, StoreSlot};
-use crate::api::limits::{ANSWER_PATIENCE, LISTING_MEMORY};
+use crate::api::context::{ApiContext, CurrentRootKeys, Readiness, S3Address, StoreSlot};
+use crate::api::limits::{LISTING_MEMORY, RESPONSE_KEEP_ALIVE_INTERVAL};
 use crate::api::metrics::ServerMetrics;
 use crate::api::oidc::Issuers;
 use crate::api::s3::operations::WorkerHost;
@@ -50,7 +50,7 @@ pub struct ServerSettings {
     /// The CA certificates and the bearer token for private issuers.
     pub oidc_files: OidcFiles,
     /// How long a client waits for the head of an answer that may take long, and for each byte behind it:
-    /// [`ANSWER_PATIENCE`] but in tests.
+    /// [`RESPONSE_KEEP_ALIVE_INTERVAL`] but in tests.
     pub answer_patience: Duration,
     /// TLS of the S3 listener; plain HTTP without it.
     pub tls: Option<PublicTls>,
@@ -68,7 +68,7 @@ impl ServerSettings {
             tls: config.tls()?,
             oidc_files: config.oidc_files()?,
             access_log_interval: Duration::from_secs(config.access_log_interval_s),
-            answer_patience: ANSWER_PATIENCE,
+            answer_patience: RESPONSE_KEEP_ALIVE_INTERVAL,
             ending: Ending {
                 delay: Duration::from_secs(config.shutdown_delay_s),
                 grace: Duration::from_secs(config.shutdown_grace_s),
@@ -127,7 +127,7 @@ pub fn run(
         }
         let (ready, steps) = (parts.ready.clone(), Steps::default());
         let shared = Arc::new(ApiContext {
-            s3: S3Place {
+            s3: S3Address {
                 scheme: if settings.tls.is_some() { "https" } else { "http" },
                 address: listeners.s3.local_addr().ok(),
             },
@@ -138,7 +138,7 @@ pub fn run(
             root: settings.root,
             signing_keys: SigningKeys::new(),
             issuers: Issuers::new(&settings.config.oidc_issuers, settings.oidc_files),
-            answer_patience: settings.answer_patience,
+            keep_alive_interval: settings.answer_patience,
             listings: Budget::new(LISTING_MEMORY, "memory for listings is used up"),
             selects: SelectSlots::default(),
             store: parts.store,

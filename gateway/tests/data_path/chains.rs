@@ -88,7 +88,7 @@ async fn a_hop_that_alters_what_it_passes_on_is_named_and_the_copy_sent_again_di
             assert_eq!(links_failed(&harness, sound), 0, "{fault:?}: {sound} was blamed");
             let paths = harness.store.paths();
             let path = paths.iter().find(|path| path.vendor == sound).unwrap();
-            assert!(!path.cooling, "{fault:?}: {path:?}");
+            assert!(!path.cooling_down, "{fault:?}: {path:?}");
         }
         // From then on each gets its chunks from the gateway.
         let before = harness.metrics.uplink_bytes.get();
@@ -183,7 +183,7 @@ async fn paths_are_probed_at_times_of_their_own_and_not_when_their_vendors_are_g
     assert_eq!(harness.agents.probes(VendorId(4)).len(), probes, "it is gone");
     let paths = harness.store.paths();
     assert!(
-        paths[1].loss > 0.5 && paths[1].discarded.is_some(),
+        paths[1].loss > 0.5 && paths[1].avoided.is_some(),
         "{:?}",
         paths[1]
     );

@@ -149,12 +149,12 @@ async fn a_bucket_made_again_elsewhere_is_not_answered_from_the_cache() {
     let other = Store::start(parts(&harness.metad, &harness.agents, &Setup::default()))
         .await
         .unwrap();
-    let bucket = other.directory().bucket("bucket").await.unwrap();
+    let bucket = other.settings_cache().bucket("bucket").await.unwrap();
     other.delete_bucket(ROOT, &bucket).await.unwrap();
     let gone = Error::Rejected(Rejection::NoSuchBucket);
     assert_eq!(harness.get("key").await.unwrap_err(), gone);
     assert_eq!(
-        other.directory().bucket("bucket").await.unwrap_err(),
+        other.settings_cache().bucket("bucket").await.unwrap_err(),
         gone,
         "absence is not cached"
     );
@@ -233,7 +233,7 @@ async fn a_multipart_upload_becomes_one_object_and_a_repeated_complete_answers_t
         conditions: Conditions::default(),
         expected_bytes: Some(whole.len() as u64),
     };
-    let combine = |parts: &[ullage_gateway::data::store::PartFacts]| {
+    let combine = |parts: &[ullage_gateway::data::store::PartSummary]| {
         Ok::<_, std::convert::Infallible>((Etag::Multipart([9; 16], parts.len() as u32), None))
     };
     let completed = harness

@@ -11,11 +11,15 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Mutex as Link, mpsc};
 use tokio::time::{Instant, sleep, sleep_until};
-use ullage_gateway::cluster::agent_client::{AgentClient, ChunkStream, Echo, ReportStream, StoredStream};
+use ullage_gateway::cluster::agent_client::{
+    AgentClient, ChunkStream, ProbeResult, ReportStream, StoredStream,
+};
 use ullage_model::codec;
 use ullage_model::ids::VendorId;
 use ullage_model::units::stored_bytes;
-use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRefusal, GrantBody, HopReport, ReadRequest};
+use ullage_protocol::chunk::{
+    AccessTokenBody, ChunkHeader, ChunkPart, ChunkRejection, HopReport, ReadRequest,
+};
 
 const PACKET_BYTES: u64 = 16 * 1024;
 
@@ -227,8 +231,8 @@ impl AgentClient for Lines {
         to: VendorId,
         header: ChunkHeader,
         parts: ChunkStream,
-    ) -> BoxFuture<'static, Result<ReportStream, ChunkRefusal>> {
-        let grant: GrantBody = codec::decode(&header.route[0].grant.body).unwrap();
+    ) -> BoxFuture<'static, Result<ReportStream, ChunkRejection>> {
+        let grant: AccessTokenBody = codec::decode(&header.route[0].grant.body).unwrap();
         assert!(grant.deadline > self.metad.now(), "the grant has expired");
         let way = (Arc::clone(&self.vendors), Arc::clone(&self.wires[&to]));
         async move {
@@ -251,7 +255,7 @@ impl AgentClient for Lines {
         &self,
         to: VendorId,
         request: ReadRequest,
-    ) -> BoxFuture<'static, Result<StoredStream, ChunkRefusal>> {
+    ) -> BoxFuture<'static, Result<StoredStream, ChunkRejection>> {
         let wire = Arc::clone(&self.wires[&to]);
         let line = wire.line();
         let handshake = Instant::now() + 2 * line.round_trip;
@@ -267,7 +271,7 @@ impl AgentClient for Lines {
             let arriving = stream::unfold(packets, |mut packets| async move {
                 let (arrival, packet) = packets.recv().await?;
                 sleep_until(arrival).await;
-                Some((Ok::<_, ChunkRefusal>(packet), packets))
+                Some((Ok::<_, ChunkRejection>(packet), packets))
             });
             Ok(arriving.boxed())
         }
@@ -282,9 +286,9 @@ impl AgentClient for Lines {
         (distance * 100).min(Duration::from_secs(6))
     }
 
-    fn probe(&self, to: VendorId) -> Option<BoxFuture<'static, Result<Echo, ChunkRefusal>>> {
+    fn probe(&self, to: VendorId) -> Option<BoxFuture<'static, Result<ProbeResult, ChunkRejection>>> {
         let round_trip = self.wires[&to].line().round_trip;
-        let echo = Echo {
+        let echo = ProbeResult {
             round_trip,
             hops: None,
             lost: 0,

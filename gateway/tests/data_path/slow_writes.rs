@@ -86,7 +86,7 @@ fn copies_at(harness: &Harness, vendor: VendorId) -> usize {
 
 fn assert_nobody_is_blamed(harness: &Harness) {
     for path in harness.store.paths() {
-        assert!(path.failures < 1e-9 && !path.cooling, "{path:?}");
+        assert!(path.failures < 1e-9 && !path.cooling_down, "{path:?}");
     }
 }
 
@@ -236,7 +236,7 @@ async fn a_frozen_vendor_on_a_fast_network_costs_five_seconds() {
     harness.agents.set_stopped(THIRD, true);
     let took = put(&harness, "key", 4, 3 * CHUNK).await;
     assert!(took < Duration::from_millis(5100), "{took:?}");
-    assert!(harness.store.paths()[2].cooling, "later writes avoid it");
+    assert!(harness.store.paths()[2].cooling_down, "later writes avoid it");
 }
 
 #[tokio::test(start_paused = true)]

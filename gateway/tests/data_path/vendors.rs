@@ -51,7 +51,7 @@ async fn a_lying_vendor_loses_its_score() {
             .store
             .paths()
             .iter()
-            .any(|path| path.cooling && path.score < 100)
+            .any(|path| path.cooling_down && path.score < 100)
     );
     assert!(harness.metrics.receipts_refused.get() > 0);
 }
@@ -113,11 +113,11 @@ async fn damaged_copies_are_passed_over_and_reported_and_no_wrong_byte_leaves() 
         .unwrap()
         .version;
     let damaged = |span: &ullage_model::namespace::lookup::LocatedSpan| match &span.place {
-        ullage_model::namespace::lookup::SpanPlace::Chunk { row, .. } => row
+        ullage_model::namespace::lookup::SpanLocation::Chunk { row, .. } => row
             .copies
             .iter()
             .any(|copy| copy.vendor == vendors[0] && copy.state != ullage_model::fat::rows::CopyState::Good),
-        ullage_model::namespace::lookup::SpanPlace::Inline(_) => false,
+        ullage_model::namespace::lookup::SpanLocation::Inline(_) => false,
     };
     assert!(
         harness

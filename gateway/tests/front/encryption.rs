@@ -138,7 +138,7 @@ pub(super) fn rows_with(gateway: &Gateway, bytes: &[u8]) -> Vec<Bytes> {
 
 /// Neither the data path nor whoever holds the KEK gets at the bytes.
 async fn check_locked(gateway: &Gateway, key: &str) {
-    let bucket = gateway.store.directory().bucket("vault").await.unwrap();
+    let bucket = gateway.store.settings_cache().bucket("vault").await.unwrap();
     let name = ObjectName {
         bucket: bucket.bucket,
         key: key.to_owned(),

@@ -32,7 +32,7 @@ pub async fn account(gateway: &Gateway, name: &str) -> (AccountId, Client) {
         key: gateway.store.new_access_key(name, SECRET),
     };
     assert!(gateway.store.has_identities().await.expect("a level"));
-    let root = gateway.store.make_identity(command).await.expect("an account");
+    let root = gateway.store.create_identity(command).await.expect("an account");
     (AccountId::of(root), Client::new(gateway.s3, "s3", name, SECRET))
 }
 

@@ -10,7 +10,7 @@ use std::cell::Cell;
 use ullage_gateway::data::settings::bucket_ref;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::account::DAY_MS;
+use ullage_model::fat::ledger::DAY_MS;
 use ullage_model::ids::SessionId;
 use ullage_model::inventory::{InventoryName, Run};
 use ullage_model::limits::CONFIGURATIONS_MAX;
@@ -123,7 +123,13 @@ impl<'a> Other<'a> {
     }
 
     async fn set(&self, id: &str, frequency: Frequency, now: u64) -> InventoryName {
-        let source = self.gateway.store.directory().bucket("source").await.unwrap();
+        let source = self
+            .gateway
+            .store
+            .settings_cache()
+            .bucket("source")
+            .await
+            .unwrap();
         let set = SetConfiguration {
             actor: Actor {
                 user: ROOT_USER,

@@ -8,8 +8,8 @@ use crate::support::agents::Agents;
 use crate::support::metad::Metad;
 use serde_json::json;
 use ullage_gateway::kek::Kek;
-use ullage_model::fat::account::DAY_MS;
-use ullage_model::namespace::lifecycle::{Agenda, Day};
+use ullage_model::fat::ledger::DAY_MS;
+use ullage_model::namespace::lifecycle::{Day, StepPlanner};
 use ullage_s3_protocol::time::UnixMs;
 
 const RULES: &str = "/aging?lifecycle";
@@ -279,7 +279,7 @@ async fn pass_a_week(gateway: &Gateway) {
         until("no lifecycle step is due", async || {
             let step = gateway
                 .metad
-                .read(|rows| Agenda::default().next(rows, SHORT_DAY).unwrap());
+                .read(|rows| StepPlanner::default().next(rows, SHORT_DAY).unwrap());
             step.is_none()
         })
         .await;

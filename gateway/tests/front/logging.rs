@@ -301,7 +301,7 @@ async fn a_filling_buffer_and_the_end_do_not_wait_for_the_interval() {
     root(&gateway, "HEAD", "/source", &[], "").await.expect(200);
     gateway.shutdown.cancel();
     gateway.served.await.unwrap();
-    let last = gateway.store.directory().bucket("last").await.unwrap();
+    let last = gateway.store.settings_cache().bucket("last").await.unwrap();
     assert_eq!(gateway.store.usage(last.bucket).await.unwrap().objects, 1);
 }
 

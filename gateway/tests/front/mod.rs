@@ -63,7 +63,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use ullage_gateway::api::context::{Readiness, RootKeys};
-use ullage_gateway::api::limits::ANSWER_PATIENCE;
+use ullage_gateway::api::limits::RESPONSE_KEEP_ALIVE_INTERVAL;
 use ullage_gateway::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatError, LocalFats};
 use ullage_gateway::config::GatewayConfig;
 use ullage_gateway::data::store::{Store, StoreParts};
@@ -154,7 +154,7 @@ struct Gateway {
 
 impl Gateway {
     async fn start() -> Self {
-        Self::start_with(ANSWER_PATIENCE).await
+        Self::start_with(RESPONSE_KEEP_ALIVE_INTERVAL).await
     }
 
     /// One whose cluster is at the newest format level.

@@ -5,7 +5,7 @@ use super::client::{Answer, Client};
 use serde_json::json;
 use std::time::{Duration, Instant};
 use ullage_model::command::Command;
-use ullage_model::fat::rows::{Bounds, ClassRow};
+use ullage_model::fat::rows::{ClassRow, PlacementConstraints};
 
 const MIB: usize = 1 << 20;
 /// How long the gateway has to hear of something.
@@ -272,9 +272,9 @@ async fn vendors_that_are_too_far_for_the_class_keep_nothing() {
         chunk_bytes: 1 << 20,
         pieces: 1,
         settings_version: 0,
-        bounds: Bounds {
+        bounds: PlacementConstraints {
             max_latency_ms: Some(2),
-            ..Bounds::default()
+            ..PlacementConstraints::default()
         },
     };
     gateway

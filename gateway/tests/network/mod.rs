@@ -27,19 +27,19 @@ use ullage_model::limits::FRAME_BYTES;
 use ullage_model::namespace::request::{Conditions, EtagMatch};
 use ullage_model::rejection::ReservationProblem;
 use ullage_model::signature::{PublicKey, Signature};
-use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRefusal, Grant, Hop, HopReport};
+use ullage_protocol::chunk::{AccessToken, ChunkHeader, ChunkPart, ChunkRejection, Hop, HopReport};
 use ullage_protocol::members::MembersRequest;
 use ullage_protocol::metad::{AllocateRequest, AllocateReservedRequest, MetadError};
 use ullage_protocol::routes;
 use ullage_transport::api;
-use ullage_transport::authority::{Authority, ClusterSecret};
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 use ullage_transport::frame::{FrameReader, framed};
 
 const CHUNK: u64 = 32 * FRAME_BYTES;
 
 /// A cluster behind servers, and a gateway's connections to it.
 struct Cluster {
-    authority: Authority,
+    authority: CertificateAuthority,
     agents: Arc<Agents>,
     metad: Arc<Metad>,
     vendors: Vec<Served>,
@@ -48,7 +48,7 @@ struct Cluster {
 
 impl Cluster {
     async fn start(vendors: usize, nodes: usize) -> Self {
-        let authority = Authority::derive(&ClusterSecret::new(CLUSTER_SECRET)).unwrap();
+        let authority = CertificateAuthority::derive(&ClusterSecret::new(CLUSTER_SECRET)).unwrap();
         let agents = Agents::new(vendors, 1 << 30, 1);
         let metad = Metad::start(&agents, 1, real_time).await;
         let mut cluster = Self {
@@ -99,7 +99,7 @@ impl Cluster {
         parts.agents = Arc::new(connected.agents);
         let metrics = parts.metrics.clone();
         let store = Store::start(parts).await.unwrap();
-        if store.directory().bucket("bucket").await.is_err() {
+        if store.settings_cache().bucket("bucket").await.is_err() {
             store
                 .create_bucket(
                     ROOT,
@@ -110,7 +110,7 @@ impl Cluster {
                 .await
                 .unwrap();
         }
-        let bucket = store.directory().bucket("bucket").await.unwrap();
+        let bucket = store.settings_cache().bucket("bucket").await.unwrap();
         Harness {
             agents: Arc::clone(&self.agents),
             metad: Arc::clone(&self.metad),
@@ -161,7 +161,7 @@ async fn bodies_come_back_whole_and_vendors_tables_are_shown() {
     assert!(unknown.is_err(), "no sign of life has told its address yet");
     let view = gateway.store.view();
     let told: Vec<_> = view.vendors.values().map(|info| (**info).clone()).collect();
-    connected.agents.learn(&told);
+    connected.agents.update_vendors(&told);
     // Copies that a write did not need are erased at any time: until nothing goes between the two pages and the count.
     let began = Instant::now();
     loop {
@@ -338,7 +338,7 @@ async fn members_and_invitations_come_through() {
 }
 
 fn header(vendor: VendorId, bytes: u64) -> ChunkHeader {
-    let grant = Grant {
+    let grant = AccessToken {
         body: Bytes::new(),
         issuer: PublicKey::default(),
         signature: Signature(Bytes::new()),
@@ -367,7 +367,7 @@ async fn knowing(cluster: &Cluster, vendor: VendorId, address: &str) -> Connecte
     let connected = cluster.connect(&cluster.addresses());
     let view = gateway.store.view();
     let told: Vec<_> = view.vendors.values().map(|info| (**info).clone()).collect();
-    connected.agents.learn(&told);
+    connected.agents.update_vendors(&told);
     connected
 }
 
@@ -385,11 +385,11 @@ async fn reports_come_while_the_chunk_is_still_going_out() {
                 let report = HopReport::Failed {
                     vendor,
                     from: None,
-                    refusal: ChunkRefusal::Overloaded,
+                    refusal: ChunkRejection::Overloaded,
                 };
                 Some((Ok(framed(&codec::encode(&report))), reader))
             });
-            api::streamed(reports)
+            api::streaming_response(reports)
         }
         .boxed()
     })
@@ -425,27 +425,27 @@ async fn refusals_keep_their_meaning_and_everything_else_is_a_failed_link() {
         answer.map(|_| ()).unwrap_err()
     };
     let full = servers::putting(&cluster.authority, vendor, |_| {
-        async { api::refusal(&ChunkRefusal::Full { needed: 7 }, codec::FORMAT_LEVEL) }.boxed()
+        async { api::error_response(&ChunkRejection::Full { needed: 7 }, codec::FORMAT_LEVEL) }.boxed()
     })
     .await;
     let refusal = send(knowing(&cluster, vendor, &full.address).await).await;
-    assert_eq!(refusal, ChunkRefusal::Full { needed: 7 });
+    assert_eq!(refusal, ChunkRejection::Full { needed: 7 });
     let broken = servers::broken(&cluster.authority, vendor).await;
     let refusal = send(knowing(&cluster, vendor, &broken.address).await).await;
     assert!(
-        matches!(&refusal, ChunkRefusal::Link(reason) if reason.contains("500")),
+        matches!(&refusal, ChunkRejection::Link(reason) if reason.contains("500")),
         "{refusal}"
     );
     let refusal = send(knowing(&cluster, vendor, &nobody().await).await).await;
-    assert!(matches!(refusal, ChunkRefusal::Link(_)), "{refusal}");
+    assert!(matches!(refusal, ChunkRejection::Link(_)), "{refusal}");
     // Another vendor sits where it should be: its certificate does not do.
     let other = cluster.vendors[1].address.clone();
     let refusal = send(knowing(&cluster, vendor, &other).await).await;
-    assert!(matches!(refusal, ChunkRefusal::Link(_)), "{refusal}");
-    let foreign = Authority::derive(&ClusterSecret::new([6; 32])).unwrap();
+    assert!(matches!(refusal, ChunkRejection::Link(_)), "{refusal}");
+    let foreign = CertificateAuthority::derive(&ClusterSecret::new([6; 32])).unwrap();
     let stranger = servers::broken(&foreign, vendor).await;
     let refusal = send(knowing(&cluster, vendor, &stranger.address).await).await;
-    assert!(matches!(refusal, ChunkRefusal::Link(_)), "{refusal}");
+    assert!(matches!(refusal, ChunkRejection::Link(_)), "{refusal}");
 }
 
 fn path(paths: &[PathView], vendor: u64) -> PathView {
@@ -478,5 +478,5 @@ async fn paths_are_measured_by_datagrams_and_by_calls_where_those_do_not_come_th
     assert!(path(&paths, 1).round_trip_ms.unwrap() < 1000.0);
     assert_eq!(path(&paths, 2).hops, None);
     assert_eq!(path(&paths, 2).loss, 0.0, "a filter for datagrams is no failure");
-    assert!(path(&paths, 3).discarded.is_some(), "{paths:?}");
+    assert!(path(&paths, 3).avoided.is_some(), "{paths:?}");
 }

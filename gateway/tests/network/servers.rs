@@ -16,16 +16,16 @@ use ullage_model::command::Command;
 use ullage_model::ids::{DeviceId, VendorId};
 use ullage_model::units::stored_bytes;
 use ullage_protocol::chunk::{
-    ChunkHeader, ChunkPart, ChunkRefusal, HeldCopy, ListCopiesReply, ListCopiesRequest, ReadRequest,
+    ChunkHeader, ChunkPart, ChunkRejection, ListCopiesReply, ListCopiesRequest, LocalFatCopy, ReadRequest,
 };
 use ullage_protocol::metad::{
-    Done, EndSessionRequest, MetadError, QueryManyReply, QueryManyRequest, ReportDamagedRequest,
-    SubmitManyReply, SubmitManyRequest, SubmitRequest, Submitted,
+    EmptyMessage, EndSessionRequest, MetadError, QueryManyReply, QueryManyRequest, ReportDamagedRequest,
+    SubmitManyReply, SubmitManyRequest, SubmitRequest, SubmitResult,
 };
 use ullage_protocol::probe::{PROBE_BYTES, Probe, ProbeCookie};
 use ullage_protocol::routes;
 use ullage_transport::api::{self, Api, Route, StreamRequest, StreamResponse};
-use ullage_transport::authority::Authority;
+use ullage_transport::certificate_authority::CertificateAuthority;
 use ullage_transport::credentials::Credentials;
 use ullage_transport::frame::{FrameReader, framed};
 use ullage_transport::identity::{Callers, Identity};
@@ -48,14 +48,14 @@ pub struct Served {
 }
 
 impl Served {
-    async fn start(authority: &Authority, identity: Identity, router: axum::Router) -> Self {
+    async fn start(authority: &CertificateAuthority, identity: Identity, router: axum::Router) -> Self {
         let listener = TokioNetwork.listen("127.0.0.1:0").await.unwrap();
         Self::on(listener, authority, identity, router)
     }
 
     fn on(
         listener: Box<dyn Listener>,
-        authority: &Authority,
+        authority: &CertificateAuthority,
         identity: Identity,
         router: axum::Router,
     ) -> Self {
@@ -127,7 +127,12 @@ macro_rules! calls {
 type MetadState = (Arc<Metad>, Arc<Node>);
 
 /// One node of the metadata service. All nodes share one state.
-pub async fn metad(authority: &Authority, number: u64, metad: Arc<Metad>, node: Arc<Node>) -> Served {
+pub async fn metad(
+    authority: &CertificateAuthority,
+    number: u64,
+    metad: Arc<Metad>,
+    node: Arc<Node>,
+) -> Served {
     let api = calls!(
         Api::new((metad, node)),
         SESSION_OPEN => open_session,
@@ -141,18 +146,21 @@ pub async fn metad(authority: &Authority, number: u64, metad: Arc<Metad>, node: 
         INVITE => invite,
     );
     let api = api
-        .call(route(routes::STATUS), |(metad, node): MetadState, _, Done| {
-            Box::pin(async move {
-                node.arrive(routes::STATUS).await?;
-                metad.status().await
-            })
-        })
+        .call(
+            route(routes::STATUS),
+            |(metad, node): MetadState, _, EmptyMessage| {
+                Box::pin(async move {
+                    node.arrive(routes::STATUS).await?;
+                    metad.status().await
+                })
+            },
+        )
         .call(
             route(routes::SESSION_END),
             |(metad, node): MetadState, _, request: EndSessionRequest| {
                 Box::pin(async move {
                     node.arrive(routes::SESSION_END).await?;
-                    metad.end_session(request.session).await.map(|()| Done)
+                    metad.end_session(request.session).await.map(|()| EmptyMessage)
                 })
             },
         )
@@ -161,7 +169,7 @@ pub async fn metad(authority: &Authority, number: u64, metad: Arc<Metad>, node: 
             |(metad, node): MetadState, _, request: ReportDamagedRequest| {
                 Box::pin(async move {
                     node.arrive(routes::REPORT_DAMAGED).await?;
-                    metad.report_damaged(request).await.map(|()| Done)
+                    metad.report_damaged(request).await.map(|()| EmptyMessage)
                 })
             },
         )
@@ -177,9 +185,9 @@ pub async fn metad(authority: &Authority, number: u64, metad: Arc<Metad>, node: 
 
 async fn submit(metad: Arc<Metad>, node: Arc<Node>, request: StreamRequest) -> StreamResponse {
     if let Err(error) = node.arrive(routes::SUBMIT_MANY).await {
-        return api::refusal(&error, codec::FORMAT_LEVEL);
+        return api::error_response(&error, codec::FORMAT_LEVEL);
     }
-    let request: SubmitManyRequest = match api::message_of(request.into_body(), 2 << 20).await {
+    let request: SubmitManyRequest = match api::read_message(request.into_body(), 2 << 20).await {
         Ok(request) => request,
         Err(refused) => return *refused,
     };
@@ -199,7 +207,7 @@ async fn submit(metad: Arc<Metad>, node: Arc<Node>, request: StreamRequest) -> S
             sequence,
             command,
         };
-        answers.push(metad.submit(request).await.map(|reply| Submitted {
+        answers.push(metad.submit(request).await.map(|reply| SubmitResult {
             index: reply.index,
             reply: codec::encode(&reply.reply),
         }));
@@ -210,13 +218,13 @@ async fn submit(metad: Arc<Metad>, node: Arc<Node>, request: StreamRequest) -> S
         .fetch_update(Ordering::SeqCst, Ordering::SeqCst, cut)
         .is_ok()
     {
-        return api::streamed(stream::once(async { Err(io::Error::other("cut")) }));
+        return api::streaming_response(stream::once(async { Err(io::Error::other("cut")) }));
     }
     let reply = SubmitManyReply {
         answers,
         leader: node.passes_on_to.lock().unwrap().clone(),
     };
-    api::answer(Ok::<_, MetadError>(reply), codec::FORMAT_LEVEL)
+    api::unary_response(Ok::<_, MetadError>(reply), codec::FORMAT_LEVEL)
 }
 
 /// Questions that came together.
@@ -238,7 +246,12 @@ async fn query(
 type AgentState = (Arc<Agents>, VendorId);
 
 /// One vendor: its server and, if `datagrams`, its answers to probes on the same port.
-pub async fn agent(authority: &Authority, agents: Arc<Agents>, vendor: VendorId, datagrams: bool) -> Served {
+pub async fn agent(
+    authority: &CertificateAuthority,
+    agents: Arc<Agents>,
+    vendor: VendorId,
+    datagrams: bool,
+) -> Served {
     let (listener, socket) = port().await;
     if datagrams {
         tokio::spawn(answer_probes(socket, vendor));
@@ -256,9 +269,12 @@ pub async fn agent(authority: &Authority, agents: Arc<Agents>, vendor: VendorId,
                 Box::pin(async move { list(&agents, vendor, request) })
             },
         )
-        .call(route(routes::PROBE_COOKIE), |(_, vendor): AgentState, _, Done| {
-            Box::pin(async move { Ok::<_, ChunkRefusal>(cookie(vendor)) })
-        });
+        .call(
+            route(routes::PROBE_COOKIE),
+            |(_, vendor): AgentState, _, EmptyMessage| {
+                Box::pin(async move { Ok::<_, ChunkRejection>(cookie(vendor)) })
+            },
+        );
     Served::on(listener, authority, Identity::Vendor(vendor), api.into_router())
 }
 
@@ -304,9 +320,9 @@ async fn put(agents: Arc<Agents>, vendor: VendorId, request: StreamRequest) -> S
     let left = stored_bytes(header.plaintext_bytes);
     let parts = stream::unfold(Some((reader, left)), |state| async move {
         let (mut reader, left) = state?;
-        let cut = |_| ChunkRefusal::Cut;
+        let cut = |_| ChunkRejection::Cut;
         if left == 0 {
-            let end = reader.exactly(32).await.map_err(cut);
+            let end = reader.read_exact(32).await.map_err(cut);
             let end = end.map(|end| {
                 let mut digest = [0; 32];
                 digest.copy_from_slice(&end);
@@ -315,7 +331,7 @@ async fn put(agents: Arc<Agents>, vendor: VendorId, request: StreamRequest) -> S
             return Some((end, None));
         }
         let most = usize::try_from(left.min(32 * 1024)).unwrap();
-        match reader.exactly(most).await {
+        match reader.read_exact(most).await {
             Ok(bytes) => {
                 let left = left - bytes.len() as u64;
                 Some((Ok(ChunkPart::Data(bytes)), Some((reader, left))))
@@ -325,19 +341,19 @@ async fn put(agents: Arc<Agents>, vendor: VendorId, request: StreamRequest) -> S
     });
     let parts: ChunkStream = parts.boxed();
     match Reached(agents).put_chunk(vendor, header, parts).await {
-        Ok(reports) => api::streamed(reports.map(|report| Ok(framed(&codec::encode(&report))))),
-        Err(refusal) => api::refusal(&refusal, codec::FORMAT_LEVEL),
+        Ok(reports) => api::streaming_response(reports.map(|report| Ok(framed(&codec::encode(&report))))),
+        Err(refusal) => api::error_response(&refusal, codec::FORMAT_LEVEL),
     }
 }
 
 async fn read(agents: Arc<Agents>, vendor: VendorId, request: StreamRequest) -> StreamResponse {
-    let request: ReadRequest = match api::message_of(request.into_body(), 1 << 20).await {
+    let request: ReadRequest = match api::read_message(request.into_body(), 1 << 20).await {
         Ok(request) => request,
         Err(refused) => return *refused,
     };
     match Reached(agents).read(vendor, request).await {
-        Ok(stored) => api::streamed(stored.map(|bytes| bytes.map_err(io::Error::other))),
-        Err(refusal) => api::refusal(&refusal, codec::FORMAT_LEVEL),
+        Ok(stored) => api::streaming_response(stored.map(|bytes| bytes.map_err(io::Error::other))),
+        Err(refusal) => api::error_response(&refusal, codec::FORMAT_LEVEL),
     }
 }
 
@@ -345,12 +361,12 @@ fn list(
     agents: &Agents,
     vendor: VendorId,
     request: ListCopiesRequest,
-) -> Result<ListCopiesReply, ChunkRefusal> {
+) -> Result<ListCopiesReply, ChunkRejection> {
     let mut copies = agents.copies(vendor);
     copies.retain(|copy| request.after.is_none_or(|after| *copy > after));
     let more = copies.len() > request.limit;
     copies.truncate(request.limit);
-    let held = copies.iter().map(|&copy| HeldCopy {
+    let held = copies.iter().map(|&copy| LocalFatCopy {
         copy,
         plaintext_bytes: 7,
         devices: vec![DeviceId(1)],
@@ -364,15 +380,15 @@ fn list(
 }
 
 /// Speaks for nobody: answers every chunk with a 500.
-pub async fn broken(authority: &Authority, vendor: VendorId) -> Served {
+pub async fn broken(authority: &CertificateAuthority, vendor: VendorId) -> Served {
     let api = Api::new(()).stream(route(routes::CHUNK_PUT), |(), _, _| {
-        Box::pin(async { api::text(StatusCode::INTERNAL_SERVER_ERROR, "broken") })
+        Box::pin(async { api::text_response(StatusCode::INTERNAL_SERVER_ERROR, "broken") })
     });
     Served::start(authority, Identity::Vendor(vendor), api.into_router()).await
 }
 
 /// Serves `put` only, with `handler`.
-pub async fn putting<F>(authority: &Authority, vendor: VendorId, handler: F) -> Served
+pub async fn putting<F>(authority: &CertificateAuthority, vendor: VendorId, handler: F) -> Served
 where
     F: Fn(StreamRequest) -> futures::future::BoxFuture<'static, StreamResponse>
         + Clone

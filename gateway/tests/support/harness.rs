@@ -101,7 +101,7 @@ impl Harness {
             Ok(_) | Err(Error::Rejected(Rejection::BucketExists { .. })) => {}
             Err(error) => panic!("{error:?}"),
         }
-        let bucket = store.directory().bucket("bucket").await.unwrap();
+        let bucket = store.settings_cache().bucket("bucket").await.unwrap();
         Self {
             agents,
             metad,
@@ -254,8 +254,8 @@ impl Harness {
             let waits = self
                 .metad
                 .read(|rows| ullage_model::fat::query::counts(rows, 10).unwrap());
-            if waits.erase_orders == 0
-                && waits.releases == 0
+            if waits.deletion_orders == 0
+                && waits.garbage_entries == 0
                 && vendors
                     .iter()
                     .all(|vendor| in_fat[vendor] == self.agents.copies(*vendor))

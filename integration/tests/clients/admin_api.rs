@@ -1,4 +1,4 @@
-//! The admin API through curl, as docs/admin-api.md describes it.
+//! The admin API through curl, as docs/reference/admin-api.md describes it.
 
 use anyhow::Context as _;
 use serde_json::{Deserializer, Value};
@@ -26,7 +26,7 @@ async fn documented_curl_example_works_and_openapi_requires_a_signature() -> any
         Ok(serde_json::from_str(&curl.run(store.data(), &arguments)?)?)
     };
 
-    let page = std::fs::read_to_string(repository().join("docs/admin-api.md"))?;
+    let page = std::fs::read_to_string(repository().join("docs/reference/admin-api.md"))?;
     let (_, rest) = page.split_once("```sh\n").context("the page has no sh block")?;
     let (example, _) = rest.split_once("```").context("the sh block is not closed")?;
     let script = example

@@ -1,5 +1,5 @@
 //! The clients that people use, each doing its everyday job whole against the real binary: what it stored is compared byte
-//! for byte, what it lists by name. docs/clients.md has the settings that are used here.
+//! for byte, what it lists by name. docs/using-s3/clients.md has the settings that are used here.
 //!
 //! The tests share one store as long as they overlap, and have a bucket each. A client that is missing skips its test
 //! loudly; where `CI=true` it fails.

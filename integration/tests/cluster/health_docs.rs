@@ -1,4 +1,4 @@
-//! The table in docs/health.md agrees with the declared codes and with the shipped alert rules.
+//! The table in docs/operating/health.md agrees with the declared codes and with the shipped alert rules.
 
 use std::process::Command;
 
@@ -9,7 +9,7 @@ use ullage_model::health::{Code, Severity};
 
 /// The cells of the table's rows, without backticks around them.
 fn documented() -> anyhow::Result<Vec<[String; 5]>> {
-    let page = std::fs::read_to_string(repository().join("docs/health.md"))?;
+    let page = std::fs::read_to_string(repository().join("docs/operating/health.md"))?;
     let (_, codes) = page.split_once("\n## Codes\n").context("no section on codes")?;
     let rows = codes.lines().filter(|line| line.starts_with("| `"));
     rows.map(|line| {

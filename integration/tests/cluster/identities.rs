@@ -24,20 +24,20 @@ use ullage_integration::http1::{Body, Connection, Head, http_status};
 use ullage_integration::process::visit_files;
 use ullage_integration::settle;
 use ullage_model::codec::Versioned;
-use ullage_model::fat::query::{JudgeReply, JudgeRequest};
+use ullage_model::fat::query::{CopyVerdictReply, CopyVerdictRequest};
 use ullage_model::ids::VendorId;
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::{
-    Done, EndSessionRequest, MetadError, OpenSessionReply, OpenSessionRequest, RenewSessionReply,
+    EmptyMessage, EndSessionRequest, MetadError, OpenSessionReply, OpenSessionRequest, RenewSessionReply,
     RenewSessionRequest,
 };
 use ullage_protocol::routes;
 use ullage_s3_client::signing::ToSign;
 use ullage_transport::api::Route;
-use ullage_transport::authority::{Authority, ClusterSecret};
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 use ullage_transport::client::{CallError, Client, ClientLimits, Target};
-use ullage_transport::credentials::{Chain, Credentials, LIFE, TlsKey};
+use ullage_transport::credentials::{CERTIFICATE_LIFETIME, Chain, Credentials, TlsKey};
 use ullage_transport::identity::{Expect, Identity};
 use ullage_transport::network::TokioNetwork;
 
@@ -107,7 +107,7 @@ const METAD_RULES: &[(&str, For)] = &[
     (routes::STATUS, GATEWAY),
     (routes::MEMBERS, GATEWAY_FORWARDED),
     (routes::INVITE, GATEWAY_FORWARDED),
-    (routes::UPKEEP, GATEWAY_FORWARDED),
+    (routes::REPAIR_STATUS, GATEWAY_FORWARDED),
     (routes::SCRUB, GATEWAY_FORWARDED),
     (routes::REACHABILITY, GATEWAY_FORWARDED),
     (routes::BACKUP, GATEWAY),
@@ -115,7 +115,7 @@ const METAD_RULES: &[(&str, For)] = &[
     (routes::JOIN, ANYBODY),
     (routes::REGISTER, VENDOR_FORWARDED),
     (routes::HEARTBEAT, VENDOR_FORWARDED),
-    (routes::JUDGE, VENDOR),
+    (routes::EVALUATE_COPIES, VENDOR),
     (routes::COMPARE, VENDOR),
     (routes::OFFER, VENDOR_FORWARDED),
     (routes::OWN_STATUS, VENDOR_FORWARDED),
@@ -265,7 +265,11 @@ impl Somebody {
         Self { who, client }
     }
 
-    fn known(who: &'static str, authority: &Authority, identity: Identity) -> anyhow::Result<Self> {
+    fn known(
+        who: &'static str,
+        authority: &CertificateAuthority,
+        identity: Identity,
+    ) -> anyhow::Result<Self> {
         let credentials = Credentials::issued_by(authority, identity, SystemTime::now())?;
         Ok(Self::new(who, credentials))
     }
@@ -356,7 +360,7 @@ async fn walk(
 }
 
 /// Everybody there is, and whether a rule takes them.
-fn everybody(authority: &Authority) -> anyhow::Result<Vec<Walker>> {
+fn everybody(authority: &CertificateAuthority) -> anyhow::Result<Vec<Walker>> {
     let nobody = Credentials::anonymous(authority.fingerprint())?;
     let stranger = Identity::Vendor(VendorId(0xdead));
     Ok(vec![
@@ -376,7 +380,7 @@ fn everybody(authority: &Authority) -> anyhow::Result<Vec<Walker>> {
 }
 
 /// A small cluster, with its authority.
-async fn start() -> anyhow::Result<(Cluster, Authority)> {
+async fn start() -> anyhow::Result<(Cluster, CertificateAuthority)> {
     let plan = Plan {
         agents: vec![AgentPlan::default(); 2],
         gateways: 1,
@@ -387,7 +391,7 @@ async fn start() -> anyhow::Result<(Cluster, Authority)> {
     };
     let cluster = Cluster::start(plan).await?;
     let secret = ClusterSecret::read(&cluster.cluster_secret())?;
-    let authority = Authority::derive(&secret)?;
+    let authority = CertificateAuthority::derive(&secret)?;
     Ok((cluster, authority))
 }
 
@@ -395,7 +399,7 @@ fn metad_at(address: SocketAddr) -> Target {
     Target {
         address: address.to_string(),
         expect: Expect::AnyMetad,
-        lane: 0,
+        channel: 0,
     }
 }
 
@@ -422,7 +426,7 @@ async fn every_route_of_every_service_refuses_whom_it_is_not_for() -> anyhow::Re
     let vendor_port = Target {
         address: cluster.gateways[0].host.at(9330).to_string(),
         expect: Expect::AnyGateway,
-        lane: 0,
+        channel: 0,
     };
     ensure!(all[0].0.knock(&vendor_port, routes::CHUNK_PUT).await.is_err());
     walk(&vendor_port, VENDOR_PORT_ROUTES, VENDOR_PORT_RULES, &all[1..]).await?;
@@ -436,7 +440,7 @@ async fn every_route_of_every_service_refuses_whom_it_is_not_for() -> anyhow::Re
         let target = Target {
             address: node.address.to_string(),
             expect: Expect::Exactly(Identity::Vendor(vendor)),
-            lane: 0,
+            channel: 0,
         };
         walk(&target, agent, AGENT_RULES, &all)
             .await
@@ -450,7 +454,7 @@ async fn every_route_of_every_service_refuses_whom_it_is_not_for() -> anyhow::Re
 #[tokio::test(flavor = "multi_thread")]
 async fn handshakes_with_strangers_certificates_fail() -> anyhow::Result<()> {
     let (cluster, authority) = start().await?;
-    let other = Authority::derive(&ClusterSecret::new([7; 32]))?;
+    let other = CertificateAuthority::derive(&ClusterSecret::new([7; 32]))?;
     let now = SystemTime::now();
     let identities = [
         Identity::Metad(1),
@@ -468,7 +472,7 @@ async fn handshakes_with_strangers_certificates_fail() -> anyhow::Result<()> {
             let served = greeted(key.clone(), strange.clone()).await?;
             ensure!(!served, "{name}, of another cluster, is served");
             let dressed = Chain {
-                authority: good.authority.clone(),
+                ca: good.ca.clone(),
                 ..strange
             };
             let served = greeted(key.clone(), dressed).await?;
@@ -476,7 +480,7 @@ async fn handshakes_with_strangers_certificates_fail() -> anyhow::Result<()> {
                 !served,
                 "{name}, of another cluster but with our authority, is served"
             );
-            let old = authority.issue(identity, &key.spki(), now - 2 * LIFE)?;
+            let old = authority.issue(identity, &key.spki(), now - 2 * CERTIFICATE_LIFETIME)?;
             ensure!(!greeted(key, old).await?, "{name}, long expired, is served");
             let stolen = greeted(TlsKey::generate()?, good).await;
             ensure!(!stolen?, "{name}, without the certificate's key, is served");
@@ -504,7 +508,7 @@ async fn greeted(address: SocketAddr, own: Option<(TlsKey, Chain)>) -> anyhow::R
         .with_custom_certificate_verifier(Arc::new(Anybody));
     let mut config = match own {
         Some((key, chain)) => {
-            let certificates = [chain.leaf, chain.authority].map(CertificateDer::from).to_vec();
+            let certificates = [chain.leaf, chain.ca].map(CertificateDer::from).to_vec();
             let signing = PrivatePkcs8KeyDer::from(key.to_pkcs8().to_vec()).into();
             let signing = rustls::crypto::aws_lc_rs::sign::any_supported_type(&signing)?;
             // As it is, whether key and certificate belong together or not.
@@ -603,7 +607,7 @@ async fn a_vendor_speaks_for_itself_only() -> anyhow::Result<()> {
     let ids = vendors(&cluster)?;
     let (own, other) = (ids[0], ids[1]);
     let vendor = Somebody::known("a vendor", &authority, Identity::Vendor(own))?;
-    let judge = |vendor| JudgeRequest {
+    let judge = |vendor| CopyVerdictRequest {
         vendor,
         copies: Vec::new(),
     };
@@ -615,12 +619,14 @@ async fn a_vendor_speaks_for_itself_only() -> anyhow::Result<()> {
         for named in named {
             let answer = vendor.call::<_, HeartbeatReply>(&target, routes::HEARTBEAT, &report, named);
             refused(&answer.await, "a report for another vendor")?;
-            let answer = vendor.call::<_, JudgeReply>(&target, routes::JUDGE, &of_other, named);
+            let answer =
+                vendor.call::<_, CopyVerdictReply>(&target, routes::EVALUATE_COPIES, &of_other, named);
             refused(&answer.await, "a question for another vendor")?;
         }
         // It is the vendor that is refused, not the question.
         settle::until(settle::deadline(), async || {
-            let answer = vendor.call::<_, JudgeReply>(&target, routes::JUDGE, &of_itself, None);
+            let answer =
+                vendor.call::<_, CopyVerdictReply>(&target, routes::EVALUATE_COPIES, &of_itself, None);
             Ok(answer.await.map(drop)?)
         })
         .await?;
@@ -682,13 +688,13 @@ async fn only_metadata_nodes_are_believed_on_whom_they_call_for() -> anyhow::Res
         let target = metad_at(node.address);
         // A header that only metadata nodes may send, from a gateway: it goes on being itself.
         for named in [None, Some(owner)] {
-            let answer = forger.call::<_, Done>(&target, routes::SESSION_END, &end, named);
+            let answer = forger.call::<_, EmptyMessage>(&target, routes::SESSION_END, &end, named);
             refused(&answer.await, "another gateway's session is ended")?;
             let answer = forger.call::<_, RenewSessionReply>(&target, routes::SESSION_RENEW, &renew, named);
             refused(&answer.await, "another gateway's session is renewed")?;
         }
         // From a vendor it makes no gateway.
-        let answer = vendor.call::<_, Done>(&target, routes::SESSION_END, &end, Some(owner));
+        let answer = vendor.call::<_, EmptyMessage>(&target, routes::SESSION_END, &end, Some(owner));
         let answer = answer.await;
         ensure!(
             matches!(answer, Err(CallError::Status { status: 403, .. })),
@@ -701,7 +707,7 @@ async fn only_metadata_nodes_are_believed_on_whom_they_call_for() -> anyhow::Res
             Some(Identity::Vendor(VendorId(1))),
         ];
         for named in nobody {
-            let answer = metad.call::<_, Done>(&target, routes::SESSION_END, &end, named);
+            let answer = metad.call::<_, EmptyMessage>(&target, routes::SESSION_END, &end, named);
             let what = format!("a metadata node ends a session for {named:?}");
             refused(&answer.await, &what)?;
         }
@@ -710,7 +716,7 @@ async fn only_metadata_nodes_are_believed_on_whom_they_call_for() -> anyhow::Res
     }
     // What is passed on for the thief is the thief's.
     let stolen = settle::until(settle::deadline(), async || {
-        let answer = metad.call::<_, Done>(&leader, routes::SESSION_END, &end, Some(thief));
+        let answer = metad.call::<_, EmptyMessage>(&leader, routes::SESSION_END, &end, Some(thief));
         let answer = answer.await;
         let passed = matches!(answer, Err(CallError::Application(MetadError::Unavailable(_))));
         ensure!(!passed, "{answer:?}");
@@ -723,7 +729,7 @@ async fn only_metadata_nodes_are_believed_on_whom_they_call_for() -> anyhow::Res
     // The session lives, and whom it belongs to may renew and end it, by way of a metadata node too.
     let _renewed: RenewSessionReply =
         surely(&metad, &leader, routes::SESSION_RENEW, &renew, Some(owner)).await?;
-    let _ended: Done = surely(&gateway, &leader, routes::SESSION_END, &end, None).await?;
+    let _ended: EmptyMessage = surely(&gateway, &leader, routes::SESSION_END, &end, None).await?;
     Ok(())
 }
 

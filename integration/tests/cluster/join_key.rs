@@ -21,7 +21,7 @@ use ullage_protocol::enrol::{JoinReply, JoinRequest, JoinToken};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::routes;
 use ullage_transport::api::{Api, Route};
-use ullage_transport::authority::{Authority, ClusterSecret};
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 use ullage_transport::credentials::{Credentials, TlsKey};
 use ullage_transport::identity::{Callers, Identity};
 use ullage_transport::network::{Network as _, TokioNetwork};
@@ -222,7 +222,7 @@ fn a_cluster_secret_or_a_short_key_is_no_join_key() -> anyhow::Result<()> {
 
 /// The address of somebody with a cluster of his own, who invites whoever comes, until the guard is dropped.
 async fn impostor() -> anyhow::Result<(String, DropGuard)> {
-    let authority = Authority::derive(&ClusterSecret::new([9; 32]))?;
+    let authority = CertificateAuthority::derive(&ClusterSecret::new([9; 32]))?;
     let credentials = Credentials::issued_by(&authority, Identity::Metad(1), SystemTime::now())?;
     let token = JoinToken {
         authority: authority.fingerprint().0,
@@ -265,11 +265,11 @@ impl Between {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?.to_string();
         // A cluster of its own, whose metadata node it is.
-        let authority = Authority::derive(&ClusterSecret::new([9; 32]))?;
+        let authority = CertificateAuthority::derive(&ClusterSecret::new([9; 32]))?;
         let key = TlsKey::generate()?;
         let chain = authority.issue(Identity::Metad(1), &key.spki(), SystemTime::now())?;
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let certificates = [chain.leaf, chain.authority].map(CertificateDer::from).to_vec();
+        let certificates = [chain.leaf, chain.ca].map(CertificateDer::from).to_vec();
         let private = PrivatePkcs8KeyDer::from(key.to_pkcs8().to_vec()).into();
         let mut server = rustls::ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&rustls::version::TLS13])?

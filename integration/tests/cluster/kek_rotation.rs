@@ -1,4 +1,4 @@
-//! The key-encryption key is rotated as docs/encryption.md says, at one gateway, while a client writes by the other.
+//! The key-encryption key is rotated as docs/using-s3/encryption.md says, at one gateway, while a client writes by the other.
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;

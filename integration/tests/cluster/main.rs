@@ -1,4 +1,4 @@
-//! Clusters of separate processes: one module for each thing that they show (docs/testing.md).
+//! Clusters of separate processes: one module for each thing that they show (docs/internals/testing.md).
 //!
 //! All of them are one binary: a binary for each would link the same crates again and again.
 

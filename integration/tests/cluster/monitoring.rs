@@ -35,7 +35,7 @@ fn names(text: &str) -> BTreeSet<String> {
 
 /// The metrics of the manual; `<service>` stands for each service in turn.
 fn documented() -> anyhow::Result<BTreeSet<String>> {
-    let manual = document("metrics.md")?;
+    let manual = document("reference/metrics.md")?;
     let services = SERVICES.iter().chain(&["standalone"]);
     Ok(services
         .flat_map(|service| names(&manual.replace("<service>", service)))
@@ -243,7 +243,10 @@ async fn every_metric_is_in_the_manual_and_those_of_alerts_and_dashboards_are_sh
         let buckets = check_buckets(cluster.admin_address(1)).await?;
         let all = [metads, gateways, agents, vec![buckets]].concat().concat();
         let unnamed: Vec<String> = shown(&all).difference(&documented()?).cloned().collect();
-        ensure!(unnamed.is_empty(), "docs/metrics.md does not name {unnamed:?}");
+        ensure!(
+            unnamed.is_empty(),
+            "docs/reference/metrics.md does not name {unnamed:?}"
+        );
         let missing: Vec<String> = asked_for()?.difference(&names(&all)).cloned().collect();
         ensure!(missing.is_empty(), "no page shows {missing:?}");
         Ok(())
@@ -294,7 +297,10 @@ async fn a_standalone_store_has_the_metrics_of_all_services() -> anyhow::Result<
         check_process(&page, "standalone")?;
         check_gateway(&page)?;
         let unnamed: Vec<String> = shown(&page).difference(&documented()?).cloned().collect();
-        ensure!(unnamed.is_empty(), "docs/metrics.md does not name {unnamed:?}");
+        ensure!(
+            unnamed.is_empty(),
+            "docs/reference/metrics.md does not name {unnamed:?}"
+        );
         Ok(())
     })
     .await

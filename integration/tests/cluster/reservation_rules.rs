@@ -1,4 +1,4 @@
-//! The rules of docs/reservations.md that need no fault: who may do what, what counts as used, and which vendors qualify.
+//! The rules of docs/using-s3/reservations.md that need no fault: who may do what, what counts as used, and which vendors qualify.
 
 use std::time::Duration;
 

@@ -16,7 +16,7 @@ use ullage_integration::content::Content;
 use ullage_integration::faults::{clock_off_by, wrong_clock};
 use ullage_integration::http1::Body;
 use ullage_integration::{metrics, seed, settle};
-use ullage_model::fat::account::amount;
+use ullage_model::fat::ledger::amount;
 use ullage_model::units::stored_bytes;
 use ullage_s3_protocol::time::UnixMs;
 
@@ -84,7 +84,7 @@ fn sum(accounts: &[Account], of: impl Fn(&Account) -> u64) -> u64 {
 
 /// ms since 1970 of a time as the admin API writes it.
 fn ms(iso: &str) -> anyhow::Result<f64> {
-    let when = ullage_s3_protocol::time::written::parse_when(iso, UnixMs(0));
+    let when = ullage_s3_protocol::time::human::parse_time_span(iso, UnixMs(0));
     #[allow(clippy::cast_precision_loss, reason = "ms have 41 bits")]
     when.map(|when| when.first.0 as f64).map_err(anyhow::Error::msg)
 }

@@ -14,7 +14,7 @@ use anyhow::{Context, ensure};
 use std::path::Path;
 use std::sync::Arc;
 use turmoil::Sim;
-use ullage_model::fat::chunks::UPKEEP_LEVEL;
+use ullage_model::fat::chunks::REPAIR_LEVEL;
 use ullage_model::fat::query;
 use ullage_model::invariants;
 use ullage_model::store::Read;
@@ -46,9 +46,9 @@ impl ClusterScenario {
 /// Once faults are over, every chunk gets its copies back, if the cluster has come to keep them up.
 fn check_copies(rows: &impl Read) -> anyhow::Result<()> {
     let level = query::cluster(rows)?.map_or(0, |row| row.format_level);
-    let (counts, survey) = (query::chunk_counts(rows)?, query::survey(rows)?);
+    let (counts, survey) = (query::chunk_counts(rows)?, query::placement_scan(rows)?);
     ensure!(
-        level < UPKEEP_LEVEL || survey.is_none(),
+        level < REPAIR_LEVEL || survey.is_none(),
         "not all chunks are counted"
     );
     let missing = counts.lost + counts.last + counts.degraded;

@@ -34,7 +34,7 @@ use ullage_model::namespace::rows::Versioning;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::enrol::{INVITE_MS_DEFAULT, InviteRequest};
 use ullage_protocol::metad::VendorInfo;
-use ullage_transport::authority::ClusterSecret;
+use ullage_transport::certificate_authority::ClusterSecret;
 
 /// Where outbound-only vendors connect.
 const VENDOR_PORT: u16 = 9330;
@@ -89,7 +89,7 @@ pub async fn run(home: GatewayHome) -> anyhow::Result<()> {
         registry: Registry::new(),
         root_keys: None,
     };
-    let instance = Instance::passing(&*environment.random);
+    let instance = Instance::ephemeral(&*environment.random);
     let secret = ClusterSecret::new([0x5e; 32]);
     let mut connected = connect(&secret, &metad_addresses(), instance.number(), &environment)?;
     if home.plan.connectivity.iter().any(|vendor| vendor.outbound_only) {
@@ -221,7 +221,7 @@ async fn versioned(home: &GatewayHome, store: &Store, bucket: &Bucket) -> bool {
 }
 
 async fn bucket(home: &GatewayHome, store: &Store) -> Option<Arc<Bucket>> {
-    match store.directory().bucket(BUCKET).await {
+    match store.settings_cache().bucket(BUCKET).await {
         Ok(bucket) => Some(bucket),
         Err(error) => {
             home.trouble("the bucket is not found", &error);

@@ -1,5 +1,5 @@
 //! The simulator: the real services over the real transport on a simulated network, simulated disks and simulated
-//! time, with faults that follow from a seed. See docs/testing.md.
+//! time, with faults that follow from a seed. See docs/internals/testing.md.
 //!
 //! - [`plan`]: what befalls the cluster; [`driver`]: makes it happen; [`stage`]: how far the run is.
 //! - [`raft`], with [`register`]: replication groups alone.

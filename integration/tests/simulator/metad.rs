@@ -95,7 +95,7 @@ pub async fn run(home: MetadHome) -> anyhow::Result<()> {
         data: Some(data),
         registry: Registry::new(),
     };
-    let node = Node::start_trusting(&file, Arc::new(authority()?), environment).await?;
+    let node = Node::start_with_ca(&file, Arc::new(authority()?), environment).await?;
     *home.running.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(node.metad());
     std::future::pending().await
 }

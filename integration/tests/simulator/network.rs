@@ -11,7 +11,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use turmoil::net::{TcpListener, TcpStream, UdpSocket};
-use ullage_transport::network::{BoxStream, DATAGRAM_TTL, Datagrams, Listener, Network, Received};
+use ullage_transport::network::{BoxStream, DATAGRAM_TTL, Datagrams, Listener, Network, ReceivedDatagram};
 
 /// How long an attempt to connect is left without an answer, if nobody gives up before.
 const NO_ANSWER: Duration = Duration::from_secs(60);
@@ -125,10 +125,10 @@ impl Datagrams for SimulatedDatagrams {
         self.0.send_to(bytes, to).map(|sent| sent.map(drop)).boxed()
     }
 
-    fn receive<'a>(&'a self, into: &'a mut [u8]) -> BoxFuture<'a, io::Result<Received>> {
+    fn receive<'a>(&'a self, into: &'a mut [u8]) -> BoxFuture<'a, io::Result<ReceivedDatagram>> {
         async move {
             let (bytes, from) = self.0.recv_from(into).await?;
-            Ok(Received {
+            Ok(ReceivedDatagram {
                 bytes,
                 from,
                 // All hosts are neighbours.

@@ -22,7 +22,7 @@ use ullage_metad::propose::{ProposalLimits, Proposer};
 use ullage_metad::raft::{Group, GroupConfig, GroupParts, Metrics, Peers, peer_api};
 use ullage_metad::store::{Budget, DataDirectory, DiskBehaviour, MemoryDisk, Steps};
 use ullage_transport::api::Api;
-use ullage_transport::authority::{Authority, ClusterSecret};
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 use ullage_transport::client::{Client, ClientLimits};
 use ullage_transport::credentials::Credentials;
 use ullage_transport::identity::Identity;
@@ -62,7 +62,7 @@ pub fn disk_of(plan: &Plan, number: usize, scratch: &Path) -> MemoryDisk {
     let behaviour = DiskBehaviour {
         sync_ms: plan.sync_ms,
         flush_one_in: plan.flush_one_in,
-        lies_by: match plan.defect {
+        unsynced_batches_on_sync: match plan.defect {
             Some(Defect::DisksLie) => 12,
             None => 0,
         },
@@ -82,8 +82,8 @@ pub fn metad_addresses() -> Vec<String> {
 ///
 /// # Errors
 /// When it cannot be made.
-pub fn authority() -> anyhow::Result<Authority> {
-    Ok(Authority::derive(&ClusterSecret::new([0x5e; 32]))?)
+pub fn authority() -> anyhow::Result<CertificateAuthority> {
+    Ok(CertificateAuthority::derive(&ClusterSecret::new([0x5e; 32]))?)
 }
 
 impl RaftScenario {
@@ -229,7 +229,7 @@ async fn member(home: Home) -> anyhow::Result<()> {
     let proposer = Proposer::new(
         Arc::clone(&group),
         ProposalLimits {
-            patience: PATIENCE,
+            timeout: PATIENCE,
             ..ProposalLimits::default()
         },
     );

@@ -4,7 +4,7 @@ use crate::linearizability::{Condition, Value};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
-use ullage_metad::raft::{Applied, Machine};
+use ullage_metad::raft::{ApplyOutput, Machine};
 use ullage_model::store::{Change, Column, Direction, KeyRange, Read, StoreError};
 
 /// A command.
@@ -59,7 +59,7 @@ impl Write {
 pub struct Registers;
 
 impl Machine for Registers {
-    fn apply(&self, state: &dyn Read, _index: u64, command: &[u8]) -> Result<Applied, StoreError> {
+    fn apply(&self, state: &dyn Read, _index: u64, command: &[u8]) -> Result<ApplyOutput, StoreError> {
         let write = Write::decoded(command);
         let write = write.ok_or_else(|| StoreError::Inconsistent("no command".to_owned()))?;
         let (key, change, answer) = match write {
@@ -82,13 +82,13 @@ impl Machine for Registers {
             key: Bytes::from(key),
             value: value.map(|value| Bytes::copy_from_slice(&value.to_be_bytes())),
         });
-        Ok(Applied {
+        Ok(ApplyOutput {
             changes: change.into_iter().collect(),
             reply: Bytes::copy_from_slice(&[u8::from(answer)]),
         })
     }
 
-    fn understands(&self, _state: &dyn Read, command: &[u8]) -> bool {
+    fn supports(&self, _state: &dyn Read, command: &[u8]) -> bool {
         Write::decoded(command).is_some()
     }
 }

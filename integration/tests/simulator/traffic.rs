@@ -168,7 +168,7 @@ impl Client {
 
     async fn step(&mut self) {
         let key = format!("key-{}", self.random.random_range(0..KEYS));
-        let Ok(Ok(bucket)) = tokio::time::timeout(PATIENCE, self.store.directory().bucket(BUCKET)).await
+        let Ok(Ok(bucket)) = tokio::time::timeout(PATIENCE, self.store.settings_cache().bucket(BUCKET)).await
         else {
             return;
         };

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use ullage_model::ids::DeviceId;
 use ullage_vendor_agent::storage::device::Device;
 use ullage_vendor_agent::storage::device::memory::MemoryDevice;
-use ullage_vendor_agent::storage::local_fat::{IndexHome, MemoryIndex};
+use ullage_vendor_agent::storage::local_fat::{IndexBackend, MemoryIndex};
 use ullage_vendor_agent::{Config, RunEnvironment, Workers, run as run_agent};
 
 const PORT: u16 = 9320;
@@ -124,7 +124,7 @@ pub async fn run(home: VendorHome) -> anyhow::Result<()> {
             seed
         }),
         registry: Registry::new(),
-        index: IndexHome::InMemory(home.index.clone()),
+        index: IndexBackend::InMemory(home.index.clone()),
         devices: Some(devices.collect()),
         workers: Workers::Tasks {
             flush: Duration::from_millis(home.plan.sync_ms.1),

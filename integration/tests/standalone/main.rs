@@ -1,4 +1,4 @@
-//! The whole store in one process: one module for each thing that it shows (docs/testing.md).
+//! The whole store in one process: one module for each thing that it shows (docs/internals/testing.md).
 //!
 //! All of them are one binary: a binary for each would link the same crates again and again.
 

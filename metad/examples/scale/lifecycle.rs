@@ -14,14 +14,14 @@ use ullage_metad::store::{Budget, StateDatabase, StateWrite, States, Steps};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::decide::decide;
-use ullage_model::fat::account::{self, DAY_MS};
+use ullage_model::fat::ledger::{self, DAY_MS};
 use ullage_model::fat::query::cluster_time;
 use ullage_model::namespace::lifecycle::{
-    self, Agenda, BucketLifecycle, Day, Expiration, Filter, LifecycleCommand, Rule, When,
+    self, ActionTime, BucketLifecycle, Day, Expiration, Filter, LifecycleCommand, Rule, StepPlanner,
 };
 use ullage_model::namespace::request::SetObjectTags;
 use ullage_model::reply::Reply;
-use ullage_model::step::At;
+use ullage_model::step::LogPosition;
 use ullage_model::store::{Column, Direction, KeyRange, Read, StoreError, Visit};
 
 /// Objects that expire tomorrow. They lie all over the bucket; the others expire in a year, so each has a task too.
@@ -46,10 +46,10 @@ pub async fn measure(home: &Path, node: Node, gateway: &Gateway) -> Result<(), B
             state: &state,
             read: Cell::new(0),
         },
-        agenda: Agenda::default(),
+        agenda: StepPlanner::default(),
         index,
     };
-    let now = account::now(&leader.rows, cluster_time(&leader.rows)?)?.ok_or("the node has noted no time")?;
+    let now = ledger::now(&leader.rows, cluster_time(&leader.rows)?)?.ok_or("the node has noted no time")?;
     leader.apply(&set_rules(gateway, now))?;
 
     println!("\nlifecycle | commands | rows read | rows written | time");
@@ -97,7 +97,7 @@ fn set_rules(gateway: &Gateway, now: WallTime) -> Command {
             tags,
             ..Filter::default()
         },
-        expiration: Some(Expiration::At(When::Date(WallTime(now.0 + days * DAY_MS)))),
+        expiration: Some(Expiration::At(ActionTime::Date(WallTime(now.0 + days * DAY_MS)))),
         ..Rule::default()
     };
     let rules = BucketLifecycle {
@@ -119,7 +119,7 @@ fn set_rules(gateway: &Gateway, now: WallTime) -> Command {
 
 struct Leader<'a> {
     rows: Counted<'a>,
-    agenda: Agenda,
+    agenda: StepPlanner,
     index: u64,
 }
 
@@ -148,7 +148,7 @@ impl Leader<'_> {
     /// Answers how many rows the command changed.
     fn apply(&mut self, command: &Command) -> Result<usize, Box<dyn Error>> {
         self.index += 1;
-        let at = At {
+        let at = LogPosition {
             index: self.index,
             cluster_time: cluster_time(&self.rows)?,
         };

@@ -18,7 +18,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use ullage_model::namespace::lookup::ListRequest;
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 
 /// As the binary has it.
@@ -84,7 +84,7 @@ async fn measure(home: &Path, objects: u64) -> Result<(), Box<dyn Error>> {
 
 /// A node with the memory of `ullage metad`.
 async fn start(home: &Path) -> Node {
-    Node::start_with(home, |config| *config = config.clone().in_its_own_process()).await
+    Node::start_with(home, |config| *config = config.clone().for_dedicated_process()).await
 }
 
 /// Does `work` on the objects with these numbers, and prints its line of the table.
@@ -183,7 +183,7 @@ async fn pages(node: &Node, gateway: &Gateway) -> Result<Vec<Duration>, Box<dyn 
         let began = Instant::now();
         let answer = node.ask(Query::List(request)).await;
         took.push(began.elapsed());
-        let Answer::List(page) = answer else {
+        let QueryResponse::List(page) = answer else {
             return Err("not a listing".into());
         };
         drop(page);

@@ -1,30 +1,30 @@
-//! Backups of the metadata: one consistent state as a file that says whose it is, and proves that it is whole. Made while
-//! the cluster works; a new cluster may begin with it, or one that has lost the majority of its metadata nodes.
+//! Metadata backups. A backup is one consistent state in a single file, with a header that identifies the
+//! cluster and a digest that detects truncation and corruption.
+//!
+//! Backups are taken while the cluster is running. A backup can seed a new cluster, or restore one that has
+//! lost the majority of its metadata nodes.
 
 mod format;
 mod read;
 mod write;
 
-pub use format::{FILE_ENDING, Header, Standing};
-pub use read::{Reader, Summary, TAIL_BYTES, Tail};
+pub use format::{BackupPosition, FILE_EXTENSION, Header};
+pub use read::{Reader, StreamVerifier, Summary, TAIL_BYTES};
 pub use write::write;
 
-/// Why a file is not taken for a backup.
+/// The reason why a file was rejected as a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// It does not begin as one.
-    #[error("it is no backup of Ullage's metadata")]
-    Foreign,
-    /// A later release made it.
-    #[error("it was made by a newer release: {0}")]
+    /// The file does not start with the backup magic.
+    #[error("not an Ullage metadata backup")]
+    NotABackup,
+    #[error("the backup was created by a newer release: {0}")]
     Newer(String),
-    /// Something is missing at its end.
-    #[error("it is not whole: it ends early, after {0} bytes")]
+    #[error("the backup is truncated after {0} bytes")]
     Truncated(u64),
-    /// Its bytes are not those that were written.
-    #[error("it is damaged: {0}")]
-    Altered(String),
-    /// It cannot be read or written.
+    /// The content differs from what was written.
+    #[error("the backup is damaged: {0}")]
+    Corrupt(String),
     #[error(transparent)]
     Io(#[from] std::io::Error),
 }

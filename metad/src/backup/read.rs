@@ -1,4 +1,5 @@
-//! Reading a backup. Nothing that was read counts before its end has proven all of it.
+//! Reads and verifies backups. Rows must not be trusted until the digest at the end of the backup has been
+//! verified.
 
 use super::BackupError;
 use super::format::{BLOCK_BYTES_MAX, BLOCK_HEAD_BYTES, END, FIRST_LINE, HEADER, Header, MAGIC, ROWS};
@@ -6,16 +7,14 @@ use bytes::Bytes;
 use std::io::{ErrorKind, Read};
 use ullage_model::store::{Change, Column};
 
-/// What a backup holds.
+/// The size of a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// Rows of all tables.
+    /// The number of rows in all tables.
     pub rows: u64,
-    /// Bytes of the backup.
     pub bytes: u64,
 }
 
-/// A backup being read.
 pub struct Reader<R> {
     input: R,
     header: Header,
@@ -32,19 +31,19 @@ impl<R> std::fmt::Debug for Reader<R> {
 }
 
 impl<R: Read> Reader<R> {
-    /// Reads what `input` says of itself.
+    /// Reads the first line and the header.
     ///
     /// # Errors
-    /// When it is no backup, or one that this release cannot read.
+    /// Fails if `input` is not a backup, or is a backup that this release cannot read.
     pub fn open(mut input: R) -> Result<Self, BackupError> {
         let mut first = [0; FIRST_LINE.len()];
-        let begun = input.read_exact(&mut first);
-        begun.map_err(|error| match error.kind() {
-            ErrorKind::UnexpectedEof => BackupError::Foreign,
+        let result = input.read_exact(&mut first);
+        result.map_err(|error| match error.kind() {
+            ErrorKind::UnexpectedEof => BackupError::NotABackup,
             _ => error.into(),
         })?;
         if !first.starts_with(MAGIC) {
-            return Err(BackupError::Foreign);
+            return Err(BackupError::NotABackup);
         }
         if first != *FIRST_LINE {
             let line = String::from_utf8_lossy(&first).trim().to_owned();
@@ -74,24 +73,24 @@ impl<R: Read> Reader<R> {
         };
         let (kind, text, _) = reader.block()?;
         if kind != HEADER {
-            return Err(BackupError::Altered("it has no header".to_owned()));
+            return Err(BackupError::Corrupt("the header is missing".to_owned()));
         }
         let header = serde_json::from_slice::<Header>(&text);
-        let header = header.map_err(|error| BackupError::Altered(format!("its header: {error}")))?;
+        let header = header.map_err(|error| BackupError::Corrupt(format!("invalid header: {error}")))?;
         reader.header = header.check()?;
         Ok(reader)
     }
 
-    /// What it says of itself.
     #[must_use]
     pub fn header(&self) -> &Header {
         &self.header
     }
 
-    /// The next rows, as changes to an empty table; `None` after the last, when the digest has proven everything.
+    /// Returns the next block of rows, as changes to an empty table. Returns `None` at the end of the backup,
+    /// after verifying the digest.
     ///
     /// # Errors
-    /// When it ends early, or is not what was written.
+    /// Fails if the backup is truncated or corrupt.
     pub fn rows(&mut self) -> Result<Option<Vec<Change>>, BackupError> {
         let before = *self.digest.finalize().as_bytes();
         let (kind, content, length) = self.block()?;
@@ -100,12 +99,15 @@ impl<R: Read> Reader<R> {
                 let unpacked = if content.len() < length {
                     let length = i32::try_from(length).map_err(std::io::Error::other)?;
                     lz4::block::decompress(&content, Some(length))
-                        .map_err(|error| BackupError::Altered(error.to_string()))?
+                        .map_err(|error| BackupError::Corrupt(error.to_string()))?
                 } else {
                     content
                 };
-                let rows = rows_of(Bytes::from(unpacked)).ok_or_else(|| {
-                    BackupError::Altered(format!("its rows before byte {}", self.read.bytes))
+                let rows = parse_rows(Bytes::from(unpacked)).ok_or_else(|| {
+                    BackupError::Corrupt(format!(
+                        "invalid rows in the block that ends at byte {}",
+                        self.read.bytes
+                    ))
                 })?;
                 self.read.rows += rows.len() as u64;
                 Ok(Some(rows))
@@ -114,32 +116,34 @@ impl<R: Read> Reader<R> {
                 let mut more = [0];
                 match self.input.read(&mut more)? {
                     0 => Ok(None),
-                    _ => Err(BackupError::Altered("there is more behind its end".to_owned())),
+                    _ => Err(BackupError::Corrupt(
+                        "unexpected data after the last block".to_owned(),
+                    )),
                 }
             }
-            END => Err(BackupError::Altered(
-                "its digest is not that of its bytes".to_owned(),
+            END => Err(BackupError::Corrupt(
+                "the digest does not match the content".to_owned(),
             )),
-            other => Err(BackupError::Altered(format!("a block of kind {other}"))),
+            other => Err(BackupError::Corrupt(format!("unexpected block kind {other}"))),
         }
     }
 
-    /// What was read so far.
+    /// Returns the number of rows and bytes read so far.
     #[must_use]
     pub fn read_so_far(&self) -> &Summary {
         &self.read
     }
 
-    /// Reads all of it.
+    /// Reads the rest of the backup and verifies its digest.
     ///
     /// # Errors
-    /// As [`Reader::rows`].
+    /// See [`Reader::rows`].
     pub fn verify(mut self) -> Result<(Header, Summary), BackupError> {
         while self.rows()?.is_some() {}
         Ok((self.header, self.read))
     }
 
-    /// The next block: its kind, its content as it lies there, and the length of that when decompressed.
+    /// Reads the next block. Returns its kind, its content as stored, and its decompressed length.
     fn block(&mut self) -> Result<(u8, Vec<u8>, usize), BackupError> {
         let mut head = [0; BLOCK_HEAD_BYTES];
         self.fill(&mut head)?;
@@ -150,8 +154,8 @@ impl<R: Read> Reader<R> {
         };
         let (stored, length) = (number(1), number(5));
         if stored > length || length > BLOCK_BYTES_MAX {
-            let words = format!("a block of {length} bytes before byte {}", self.read.bytes);
-            return Err(BackupError::Altered(words));
+            let message = format!("invalid block length {length} before byte {}", self.read.bytes);
+            return Err(BackupError::Corrupt(message));
         }
         let mut content = vec![0; stored];
         self.fill(&mut content)?;
@@ -170,8 +174,8 @@ impl<R: Read> Reader<R> {
     }
 }
 
-/// The rows in a block; `None` if it is none of ours.
-fn rows_of(block: Bytes) -> Option<Vec<Change>> {
+/// Parses the rows in a block. Returns `None` if the block is malformed or names an unknown column.
+fn parse_rows(block: Bytes) -> Option<Vec<Change>> {
     let name_end = 1 + usize::from(*block.first()?);
     let name = block.get(1..name_end)?;
     let column = Column::ALL
@@ -199,27 +203,27 @@ fn rows_of(block: Bytes) -> Option<Vec<Change>> {
     Some(rows)
 }
 
-/// Bytes of the last block.
+/// The size of the last block.
 pub const TAIL_BYTES: usize = BLOCK_HEAD_BYTES + blake3::OUT_LEN;
 
-/// What the last block begins with: its content is the digest.
+/// The prefix of the last block, which is followed by the digest.
 const END_HEAD: [u8; BLOCK_HEAD_BYTES] = [END, 0, 0, 0, 32, 0, 0, 0, 32];
 const _: () = assert!(blake3::OUT_LEN == 32);
 
-/// Watches a backup pass by, and tells at its end whether all of it came as it was sent. Whether its rows are such is
-/// [`Reader::verify`]'s.
+/// Verifies the digest of a backup while it is streamed, to detect truncation and corruption in transit.
+/// Unlike [`Reader::verify`], it does not parse the rows.
 #[derive(Debug, Default)]
-pub struct Tail {
+pub struct StreamVerifier {
     digest: blake3::Hasher,
-    /// The last bytes that have passed: they may be the digest.
+    /// The most recent bytes. They are not hashed yet, because they may be the last block.
     last: Vec<u8>,
-    passed: u64,
+    total_bytes: u64,
 }
 
-impl Tail {
-    /// Takes the next bytes.
-    pub fn pass(&mut self, bytes: &[u8]) {
-        self.passed += bytes.len() as u64;
+impl StreamVerifier {
+    /// Processes the next bytes of the stream.
+    pub fn update(&mut self, bytes: &[u8]) {
+        self.total_bytes += bytes.len() as u64;
         let spare = (self.last.len() + bytes.len()).saturating_sub(TAIL_BYTES);
         let of_last = spare.min(self.last.len());
         self.digest.update(&self.last[..of_last]);
@@ -229,23 +233,22 @@ impl Tail {
         self.last.extend_from_slice(&bytes[of_bytes..]);
     }
 
-    /// Bytes that have passed.
     #[must_use]
-    pub fn passed(&self) -> u64 {
-        self.passed
+    pub fn total_bytes(&self) -> u64 {
+        self.total_bytes
     }
 
-    /// Whether that was all.
+    /// Checks that the complete backup was received.
     ///
     /// # Errors
-    /// When it ended early, or is not what was sent.
+    /// Fails if the stream was truncated or corrupted.
     pub fn finish(&self) -> Result<(), BackupError> {
         if !self.last.starts_with(&END_HEAD) || self.last.len() != TAIL_BYTES {
-            return Err(BackupError::Truncated(self.passed));
+            return Err(BackupError::Truncated(self.total_bytes));
         }
         if self.last[BLOCK_HEAD_BYTES..] != *self.digest.finalize().as_bytes() {
-            return Err(BackupError::Altered(
-                "its digest is not that of its bytes".to_owned(),
+            return Err(BackupError::Corrupt(
+                "the digest does not match the content".to_owned(),
             ));
         }
         Ok(())
@@ -254,7 +257,7 @@ impl Tail {
 
 #[cfg(test)]
 mod tests {
-    use super::{Reader, Tail};
+    use super::{Reader, StreamVerifier};
     use crate::backup::{BackupError, Header, write};
     use bytes::Bytes;
     use ullage_model::codec::FORMAT_LEVEL;
@@ -275,7 +278,7 @@ mod tests {
         }
     }
 
-    /// Rows that compress, rows that do not, empty ones, and columns without any.
+    /// Returns a table with compressible, incompressible and empty rows, and with empty columns.
     fn table() -> Memory {
         let mut table = Memory::default();
         for number in 0..5000_u32 {
@@ -317,27 +320,27 @@ mod tests {
         Ok(table)
     }
 
-    fn passed(bytes: &[u8], piece: usize) -> Result<(), BackupError> {
-        let mut tail = Tail::default();
+    fn verify_stream(bytes: &[u8], piece: usize) -> Result<(), BackupError> {
+        let mut verifier = StreamVerifier::default();
         for piece in bytes.chunks(piece) {
-            tail.pass(piece);
+            verifier.update(piece);
         }
-        tail.finish()
+        verifier.finish()
     }
 
     #[test]
-    fn what_was_written_is_read() {
+    fn backup_round_trips() {
         for table in [table(), Memory::default()] {
             let bytes = written(&table);
             assert_eq!(read(&bytes).unwrap(), table);
             for piece in [1, 40, 41, 42, 4096, bytes.len()] {
-                passed(&bytes, piece).unwrap();
+                verify_stream(&bytes, piece).unwrap();
             }
         }
     }
 
     #[test]
-    fn every_altered_or_missing_byte_is_noticed() {
+    fn detects_any_corrupt_or_missing_byte() {
         let bytes = written(&table());
         let step = bytes.len() / 400;
         for at in (0..bytes.len())
@@ -346,26 +349,29 @@ mod tests {
         {
             let truncated = read(&bytes[..at]).unwrap_err();
             assert!(
-                matches!(truncated, BackupError::Truncated(_) | BackupError::Foreign),
-                "cut at {at}: {truncated}"
+                matches!(truncated, BackupError::Truncated(_) | BackupError::NotABackup),
+                "truncated at {at}: {truncated}"
             );
-            assert!(passed(&bytes[..at], 1000).is_err(), "cut at {at}");
+            assert!(verify_stream(&bytes[..at], 1000).is_err(), "truncated at {at}");
             let mut altered = bytes.clone();
             altered[at] ^= 0x10;
             assert!(
                 Reader::open(&*altered).and_then(Reader::verify).is_err(),
-                "altered at {at}"
+                "corrupted at {at}"
             );
-            assert!(passed(&altered, 1000).is_err(), "altered at {at}");
+            assert!(verify_stream(&altered, 1000).is_err(), "corrupted at {at}");
         }
         let longer = [&bytes[..], b"\n"].concat();
-        assert!(matches!(read(&longer).unwrap_err(), BackupError::Altered(_)));
+        assert!(matches!(read(&longer).unwrap_err(), BackupError::Corrupt(_)));
     }
 
     #[test]
-    fn other_files_and_later_layouts_are_told_apart() {
+    fn distinguishes_other_files_from_newer_formats() {
         for other in [&b""[..], b"PK\x03\x04 some archive or other", b"ullage"] {
-            assert!(matches!(Reader::open(other).unwrap_err(), BackupError::Foreign));
+            assert!(matches!(
+                Reader::open(other).unwrap_err(),
+                BackupError::NotABackup
+            ));
         }
         let later = b"ullage backup 2\nwhatever comes then";
         assert!(matches!(
@@ -382,10 +388,10 @@ mod tests {
             ..header()
         };
         write(&header, &Memory::default(), &mut sink).unwrap();
-        let refused = Reader::open(&*bytes).unwrap_err().to_string();
+        let error = Reader::open(&*bytes).unwrap_err().to_string();
         assert!(
-            refused.contains("newer release") && refused.contains("format level"),
-            "{refused}"
+            error.contains("newer release") && error.contains("format level"),
+            "{error}"
         );
     }
 }

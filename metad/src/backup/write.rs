@@ -1,12 +1,10 @@
-//! Writing a backup, block by block.
-
 use super::BackupError;
 use super::format::{BLOCK_BYTES, BLOCK_HEAD_BYTES, END, FIRST_LINE, HEADER, Header, ROWS};
 use bytes::Bytes;
 use std::ops::ControlFlow;
 use ullage_model::store::{Column, Direction, KeyRange, Read};
 
-/// Where the bytes go, a block at a time.
+/// Receives the backup, one block at a time.
 type Sink<'a> = dyn FnMut(Bytes) -> std::io::Result<()> + 'a;
 
 struct Writer<'a> {
@@ -41,10 +39,10 @@ impl Writer<'_> {
     }
 }
 
-/// Writes the table `rows` behind `header`. Memory: a block or two.
+/// Writes `header`, followed by all of `rows`. Buffers at most two blocks.
 ///
 /// # Errors
-/// When the table cannot be read, or `sink` takes no more.
+/// Fails if the table cannot be read or `sink` returns an error.
 pub fn write<'a>(header: &Header, rows: &impl Read, sink: &'a mut Sink<'a>) -> Result<(), BackupError> {
     let mut writer = Writer {
         sink,
@@ -65,7 +63,7 @@ pub fn write<'a>(header: &Header, rows: &impl Read, sink: &'a mut Sink<'a>) -> R
         let mut failed = None;
         let visited = rows.scan(column, &KeyRange::all(), Direction::Forward, &mut |key, value| {
             for bytes in [key, value] {
-                // Rows are shorter than commands are.
+                // The length fits, because a row is shorter than a command.
                 let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
                 block.extend_from_slice(&length.to_be_bytes());
             }

@@ -7,12 +7,12 @@ use crate::node::DEFAULT_CLASS;
 use ullage_model::fat::choice;
 use ullage_model::fat::choice::Outlook;
 use ullage_model::fat::rows::{ClassRow, VendorState};
-use ullage_model::fat::shortage::LeftOut;
+use ullage_model::fat::shortage::ExcludedVendors;
 use ullage_model::fat::trust::Limit;
 use ullage_model::fat::{placement, query};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
-use ullage_model::units::in_words;
+use ullage_model::units::format_bytes;
 
 const FREE_PERCENT_LOW: u128 = 15;
 
@@ -26,8 +26,8 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     Ok(())
 }
 
-/// The classes that cannot be written as configured, whether or not they are in use. Built-in classes without a
-/// definition follow the default class.
+/// Returns the classes that cannot be written as configured, whether or not they are in use. Built-in classes
+/// without a definition follow the default class.
 pub(super) fn impaired(
     leadership: &Leadership,
     rows: &impl Read,
@@ -41,7 +41,7 @@ pub(super) fn impaired(
 }
 
 fn evaluate(class: &ClassRow, outlook: &Outlook) -> Option<Finding> {
-    let (name, zones) = (&class.name, placement::least_zones(class));
+    let (name, zones) = (&class.name, placement::required_zones(class));
     let (code, effect) = if !outlook.is_writable {
         (Code::ClassUnwritable, "cannot be written")
     } else if outlook.vendors < class.copies as usize || outlook.zones < zones || outlook.limit.is_some() {
@@ -85,21 +85,23 @@ fn evaluate(class: &ClassRow, outlook: &Outlook) -> Option<Finding> {
     Some(Finding::new(code, Subject::Class(name.clone()), cause, next_step))
 }
 
-/// Why the other vendors are not eligible, in parentheses.
-fn excluded(left_out: &LeftOut) -> String {
+/// Formats the reasons why the other vendors are not eligible, in parentheses.
+fn excluded(left_out: &ExcludedVendors) -> String {
     let reasons = [
         (left_out.full, "full"),
         (left_out.traffic, "near the monthly traffic limit"),
-        (left_out.silent, "offline or removed"),
+        (left_out.offline, "offline or removed"),
         (left_out.leaving, "draining or in maintenance"),
-        (left_out.dear, "too expensive"),
-        (left_out.elsewhere, "in other regions"),
+        (left_out.too_expensive, "too expensive"),
+        (left_out.wrong_region, "in other regions"),
         (left_out.unreliable, "below the minimum availability"),
         (left_out.device_class, "without the device class"),
         (left_out.devices, "with too few working devices"),
     ];
     let reasons = reasons.iter().filter(|(vendors, _)| *vendors > 0);
-    let reasons: Vec<String> = reasons.map(|(vendors, why)| format!("{vendors} {why}")).collect();
+    let reasons: Vec<String> = reasons
+        .map(|(vendors, reason)| format!("{vendors} {reason}"))
+        .collect();
     match reasons.is_empty() {
         true => String::new(),
         false => format!(" ({})", reasons.join(", ")),
@@ -115,22 +117,23 @@ fn space_low(inputs: &Inputs<'_, impl Read>) -> Option<Finding> {
         .peekable();
     // An empty vendor on a full file system has no rows, and counts as full.
     online.peek()?;
-    let rooms = online.flat_map(|(_, rooms)| rooms);
+    let spaces = online.flat_map(|(_, spaces)| spaces);
     let (mut free, mut capacity) = (0u64, 0u64);
-    for (_, room) in rooms {
-        // Leased space counts as free, because the leader recalls leases before it refuses a write.
+    for (_, space) in spaces {
+        // Leased space counts as free, because the leader recalls leases before it rejects a write.
         free = free.saturating_add(
-            room.capacity
-                .saturating_sub(room.taken().saturating_add(room.reserved)),
+            space
+                .capacity
+                .saturating_sub(space.taken().saturating_add(space.reserved)),
         );
-        capacity = capacity.saturating_add(room.capacity);
+        capacity = capacity.saturating_add(space.capacity);
     }
     let percent = (u128::from(free) * 100).checked_div(capacity.into()).unwrap_or(0);
     (percent < FREE_PERCENT_LOW).then(|| {
         Finding::new(
             Code::SpaceLow,
             Subject::Cluster,
-            format!("only {} ({percent} %) of the online vendors' space is free", in_words(free)),
+            format!("only {} ({percent} %) of the online vendors' space is free", format_bytes(free)),
             "Add a vendor or a device, free space on the vendors' file systems, or delete objects and old versions.",
         )
     })
@@ -138,8 +141,8 @@ fn space_low(inputs: &Inputs<'_, impl Read>) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::{ClassRow, Code, LeftOut, Outlook, evaluate};
-    use ullage_model::fat::rows::Bounds;
+    use super::{ClassRow, Code, ExcludedVendors, Outlook, evaluate};
+    use ullage_model::fat::rows::PlacementConstraints;
 
     #[test]
     fn names_the_missing_vendors_and_zones() {
@@ -153,16 +156,16 @@ mod tests {
             chunk_bytes: 1 << 20,
             pieces: 1,
             settings_version: 0,
-            bounds: Bounds::default(),
+            bounds: PlacementConstraints::default(),
         };
         let outlook = |is_writable, vendors, zones| Outlook {
             is_writable,
             vendors,
             zones,
             limit: None,
-            left_out: LeftOut {
+            left_out: ExcludedVendors {
                 full: 2,
-                ..LeftOut::default()
+                ..ExcludedVendors::default()
             },
         };
         assert_eq!(evaluate(&class, &outlook(true, 3, 3)), None);

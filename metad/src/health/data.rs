@@ -45,7 +45,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         let limit = control.limit.map_or_else(String::new, |limit| {
             format!(
                 "; `ullage admin repair limit` is {}/s",
-                ullage_model::units::in_words(limit.get())
+                ullage_model::units::format_bytes(limit.get())
             )
         });
         let cause = format!("{} too few copies; {progress}{limit}", chunks_have(missing));
@@ -68,7 +68,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     Ok(())
 }
 
-/// The finding for the result of the scan in [`super::scans`].
+/// Returns the finding for the result of the scan in [`super::scans`].
 pub(super) fn unreadable(
     Unreadable { chunks, scanning }: Unreadable,
     is_any_at_limit: bool,
@@ -89,7 +89,7 @@ pub(super) fn unreadable(
     (chunks > 0).then(|| Finding::new(Code::DataUnreadable, Subject::Cluster, cause, next_step))
 }
 
-/// Why chunks were skipped in the last pass over the repair queue.
+/// Returns the reasons why chunks were skipped in the last pass over the repair queue.
 fn waiting(inputs: &Inputs<'_, impl Read>, counts: &ChunkCounts) -> Option<String> {
     // The reasons are up to one pass old.
     if counts.last + counts.degraded + counts.misplaced == 0 {
@@ -103,7 +103,7 @@ fn waiting(inputs: &Inputs<'_, impl Read>, counts: &ChunkCounts) -> Option<Strin
     (!reasons.is_empty()).then(|| reasons.join(", "))
 }
 
-/// `None` while no repair is in flight.
+/// Describes the progress of repair. Returns `None` while no repair is in flight.
 fn progress(inputs: &Inputs<'_, impl Read>, missing: u64) -> Option<String> {
     let moves = &inputs.leadership.moves;
     let mut done = moves.done().into_iter();
@@ -124,13 +124,13 @@ fn progress(inputs: &Inputs<'_, impl Read>, missing: u64) -> Option<String> {
     })
 }
 
-/// Whether a placement scan runs, or the scan of a vendor that holds copies.
+/// Returns whether a placement scan is running, or a vendor scan of a vendor that holds copies.
 fn is_scanning(inputs: &Inputs<'_, impl Read>) -> Result<bool, StoreError> {
-    if query::survey(inputs.rows)?.is_some() {
+    if query::placement_scan(inputs.rows)?.is_some() {
         return Ok(true);
     }
-    for (row, rooms) in inputs.vendors {
-        let holds_copies = rooms.iter().any(|(_, room)| room.used > 0);
+    for (row, spaces) in inputs.vendors {
+        let holds_copies = spaces.iter().any(|(_, space)| space.used > 0);
         if holds_copies && query::vendor_plan(inputs.rows, row.vendor)?.sweep.is_some() {
             return Ok(true);
         }

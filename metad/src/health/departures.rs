@@ -1,4 +1,4 @@
-//! Vendors whose owners have asked to leave.
+//! Findings about vendors whose owners have requested to leave.
 
 use super::Inputs;
 use ullage_model::fat::{departure, query};

@@ -1,10 +1,10 @@
-//! Devices whose file systems have less free space than their owners want to keep.
+//! Findings about devices whose file systems have less free space than their owners want to keep.
 
 use super::Inputs;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::Read;
-use ullage_model::units::in_words;
+use ullage_model::units::format_bytes;
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) {
     for (row, _) in inputs
@@ -12,23 +12,24 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         .iter()
         .filter(|(row, _)| row.state == VendorState::Healthy)
     {
-        let Some(seen) = inputs.leadership.soft.vendor(row.vendor) else {
+        let Some(report) = inputs.leadership.soft.vendor(row.vendor) else {
             continue;
         };
-        for disk in seen.disks.devices.iter().filter(|disk| disk.offloading) {
+        for disk in report.disks.devices.iter().filter(|disk| disk.offloading) {
             let cause = format!(
                 "the file system of device {} of vendor {} has {} free and keep_free is {}, so the device accepts no data",
                 disk.device.0,
                 row.name,
-                in_words(disk.file_system_free),
-                in_words(disk.keep_free),
+                format_bytes(disk.file_system_free),
+                format_bytes(disk.keep_free),
             );
             findings.push(Finding::new(
                 Code::DeviceBelowKeepFree,
                 Subject::Device(row.vendor, row.name.clone(), disk.device),
                 cause,
-                "Its copies move to vendors on other file systems until a quarter more than keep_free is free. If this \
-                 finding stays, add a vendor, free space on the file system, or lower the device's `keep_free`.",
+                "Its copies move to vendors on other file systems until the free space is 25 % above \
+                 keep_free. If this finding persists, add a vendor, free space on the file system, or \
+                 lower the device's `keep_free`.",
             ));
         }
     }

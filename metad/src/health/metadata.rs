@@ -27,11 +27,12 @@ impl Nodes {
     pub(super) fn read(metad: &Metad, leadership: &Leadership) -> Self {
         let state = &leadership.health;
         let members = metad.group.members().members;
-        // A new leader has had no response from any node yet, and one that has just stepped down has forgotten them.
+        // A new leader has received no responses yet, and a leader that has just stepped down has discarded
+        // them.
         let still_leads = members
             .iter()
             .any(|member| member.leads && member.node == metad.node())
-            && metad.group.term_led() == Some(leadership.term);
+            && metad.group.leader_term() == Some(leadership.term);
         let expects_responses = still_leads && state.is_past_warm_up();
         let nodes = members.into_iter().map(|member| Node {
             is_voter: member.voter,
@@ -65,7 +66,8 @@ impl Nodes {
             && self.voters(|node| !node.is_full && !node.is_offline) < self.majority()
     }
 
-    /// `leader_is_full`: the leader has not handed over yet, or cannot.
+    /// `leader_is_full` is true if the leader's own disk is full and it has not handed over the leadership
+    /// yet, or cannot.
     fn findings(&self, leader_is_full: bool) -> Vec<Finding> {
         let mut findings = Vec::new();
         let (online, majority) = (self.voters(|node| !node.is_offline), self.majority());
@@ -122,7 +124,8 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
 mod tests {
     use super::{Node, Nodes};
 
-    /// One voter for each letter: `.` is healthy, `o` is offline, and `f` has a full disk.
+    /// Returns the causes of the findings for one voter per character: `.` is healthy, `o` is offline, and
+    /// `f` has a full disk.
     fn causes(states: &str) -> Vec<String> {
         let nodes = states.char_indices().map(|(index, state)| Node {
             address: format!("m{index}"),
@@ -135,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn says_what_offline_and_full_nodes_mean_for_the_quorum() {
+    fn reports_effect_of_offline_and_full_nodes_on_quorum() {
         assert!(causes("...").is_empty());
         assert_eq!(causes("....o"), ["metadata node m4 does not respond"]);
         assert!(causes(".o.")[0].ends_with("m1 does not respond; the store stops if one more fails"));

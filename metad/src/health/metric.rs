@@ -1,5 +1,5 @@
-//! The metric `ullage_health_finding`. The leader exports every code. Any other node exports only `metadata_no_quorum`,
-//! which no leader may be left to report.
+//! The metric `ullage_health_finding`. The leader exports every code. Any other node exports only
+//! `metadata_no_quorum`, because there may be no leader to report it.
 
 use crate::error::Error;
 use crate::leader::health::lock;
@@ -18,7 +18,7 @@ struct FindingCollector {
 }
 
 pub(crate) fn register(metad: &Arc<Metad>, registry: &Registry) -> Result<(), Error> {
-    let refused = |error: prometheus::Error| Error::Setting {
+    let setting_error = |error: prometheus::Error| Error::Setting {
         key: "metrics",
         reason: error.to_string(),
     };
@@ -26,13 +26,13 @@ pub(crate) fn register(metad: &Arc<Metad>, registry: &Registry) -> Result<(), Er
         "ullage_health_finding",
         "Number of current health findings with this code, as the leader evaluates them.",
     );
-    let gauges = IntGaugeVec::new(options, &["code", "severity"]).map_err(refused)?;
+    let gauges = IntGaugeVec::new(options, &["code", "severity"]).map_err(setting_error)?;
     let collector = FindingCollector {
         metad: Arc::downgrade(metad),
         descriptions: gauges.desc().into_iter().cloned().collect(),
         gauges: Mutex::new(gauges),
     };
-    registry.register(Box::new(collector)).map_err(refused)
+    registry.register(Box::new(collector)).map_err(setting_error)
 }
 
 impl Collector for FindingCollector {
@@ -48,7 +48,7 @@ impl Collector for FindingCollector {
         gauges.reset();
         let gauge = |code: Code| gauges.with_label_values(&[code.name(), code.severity().name()]);
         if let Some(report) = metad
-            .led_now()
+            .active_leadership()
             .and_then(|leadership| leadership.health.last_report())
         {
             for code in Code::ALL {

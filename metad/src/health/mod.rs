@@ -1,5 +1,6 @@
-//! The one evaluator of health. It runs on the leader, which alone knows both the FAT and what vendors and the other
-//! metadata nodes have reported lately. Each check is a file here and a line in [`Metad::evaluate_health`].
+//! Evaluates the cluster's health. The evaluation runs on the leader, which is the only node that has both
+//! the FAT and the recent reports of vendors and other metadata nodes. Each check is a file in this module
+//! and a line in [`Metad::evaluate_health`].
 
 mod keep_free;
 mod outbound;
@@ -24,36 +25,36 @@ mod vendors;
 pub(crate) use metric::register as register_metric;
 
 use crate::leader::leadership::Leadership;
-use crate::leader::soft_state::Seen;
+use crate::leader::soft_state::LastVendorReport;
 use crate::node::Metad;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use ullage_model::fat::query::{self, VendorWithRooms};
+use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::health::{Finding, HealthReport, Subject};
 use ullage_model::store::{Read, StoreError};
 
-/// The most findings of one code in a status response.
+/// The maximum number of findings per code in a status response.
 const FINDINGS_PER_CODE: usize = 20;
 /// How often a node checks whether it has taken over as the leader, once Raft has elected it.
 const TAKE_OVER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// What the checks read.
+/// The inputs of the checks.
 pub(crate) struct Inputs<'a, R> {
     pub(crate) metad: &'a Metad,
     pub(crate) leadership: &'a Leadership,
     /// One consistent state of the tables.
     pub(crate) rows: &'a R,
-    pub(crate) vendors: &'a [VendorWithRooms],
+    pub(crate) vendors: &'a [VendorWithSpace],
 }
 
 impl<R> Inputs<'_, R> {
     /// Whether a vendor's last report to this leader, if there is one, arrived within `stale_ms`.
-    fn is_recent(&self, seen: Option<&Seen>) -> bool {
+    fn is_recent(&self, report: Option<&LastVendorReport>) -> bool {
         let stale = Duration::from_millis(self.metad.config().stale_ms);
-        seen.is_some_and(|seen| seen.silence(self.metad.clock().now()) < stale)
+        report.is_some_and(|report| report.silence(self.metad.clock().now()) < stale)
     }
 }
 
@@ -101,9 +102,9 @@ pub(crate) fn bounded(mut report: HealthReport) -> HealthReport {
     for finding in &report.findings {
         *totals.entry(finding.code.clone()).or_default() += 1;
     }
-    let mut seen: BTreeMap<String, usize> = BTreeMap::new();
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     report.findings.retain_mut(|finding| {
-        let before = seen.entry(finding.code.clone()).or_default();
+        let before = counts.entry(finding.code.clone()).or_default();
         *before += 1;
         let total = totals.get(&finding.code).copied().unwrap_or(0);
         if *before == FINDINGS_PER_CODE && total > FINDINGS_PER_CODE {
@@ -112,7 +113,7 @@ pub(crate) fn bounded(mut report: HealthReport) -> HealthReport {
                 "there are {} more findings of this kind",
                 total - FINDINGS_PER_CODE + 1
             );
-            "The log of the leading metadata node names them all.".clone_into(&mut finding.next_step);
+            "The log of the metadata leader lists them all.".clone_into(&mut finding.next_step);
         }
         *before <= FINDINGS_PER_CODE
     });
@@ -131,11 +132,11 @@ pub(crate) async fn run(metad: Arc<Metad>, mut stop: watch::Receiver<bool>) {
     }
 }
 
-/// Waits until this node leads and has taken over.
+/// Waits until this node is the leader and has taken over.
 async fn next_leadership(metad: &Metad) -> Arc<Leadership> {
     let mut elections = metad.group.watch_leadership();
     loop {
-        if let Some(leadership) = metad.led_now() {
+        if let Some(leadership) = metad.active_leadership() {
             return leadership;
         }
         tokio::time::sleep(TAKE_OVER_POLL_INTERVAL).await;

@@ -1,8 +1,9 @@
-//! The leader's background task for health. It advances the scans, evaluates health once a second for the metric and for
-//! vendors' heartbeats, and logs findings as they appear and clear.
+//! The leader's background task for health. It advances the scans, evaluates health once a second for the
+//! metric and for vendors' heartbeats, and logs findings as they appear and clear.
 //!
-//! A new leader has no reports from vendors or from the other metadata nodes. It publishes nothing until all of them have
-//! reported or its warm-up has ended, because a partial evaluation could call the store healthy.
+//! A new leader has no reports from vendors or from the other metadata nodes. It publishes nothing until all
+//! of them have reported or its warm-up has ended, because a partial evaluation could wrongly show the store
+//! as healthy.
 
 use super::classes;
 use crate::error::Error;
@@ -23,7 +24,8 @@ const WARM_UP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// A step of a scan is followed by a pause this many times as long, and at least [`STEP_PAUSE_MIN`].
 const STEP_PAUSE_FACTOR: u32 = 3;
 const STEP_PAUSE_MIN: Duration = Duration::from_millis(5);
-/// Vendors and gateways that start together with a new cluster get this long before their absence is logged.
+/// Findings are not logged for this long, so that vendors and gateways that start together with a new cluster
+/// have time to connect.
 const LOG_DELAY: Duration = Duration::from_secs(5);
 
 /// Runs until it is dropped.
@@ -31,7 +33,7 @@ pub(super) async fn run(metad: Arc<Metad>) {
     loop {
         let leadership = super::next_leadership(&metad).await;
         let mut log = FindingLog::default();
-        while metad.group.term_led() == Some(leadership.term) {
+        while metad.group.leader_term() == Some(leadership.term) {
             if let Err(error) = round(&metad, &leadership, &mut log).await {
                 tracing::warn!(%error, "cannot evaluate health; retrying");
                 sleep(EVALUATION_INTERVAL).await;
@@ -40,7 +42,7 @@ pub(super) async fn run(metad: Arc<Metad>) {
     }
 }
 
-/// Evaluates once, and uses the time until the next evaluation for the scans.
+/// Evaluates health once, and uses the time until the next evaluation for the scans.
 async fn round(metad: &Arc<Metad>, leadership: &Arc<Leadership>, log: &mut FindingLog) -> Result<(), Error> {
     let state = &leadership.health;
     let next_round = Instant::now() + EVALUATION_INTERVAL;
@@ -62,17 +64,17 @@ async fn round(metad: &Arc<Metad>, leadership: &Arc<Leadership>, log: &mut Findi
         sleep(WARM_UP_POLL_INTERVAL).await;
         return Ok(());
     };
-    if metad.group.term_led() != Some(leadership.term) {
+    if metad.group.leader_term() != Some(leadership.term) {
         return Ok(());
     }
-    if state.began.elapsed() >= LOG_DELAY {
-        log_changes(log, &report.findings, state.began.elapsed());
+    if state.started.elapsed() >= LOG_DELAY {
+        log_changes(log, &report.findings, state.started.elapsed());
     }
     state.report.send_replace(Some(Arc::new(report)));
     while is_scanning && Instant::now() < next_round {
-        let began = Instant::now();
+        let started = Instant::now();
         is_scanning = step_scans(metad, leadership, &wanted).await?;
-        sleep((began.elapsed() * STEP_PAUSE_FACTOR).max(STEP_PAUSE_MIN)).await;
+        sleep((started.elapsed() * STEP_PAUSE_FACTOR).max(STEP_PAUSE_MIN)).await;
     }
     tokio::time::sleep_until(next_round).await;
     Ok(())

@@ -1,17 +1,17 @@
-//! Keeps the leadership off full disks, and detects a lost quorum on every node.
+//! Keeps the leadership off nodes with full disks, and detects a lost quorum on every node.
 //!
-//! Only the leader's disk decides whether a write is admitted, so a leader with a full disk hands over to a voter that has
-//! space. The leader polls the other nodes' disks for this and for the findings. A follower with a full disk starts no
-//! election unless the group has stalled without it: it may be the only node that can win, and a full leader still serves
-//! reads and deletes.
+//! Only the leader's disk decides whether a write is admitted, so a leader with a full disk hands over to a
+//! voter that has space. The leader polls the other nodes' disks for this and for the findings. A follower
+//! with a full disk starts no election unless the group has stalled without it: it may be the only node that
+//! can win, and a full leader still serves reads and deletes.
 //!
-//! The leader commits a clock tick about once a second. A node whose applied index stands still therefore has reason to
-//! doubt the quorum, and only then sends a request to confirm it.
+//! The leader commits a clock tick about once a second. If a node's applied index stops advancing, the quorum
+//! may therefore be lost, and only then does the node send a request to confirm it.
 
 use super::metadata::Nodes;
 use crate::leader::health::lock;
 use crate::leader::leadership::Leadership;
-use crate::member_routes::{DISK, FORWARD_LANE};
+use crate::member_routes::{DISK, FORWARD_CHANNEL};
 use crate::node::Metad;
 use futures::future::join_all;
 use std::collections::BTreeSet;
@@ -20,7 +20,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ullage_protocol::members::{Member, MembersReply};
-use ullage_protocol::metad::{Done, MetadError};
+use ullage_protocol::metad::{EmptyMessage, MetadError};
 use ullage_transport::client::{CallError, Target};
 use ullage_transport::identity::{Expect, Identity};
 
@@ -33,7 +33,8 @@ const STALLED_AFTER: Duration = Duration::from_secs(3);
 /// Without an applied entry or a confirmed read for this long, a node reports that there is no quorum.
 const NO_QUORUM_AFTER: Duration = Duration::from_secs(6);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
-/// A leader to which a majority has responded this recently needs no confirmation to be listed.
+/// If a majority has responded to the leader this recently, it is listed as the leader without further
+/// confirmation.
 const RECENT_MS: u64 = 1000;
 
 /// Runs on every node until it is dropped.
@@ -56,12 +57,12 @@ pub(super) async fn watch_quorum(metad: Arc<Metad>) {
     }
 }
 
-/// Polls the other nodes' disks while this node leads. Runs until it is dropped.
+/// Polls the other nodes' disks while this node is the leader. Runs until it is dropped.
 pub(super) async fn watch_disks(metad: Arc<Metad>) {
     loop {
         let leadership = super::next_leadership(&metad).await;
         let mut next_attempt = Instant::now();
-        while metad.group.term_led() == Some(leadership.term) {
+        while metad.group.leader_term() == Some(leadership.term) {
             let successor = poll_disks(&metad, &leadership).await;
             if let Some(Member { node, address, .. }) = successor
                 && metad.space().is_low()
@@ -84,11 +85,12 @@ pub(super) async fn watch_disks(metad: Arc<Metad>) {
     }
 }
 
-/// Records whose disks are full. Returns the voter with the longest log among those that report space.
+/// Records which nodes have full disks. Returns the voter with the longest log among those that report free
+/// space.
 async fn poll_disks(metad: &Metad, leadership: &Leadership) -> Option<Member> {
     let state = &leadership.health;
     let mut others = metad.group.members().members;
-    others.retain(|member| member.node != metad.node() && metad.space().matters());
+    others.retain(|member| member.node != metad.node() && metad.space().is_enabled());
     let responses = join_all(others.iter().map(|member| is_disk_full(metad, member))).await;
     let polled: Vec<(Member, Option<bool>)> = others.into_iter().zip(responses).collect();
     // A node that does not respond keeps its last state: its full disk may be what stopped it.
@@ -99,8 +101,10 @@ async fn poll_disks(metad: &Metad, leadership: &Leadership) -> Option<Member> {
     let is_any_full = !full.is_empty();
     *lock(&state.full_disks) = Some(full);
     // The leader's own disk is checked for each write, without the delay of a poll.
-    let refuses = !metad.space().is_low() && Nodes::read(metad, leadership).quorum_needs_full_disk();
-    state.quorum_needs_full_disk.store(refuses, Ordering::Relaxed);
+    let rejects_writes = !metad.space().is_low() && Nodes::read(metad, leadership).quorum_needs_full_disk();
+    state
+        .quorum_needs_full_disk
+        .store(rejects_writes, Ordering::Relaxed);
     let candidates = polled
         .into_iter()
         .filter(|(member, is_full)| member.voter && *is_full == Some(false));
@@ -111,19 +115,19 @@ async fn poll_disks(metad: &Metad, leadership: &Leadership) -> Option<Member> {
     best
 }
 
-/// `None` if the node does not respond, or runs a release without this route.
+/// Returns `None` if the node does not respond, or runs a release without this route.
 async fn is_disk_full(metad: &Metad, member: &Member) -> Option<bool> {
     let target = Target {
         address: member.address.clone(),
         expect: Expect::Exactly(Identity::Metad(member.node)),
-        lane: FORWARD_LANE,
+        channel: FORWARD_CHANNEL,
     };
     match metad
         .client()?
-        .call::<_, Done, MetadError>(&target, DISK, &Done, POLL_TIMEOUT)
+        .call::<_, EmptyMessage, MetadError>(&target, DISK, &EmptyMessage, POLL_TIMEOUT)
         .await
     {
-        Ok(Done) => Some(false),
+        Ok(EmptyMessage) => Some(false),
         Err(CallError::Application(MetadError::NoRoom(_))) => Some(true),
         Err(error) => {
             tracing::debug!(%error, node = member.address, "cannot poll the disk of a metadata node");
@@ -133,8 +137,8 @@ async fn is_disk_full(metad: &Metad, member: &Member) -> Option<bool> {
 }
 
 impl Metad {
-    /// The members, with no leader marked unless a majority follows one. Raft's leader keeps its role when it loses the
-    /// quorum, and followers remember a leader that has died.
+    /// Returns the members, with no leader marked unless a majority follows one. Raft's leader keeps its role
+    /// when it loses the quorum, and followers remember a leader that has died.
     pub(crate) async fn members_with_confirmed_leader(&self) -> MembersReply {
         let mut reply = self.group.members();
         let voters = || reply.members.iter().filter(|member| member.voter);

@@ -1,4 +1,4 @@
-//! Outbound-only vendors that have no connection to some or all of the gateways.
+//! Findings about outbound-only vendors that have no connection to some or all of the gateways.
 
 use super::Inputs;
 use super::text::count;
@@ -8,14 +8,14 @@ use ullage_model::fat::rows::VendorRow;
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
 
-/// Addresses that one finding names.
-const PORTS_NAMED: usize = 3;
+/// The maximum number of addresses that one finding lists.
+const PORTS_LISTED_MAX: usize = 3;
 
-/// The finding for an outbound-only vendor that is unreachable.
+/// Returns the finding for an outbound-only vendor that is unreachable.
 pub(super) fn not_connected(inputs: &Inputs<'_, impl Read>, row: &VendorRow) -> Finding {
     let now = inputs.metad.clock().now();
     let mut ports = inputs.leadership.soft.reachability.gateway_ports(now).addresses;
-    ports.truncate(PORTS_NAMED);
+    ports.truncate(PORTS_LISTED_MAX);
     let (name, ports) = (&row.name, ports.join(", "));
     let (cause, next_step) = if ports.is_empty() {
         (
@@ -52,7 +52,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             .vendors
             .iter()
             .find(|(row, _)| missing.vendors.contains(&row.vendor));
-        // Without a session, the gateway has just stopped.
+        // A gateway without a session has just stopped.
         if let (Some(session), Some((example, _))) = (session, example) {
             findings.push(lacks_vendors(&session.gateway, &example.name, &missing));
         }

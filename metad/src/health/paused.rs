@@ -1,4 +1,4 @@
-//! Repair or rebalancing that the operator has paused, so that a forgotten pause is noticed.
+//! Findings about repair or rebalancing that the operator has paused, so that a forgotten pause is noticed.
 
 use super::Inputs;
 use ullage_model::fat::{move_controls, query};

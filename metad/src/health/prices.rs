@@ -1,4 +1,4 @@
-//! Price increases that the operator has not approved.
+//! Findings about price increases that the operator has not approved.
 
 use super::Inputs;
 use ullage_model::fat::prices;

@@ -1,4 +1,4 @@
-//! Probation that cannot end because audits are turned off.
+//! Findings about probation that cannot end because audits are turned off.
 
 use super::Inputs;
 use ullage_model::fat::query;

@@ -1,4 +1,5 @@
-//! Vendors that send heartbeats but to which no gateway can connect, and gateways that can connect to no vendor.
+//! Findings about vendors that send heartbeats but to which no gateway can connect, and about gateways that
+//! cannot connect to any vendor.
 
 use super::Inputs;
 use crate::leader::reachability::Unreachable;
@@ -6,12 +7,13 @@ use ullage_model::fat::rows::VendorRow;
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::Read;
 
-/// The verdict on a vendor that is unreachable and still sends heartbeats. Without heartbeats it is simply offline.
+/// Returns the verdict on a vendor that is unreachable but still sends heartbeats. A vendor without
+/// heartbeats is simply offline.
 pub(super) fn verdict(inputs: &Inputs<'_, impl Read>, row: &VendorRow) -> Option<Unreachable> {
     let soft = &inputs.leadership.soft;
     let verdict = soft.reachability.verdict(row)?;
-    let seen = soft.vendor(row.vendor);
-    inputs.is_recent(seen.as_ref()).then_some(verdict)
+    let report = soft.vendor(row.vendor);
+    inputs.is_recent(report.as_ref()).then_some(verdict)
 }
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) {

@@ -8,7 +8,7 @@ use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::limits::{MOVER_INSTANCE, SESSION_MS};
 use ullage_model::namespace::{outbox, reports};
 use ullage_model::store::{Read, StoreError};
-use ullage_model::units::in_words;
+use ullage_model::units::format_bytes;
 
 /// A gateway renews its session three times per `SESSION_MS`. One whose renewal is a whole interval late has stopped.
 const GATEWAY_SILENT_MS: u64 = SESSION_MS * 2 / 3;
@@ -75,12 +75,12 @@ fn quarantined(inputs: &Inputs<'_, impl Read>) -> Option<Finding> {
         .iter()
         .filter(|(row, _)| row.state != VendorState::Revoked);
     let reports = admitted.filter_map(|(row, _)| inputs.leadership.soft.vendor(row.vendor));
-    let bytes = reports.fold(0u64, |sum, seen| sum.saturating_add(seen.quarantined.bytes));
+    let bytes = reports.fold(0u64, |sum, report| sum.saturating_add(report.quarantined.bytes));
     (bytes > 0).then(|| {
         Finding::new(
             Code::CopiesQuarantined,
             Subject::Cluster,
-            format!("{} of copies have been quarantined since a restore", in_words(bytes)),
+            format!("{} of copies have been quarantined since a restore", format_bytes(bytes)),
             "When you are sure that no newer backup will be restored, run `ullage admin vendor erase-quarantined`.",
         )
     })

@@ -14,7 +14,7 @@ pub(super) fn chunks_have(number: u64) -> String {
     )
 }
 
-/// A length of time, rounded down.
+/// Formats a duration, rounded down.
 pub(super) fn duration(seconds: u64) -> String {
     match seconds {
         0..60 => count(seconds, "second"),
@@ -24,7 +24,7 @@ pub(super) fn duration(seconds: u64) -> String {
     }
 }
 
-/// How long `bytes` take at `rate` bytes per second; `None` if nothing is moving.
+/// Formats the time that `bytes` take at `rate` bytes per second. Returns `None` if the rate is zero.
 pub(super) fn time_left(bytes: u64, rate: u64) -> Option<String> {
     Some(match bytes.checked_div(rate)? {
         0..60 => "less than a minute".to_owned(),

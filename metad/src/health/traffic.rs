@@ -1,4 +1,4 @@
-//! Vendors that are near or at the monthly traffic limit that their owners have set.
+//! Findings about vendors that are near or at the monthly traffic limit that their owners have set.
 
 use super::Inputs;
 use crate::leader::leadership::Leadership;
@@ -8,19 +8,19 @@ use ullage_model::fat::rows::VendorState;
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
 use ullage_model::traffic::TrafficState;
-use ullage_model::units::in_words;
+use ullage_model::units::format_bytes;
 
 const NEXT_STEP: &str = "The count restarts on the first day of the next month (UTC). To end this earlier, the vendor's \
     owner can raise `monthly_traffic` and restart the agent.";
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) {
     for (row, _) in inputs.vendors {
-        let seen = inputs.leadership.soft.vendor(row.vendor);
-        let Some(seen) = seen.filter(|_| matches!(row.state, VendorState::Healthy | VendorState::Stale))
+        let report = inputs.leadership.soft.vendor(row.vendor);
+        let Some(report) = report.filter(|_| matches!(row.state, VendorState::Healthy | VendorState::Stale))
         else {
             continue;
         };
-        let (code, effect) = match seen.traffic.state() {
+        let (code, effect) = match report.traffic.state() {
             TrafficState::Normal => continue,
             TrafficState::NearLimit => (Code::VendorNearTrafficLimit, "takes no new data and is read last"),
             TrafficState::AtLimit => (Code::VendorAtTrafficLimit, "serves only audits and urgent repair"),
@@ -29,15 +29,15 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         let cause = format!(
             "vendor {} has used {} of its monthly traffic limit of {}, so it {effect}",
             row.name,
-            in_words(seen.traffic.used_bytes()),
-            in_words(seen.traffic.monthly_limit.unwrap_or_default()),
+            format_bytes(report.traffic.used_bytes()),
+            format_bytes(report.traffic.monthly_limit.unwrap_or_default()),
         );
         let subject = Subject::Vendor(row.vendor, row.name.clone());
         findings.push(Finding::new(code, subject, cause, NEXT_STEP));
     }
 }
 
-/// The vendors and devices that serve no reads: those that are offline, and vendors at their limit.
+/// Returns the vendors and devices that serve no reads: those that are offline, and vendors at their limit.
 pub(super) fn unavailable(leadership: &Leadership, rows: &impl Read) -> Result<Offline, StoreError> {
     let mut at_limit = Vec::new();
     for vendor in leadership.soft.traffic_states(TrafficState::AtLimit).into_keys() {

@@ -13,7 +13,7 @@ use ullage_model::store::{Read, StoreError};
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
     let now = query::cluster_time(inputs.rows)?;
-    for (row, rooms) in inputs.vendors {
+    for (row, spaces) in inputs.vendors {
         if row.state == VendorState::Revoked {
             continue;
         }
@@ -21,18 +21,27 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         audits(row, &query::standing(inputs.rows, row.vendor)?, findings);
         // A vendor that leaves at its owner's request is removed without the operator.
         let awaits_operator = plan.drain.is_some() && departure::get(inputs.rows, row.vendor)?.is_none();
-        if awaits_operator && rooms.iter().all(|(_, room)| room.used == 0 && room.leased == 0) {
+        if awaits_operator
+            && spaces
+                .iter()
+                .all(|(_, space)| space.used == 0 && space.leased == 0)
+        {
             let name = &row.name;
             let next_step = format!("Stop its agent, and run `ullage admin vendor remove {name}`.");
-            findings.push(about(row, Code::VendorDrained, "is drained and empty", next_step));
+            findings.push(vendor_finding(
+                row,
+                Code::VendorDrained,
+                "is drained and empty",
+                next_step,
+            ));
         } else if row.state == VendorState::Healthy {
             devices(row, findings);
         } else if plan.given_up || super::reachability::verdict(inputs, row).is_none() {
             let timeouts = inputs.metad.config().vendor_timeouts();
             let own = lost_after::get(inputs.rows, (row, &plan), timeouts, now)?;
-            let seen = inputs.leadership.soft.last_heartbeat(row.vendor);
+            let report = inputs.leadership.soft.last_heartbeat(row.vendor);
             let finding = offline(row, &plan, (own, timeouts), now);
-            if finding.is(Code::VendorOffline) && inputs.is_recent(seen.as_ref()) {
+            if finding.is(Code::VendorOffline) && inputs.is_recent(report.as_ref()) {
                 findings.push(reconnecting(row));
             } else {
                 findings.push(finding);
@@ -42,9 +51,10 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     Ok(())
 }
 
-/// Under a new leader, a stale or dead vendor that sends heartbeats keeps its state until a gateway has reached it.
+/// Under a new leader, a stale or dead vendor that sends heartbeats keeps its state until a gateway has
+/// reached it.
 fn reconnecting(row: &VendorRow) -> Finding {
-    about(
+    vendor_finding(
         row,
         Code::VendorOffline,
         "is reconnecting: it sends heartbeats, but is not in service yet",
@@ -52,7 +62,7 @@ fn reconnecting(row: &VendorRow) -> Finding {
     )
 }
 
-fn about(row: &VendorRow, code: Code, predicate: &str, next_step: String) -> Finding {
+fn vendor_finding(row: &VendorRow, code: Code, predicate: &str, next_step: String) -> Finding {
     let subject = Subject::Vendor(row.vendor, row.name.clone());
     Finding::new(
         code,
@@ -76,7 +86,7 @@ fn offline(
     let own_remaining_ms = own.and_then(|own| own.remaining_ms);
     if plan.given_up && own_remaining_ms.is_none() {
         let predicate = "was declared lost, so its chunks are re-replicated to other vendors";
-        return about(row, Code::VendorLost, predicate, restart);
+        return vendor_finding(row, Code::VendorLost, predicate, restart);
     }
     if let Some(maintenance) = plan.maintenance.filter(|_| plan.in_maintenance(now)) {
         let left = duration(maintenance.until.since(now) / 1000);
@@ -85,13 +95,14 @@ fn offline(
             "Start it again when the work is done. Its chunks are not re-replicated until the maintenance ends or you run \
              `ullage admin vendor cancel {name}`."
         );
-        return about(row, Code::VendorInMaintenance, &predicate, next_step);
+        return vendor_finding(row, Code::VendorInMaintenance, &predicate, next_step);
     }
-    let remaining_ms = own_remaining_ms.or_else(|| timeouts.remaining_ms(plan, timeouts.give_up_ms, now));
+    let remaining_ms =
+        own_remaining_ms.or_else(|| timeouts.remaining_ms(plan, timeouts.declare_lost_ms, now));
     let deadline = match remaining_ms {
         Some(left) => format!("in {}", duration(left / 1000)),
         None => {
-            let offline_ms = own.map_or(timeouts.give_up_ms, |own| own.offline_ms);
+            let offline_ms = own.map_or(timeouts.declare_lost_ms, |own| own.offline_ms);
             format!("after {} offline", duration(offline_ms / 1000))
         }
     };
@@ -101,7 +112,7 @@ fn offline(
             "{restart} It will be declared lost {deadline}; until then only chunks on their last copy are re-replicated."
         ),
     };
-    about(
+    vendor_finding(
         row,
         Code::VendorOffline,
         "is offline: it sends no heartbeats",
@@ -116,7 +127,7 @@ fn audits(row: &VendorRow, standing: &StandingRow, findings: &mut Vec<Finding>) 
             "Check its disks (`ullage admin vendor audits` shows the failures). Its copies are moved to other vendors \
              where the classes allow it. When it is empty, run `ullage admin vendor remove {name}`."
         );
-        findings.push(about(
+        findings.push(vendor_finding(
             row,
             Code::VendorDistrusted,
             "failed repeated storage audits",
@@ -125,7 +136,7 @@ fn audits(row: &VendorRow, standing: &StandingRow, findings: &mut Vec<Finding>) 
     }
     if standing.no_part.is_some() {
         let next_step = "Upgrade its agent.".to_owned();
-        findings.push(about(
+        findings.push(vendor_finding(
             row,
             Code::VendorNotAudited,
             "does not respond to storage audits",

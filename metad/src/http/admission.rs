@@ -1,5 +1,5 @@
-//! How much is answered at once: calls and the bytes of their requests are bounded before a body is read, and
-//! enrolments, which anybody may ask for, in time too.
+//! Admission control. The number of concurrent calls and the total size of their requests are limited before
+//! a body is read. Enrolments are unauthenticated, so they are also rate limited and have a timeout.
 
 use super::CallMetrics;
 use axum::body::Body;
@@ -13,48 +13,48 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use ullage_protocol::metad::MetadError;
-use ullage_transport::api::{level_of, refusal, text};
+use ullage_transport::api::{error_response, level_of, text_response};
 use ullage_transport::identity::{Identity, Peer};
 
-/// Calls of gateways being answered at a time, and of nodes that pass calls on.
+/// The limit on concurrent calls from gateways and from nodes that forward calls.
 const GATEWAY_CALLS: usize = 4096;
-/// Calls of vendors being answered at a time.
+/// The limit on concurrent calls from vendors.
 const VENDOR_CALLS: usize = 1024;
-/// Enrolments being answered at a time.
+/// The limit on concurrent enrolments.
 const ENROLMENTS: usize = 16;
-/// Bytes of requests being answered at a time.
+/// The limit on the total size of the requests in flight.
 const BYTES: usize = 256 * 1024 * 1024;
-/// A request that does not tell its length counts as one of so many bytes.
-const UNTOLD_BYTES: usize = 16 * 1024 * 1024;
-/// Enrolments that may come at once …
+/// The size that is assumed for a request without `Content-Length`.
+const UNKNOWN_LENGTH_BYTES: usize = 16 * 1024 * 1024;
+/// The number of enrolments that are allowed in a burst.
 const ENROLMENT_BURST: u32 = 64;
-/// … and after that, one in so much time.
-const ENROLMENT_EVERY: Duration = Duration::from_millis(50);
+/// After a burst, one enrolment is allowed per interval.
+const ENROLMENT_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long an enrolment may take, its request's body included.
-const ENROLMENT_WITHIN: Duration = Duration::from_secs(15);
+/// The timeout of an enrolment, including the time to receive its body.
+const ENROLMENT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What is in flight.
+/// Tracks and limits the calls in flight.
 pub(super) struct Admission {
     gateways: Arc<Semaphore>,
     vendors: Arc<Semaphore>,
     anonymous: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
-    enrolments: Mutex<Enrolments>,
-    /// Tries of join keys, so that wrong ones keep nobody from enrolling.
-    joins: Mutex<Enrolments>,
+    enrolments: Mutex<EnrolmentBucket>,
+    /// Join key attempts have their own bucket, so that wrong keys cannot block enrolments.
+    joins: Mutex<EnrolmentBucket>,
     metrics: CallMetrics,
 }
 
-/// A bucket of leave to enrol: full at first, refilled as time passes.
+/// A token bucket for enrolments. It starts full and refills over time.
 #[derive(Debug, Default)]
-struct Enrolments {
+struct EnrolmentBucket {
     taken: u32,
     since: Duration,
 }
 
-/// What a call holds while it is answered.
-struct Held {
+/// The permits that a call holds while it is in flight.
+struct AdmissionPermit {
     anonymous: bool,
     _call: OwnedSemaphorePermit,
     bytes: OwnedSemaphorePermit,
@@ -74,10 +74,10 @@ impl Admission {
         }
     }
 
-    fn hold(&self, peer: Peer, bytes: usize) -> Option<Held> {
+    fn try_admit(&self, peer: Peer, bytes: usize) -> Option<AdmissionPermit> {
         let calls = match peer {
-            Peer::Known(Identity::Vendor(_)) => &self.vendors,
-            Peer::Known(Identity::Gateway(_) | Identity::Metad(_)) => &self.gateways,
+            Peer::Authenticated(Identity::Vendor(_)) => &self.vendors,
+            Peer::Authenticated(Identity::Gateway(_) | Identity::Metad(_)) => &self.gateways,
             Peer::Anonymous => &self.anonymous,
         };
         let call = Arc::clone(calls).try_acquire_owned().ok()?;
@@ -85,7 +85,7 @@ impl Admission {
         let bytes = Arc::clone(&self.bytes).try_acquire_many_owned(permits).ok()?;
         self.metrics.in_flight.inc();
         self.metrics.in_flight_bytes.add(i64::from(permits));
-        Some(Held {
+        Some(AdmissionPermit {
             anonymous: peer == Peer::Anonymous,
             _call: call,
             bytes,
@@ -93,41 +93,41 @@ impl Admission {
         })
     }
 
-    /// Leave for one enrolment at the time `now` of a monotonic clock.
+    /// Takes a token for one enrolment, if one is available. `now` is monotonic time.
     pub(super) fn may_enrol(&self, now: Duration) -> bool {
-        self.may(&self.enrolments, now)
+        self.take_token(&self.enrolments, now)
     }
 
-    /// Leave to show one join key at the time `now` of a monotonic clock.
+    /// Takes a token for one join key attempt, if one is available. `now` is monotonic time.
     pub(super) fn may_join(&self, now: Duration) -> bool {
-        self.may(&self.joins, now)
+        self.take_token(&self.joins, now)
     }
 
-    fn may(&self, bucket: &Mutex<Enrolments>, now: Duration) -> bool {
-        let may = bucket.lock().unwrap_or_else(PoisonError::into_inner).take(now);
-        if !may {
+    fn take_token(&self, bucket: &Mutex<EnrolmentBucket>, now: Duration) -> bool {
+        let take_token = bucket.lock().unwrap_or_else(PoisonError::into_inner).take(now);
+        if !take_token {
             self.metrics.not_admitted.inc();
         }
-        may
+        take_token
     }
 }
 
-impl Enrolments {
+impl EnrolmentBucket {
     fn take(&mut self, now: Duration) -> bool {
-        let passed = now.saturating_sub(self.since).as_millis() / ENROLMENT_EVERY.as_millis();
-        if passed > 0 {
+        let refills = now.saturating_sub(self.since).as_millis() / ENROLMENT_INTERVAL.as_millis();
+        if refills > 0 {
             self.taken = self
                 .taken
-                .saturating_sub(u32::try_from(passed).unwrap_or(u32::MAX));
+                .saturating_sub(u32::try_from(refills).unwrap_or(u32::MAX));
             self.since = now;
         }
-        let may = self.taken < ENROLMENT_BURST;
-        self.taken += u32::from(may);
-        may
+        let take_token = self.taken < ENROLMENT_BURST;
+        self.taken += u32::from(take_token);
+        take_token
     }
 }
 
-impl Drop for Held {
+impl Drop for AdmissionPermit {
     fn drop(&mut self) {
         self.metrics.in_flight.dec();
         let bytes = i64::try_from(self.bytes.num_permits()).unwrap_or(i64::MAX);
@@ -135,41 +135,41 @@ impl Drop for Held {
     }
 }
 
-/// Lets a call in, or turns it away before its body is read.
+/// Admits a call, or rejects it before its body is read.
 pub(super) async fn admit(
     State(admission): State<Arc<Admission>>,
     request: Request<Body>,
     next: Next,
 ) -> Response {
     let peer = request.extensions().get::<Peer>().copied();
-    let told = request.headers().get(CONTENT_LENGTH);
-    let told = told.and_then(|told| told.to_str().ok()?.parse().ok());
-    let bytes = told.unwrap_or(UNTOLD_BYTES);
-    let Some(held) = admission.hold(peer.unwrap_or(Peer::Anonymous), bytes) else {
+    let length = request.headers().get(CONTENT_LENGTH);
+    let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
+    let bytes = length.unwrap_or(UNKNOWN_LENGTH_BYTES);
+    let Some(permit) = admission.try_admit(peer.unwrap_or(Peer::Anonymous), bytes) else {
         admission.metrics.not_admitted.inc();
-        return refusal(&MetadError::Overloaded, level_of(request.headers()));
+        return error_response(&MetadError::Overloaded, level_of(request.headers()));
     };
-    let (begun, path) = (Instant::now(), request.uri().path().to_owned());
-    let answer = next.run(request);
-    let response = if held.anonymous {
-        // Who has proven nothing must not hold a place by being slow.
-        match tokio::time::timeout(ENROLMENT_WITHIN, answer).await {
+    let (started, path) = (Instant::now(), request.uri().path().to_owned());
+    let running = next.run(request);
+    let response = if permit.anonymous {
+        // An unauthenticated client must not be able to occupy a slot by being slow.
+        match tokio::time::timeout(ENROLMENT_TIMEOUT, running).await {
             Ok(response) => response,
-            Err(_) => text(StatusCode::REQUEST_TIMEOUT, "the call took too long"),
+            Err(_) => text_response(StatusCode::REQUEST_TIMEOUT, "the request timed out"),
         }
     } else {
-        answer.await
+        running.await
     };
-    drop(held);
-    admission.metrics.took(&path, begun.elapsed());
+    drop(permit);
+    admission.metrics.record_duration(&path, started.elapsed());
     response
 }
 
 #[cfg(test)]
 mod tests {
     use super::{
-        Admission, BYTES, CallMetrics, ENROLMENT_BURST, ENROLMENT_EVERY, ENROLMENTS, GATEWAY_CALLS, Identity,
-        Peer,
+        Admission, BYTES, CallMetrics, ENROLMENT_BURST, ENROLMENT_INTERVAL, ENROLMENTS, GATEWAY_CALLS,
+        Identity, Peer,
     };
     use prometheus::Registry;
     use std::time::Duration;
@@ -179,53 +179,58 @@ mod tests {
     }
 
     #[test]
-    fn calls_and_bytes_are_bounded_and_given_back() {
+    fn limits_calls_and_bytes_and_releases_permits() {
         let admission = admission();
-        let gateway = Peer::Known(Identity::Gateway(1));
-        let held: Vec<_> = (0..GATEWAY_CALLS)
-            .map(|_| admission.hold(gateway, 1).unwrap())
+        let gateway = Peer::Authenticated(Identity::Gateway(1));
+        let permits: Vec<_> = (0..GATEWAY_CALLS)
+            .map(|_| admission.try_admit(gateway, 1).unwrap())
             .collect();
-        assert!(admission.hold(gateway, 1).is_none());
+        assert!(admission.try_admit(gateway, 1).is_none());
         assert!(
-            admission.hold(Peer::Known(Identity::Metad(1)), 1).is_none(),
-            "those for whom others call are no more"
+            admission
+                .try_admit(Peer::Authenticated(Identity::Metad(1)), 1)
+                .is_none(),
+            "forwarded calls share the gateways' limit"
         );
-        let vendor = Peer::Known(Identity::Vendor(ullage_model::ids::VendorId(1)));
+        let vendor = Peer::Authenticated(Identity::Vendor(ullage_model::ids::VendorId(1)));
         assert!(
-            admission.hold(vendor, 1).is_some(),
-            "vendors are heard all the same"
+            admission.try_admit(vendor, 1).is_some(),
+            "vendors have their own limit"
         );
-        drop(held);
-        let most = admission.hold(gateway, BYTES).unwrap();
-        assert!(admission.hold(gateway, 1).is_none());
-        drop(most);
-        assert!(admission.hold(gateway, BYTES + 1).is_none());
+        drop(permits);
+        let largest = admission.try_admit(gateway, BYTES).unwrap();
+        assert!(admission.try_admit(gateway, 1).is_none());
+        drop(largest);
+        assert!(admission.try_admit(gateway, BYTES + 1).is_none());
         assert_eq!(admission.metrics.in_flight.get(), 0);
         assert_eq!(admission.metrics.in_flight_bytes.get(), 0);
         let anonymous: Vec<_> = (0..ENROLMENTS)
-            .map(|_| admission.hold(Peer::Anonymous, 1))
+            .map(|_| admission.try_admit(Peer::Anonymous, 1))
             .collect();
         assert!(anonymous.iter().all(Option::is_some));
-        assert!(admission.hold(Peer::Anonymous, 1).is_none());
+        assert!(admission.try_admit(Peer::Anonymous, 1).is_none());
     }
 
     #[test]
-    fn enrolments_come_in_bursts_and_then_at_a_rate() {
+    fn enrolments_are_rate_limited_after_a_burst() {
         let admission = admission();
-        let at = |number: u32| Duration::from_secs(100) + ENROLMENT_EVERY * number;
+        let at = |number: u32| Duration::from_secs(100) + ENROLMENT_INTERVAL * number;
         for _ in 0..ENROLMENT_BURST {
             assert!(admission.may_enrol(at(0)));
         }
         assert!(!admission.may_enrol(at(0)));
         for _ in 0..ENROLMENT_BURST {
-            assert!(admission.may_join(at(0)), "tries of keys are counted apart");
+            assert!(
+                admission.may_join(at(0)),
+                "join key attempts have their own bucket"
+            );
         }
         assert!(!admission.may_join(at(0)));
         assert!(admission.may_enrol(at(1)));
         assert!(!admission.may_enrol(at(1)));
         assert!(admission.may_enrol(at(3)) && admission.may_enrol(at(3)) && !admission.may_enrol(at(3)));
         for _ in 0..ENROLMENT_BURST {
-            assert!(admission.may_enrol(at(1000)), "full again");
+            assert!(admission.may_enrol(at(1000)), "the bucket has refilled");
         }
         assert!(!admission.may_enrol(at(1000)));
     }

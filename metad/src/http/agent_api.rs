@@ -1,76 +1,83 @@
-//! What vendors call. A vendor speaks for itself only; one that was shut out is not heard.
+//! The routes for vendors. A vendor can act only on its own behalf, and calls from revoked vendors are
+//! rejected.
 
 use super::State;
-use super::caller::{Acting, refused};
-use super::forward::Answer;
-use super::gateway_api::not_here;
+use super::caller::{CallContext, invalid_call};
+use super::forward::HandlerFuture;
+use super::gateway_api::without_redirect;
 use super::route_of;
 use crate::node::Metad;
 use futures::future::FutureExt;
 use std::sync::Arc;
 use ullage_model::fat::query::CompareRequest;
-use ullage_model::fat::query::JudgeRequest;
+use ullage_model::fat::query::CopyVerdictRequest;
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::VendorId;
 use ullage_protocol::agent::{Heartbeat, RegisterReply};
 use ullage_protocol::enrol::EnrolRequest;
 use ullage_protocol::metad::MetadError;
+use ullage_protocol::repair::OfferRequest;
 use ullage_protocol::routes;
-use ullage_protocol::upkeep::OfferRequest;
 use ullage_transport::api::Api;
 use ullage_transport::identity::{Identity, Peer};
 
-/// Adds the calls of vendors.
 pub(super) fn add(api: Api<State>) -> Api<State> {
     let register = route_of(routes::REGISTER);
     let api = api.call_with(register, move |state: State, caller, request: RegisterRequest| {
-        let acting = Acting::of(&caller, register.callers);
+        let context = CallContext::of(&caller, register.callers);
         state
-            .by_leader(register.path, acting, request, registered)
+            .call_leader(register.path, context, request, reregister)
             .boxed()
     });
     let heartbeat = route_of(routes::HEARTBEAT);
     let api = api.call_with(heartbeat, move |state: State, caller, report: Heartbeat| {
-        let acting = Acting::of(&caller, heartbeat.callers);
-        let acting = acting.and_then(|acting| its_own(acting, report.vendor));
+        let context = CallContext::of(&caller, heartbeat.callers);
+        let context = context.and_then(|context| require_vendor(context, report.vendor));
         state
-            .by_leader(heartbeat.path, acting, report, |metad, _acting, report| {
+            .call_leader(heartbeat.path, context, report, |metad, _context, report| {
                 async move { metad.heartbeat(report).await }.boxed()
             })
             .boxed()
     });
-    let judge = route_of(routes::JUDGE);
-    let api = api.call_with(judge, move |state: State, caller, request: JudgeRequest| {
-        async move {
-            let acting = Acting::of(&caller, judge.callers);
-            let answer = match acting.and_then(|acting| its_own(acting, request.vendor)) {
-                Ok(_) => state.metad.judge(request).await.map_err(not_here),
-                Err(refused) => Err(refused),
-            };
-            state.metrics.answered(judge.path, &answer);
-            answer
-        }
-        .boxed()
-    });
+    let evaluate = route_of(routes::EVALUATE_COPIES);
+    let api = api.call_with(
+        evaluate,
+        move |state: State, caller, request: CopyVerdictRequest| {
+            async move {
+                let context = CallContext::of(&caller, evaluate.callers);
+                let result = match context.and_then(|context| require_vendor(context, request.vendor)) {
+                    Ok(_) => state
+                        .metad
+                        .evaluate_copies(request)
+                        .await
+                        .map_err(without_redirect),
+                    Err(refused) => Err(refused),
+                };
+                state.metrics.record_result(evaluate.path, &result);
+                result
+            }
+            .boxed()
+        },
+    );
     let compare = route_of(routes::COMPARE);
     let api = api.call_with(compare, move |state: State, caller, request: CompareRequest| {
         async move {
-            let acting = Acting::of(&caller, compare.callers);
-            let answer = match acting.and_then(|acting| its_own(acting, request.vendor)) {
-                Ok(_) => state.metad.compare(request).await.map_err(not_here),
+            let context = CallContext::of(&caller, compare.callers);
+            let result = match context.and_then(|context| require_vendor(context, request.vendor)) {
+                Ok(_) => state.metad.compare(request).await.map_err(without_redirect),
                 Err(refused) => Err(refused),
             };
-            state.metrics.answered(compare.path, &answer);
-            answer
+            state.metrics.record_result(compare.path, &result);
+            result
         }
         .boxed()
     });
     let offer = route_of(routes::OFFER);
     let api = api.call_with(offer, move |state: State, caller, request: OfferRequest| {
-        let acting = Acting::of(&caller, offer.callers);
-        let acting = acting.and_then(|acting| its_own(acting, request.vendor));
+        let context = CallContext::of(&caller, offer.callers);
+        let context = context.and_then(|context| require_vendor(context, request.vendor));
         state
-            .by_leader(offer.path, acting, request, |metad, _acting, request| {
+            .call_leader(offer.path, context, request, |metad, _context, request| {
                 async move { metad.offer(request).await }.boxed()
             })
             .boxed()
@@ -78,21 +85,23 @@ pub(super) fn add(api: Api<State>) -> Api<State> {
     enrol(api)
 }
 
-/// Who enrols has no certificate yet, or one that runs out: the request proves itself.
+/// An enrolling vendor has no certificate, or one that is about to expire, so the request carries its own
+/// proof.
 fn enrol(api: Api<State>) -> Api<State> {
     let route = route_of(routes::ENROL);
     api.call_with(route, move |state: State, caller, request: EnrolRequest| {
         async move {
-            let acting = Acting::of(&caller, route.callers).and_then(|acting| {
-                if !acting.forwarded && !state.admission.may_enrol(state.metad.clock().now()) {
+            let context = CallContext::of(&caller, route.callers).and_then(|context| {
+                if !context.forwarded && !state.admission.may_enrol(state.metad.clock().now()) {
                     return Err(MetadError::Overloaded);
                 }
-                // Before it is passed on: nobody makes the leader work who cannot prove a key.
+                // Check the proof before forwarding, so that a client without a key cannot cause work on the
+                // leader.
                 state.metad.check_enrolment(&request)?;
-                Ok(acting)
+                Ok(context)
             });
-            let enrolled = state.by_leader(route.path, acting, request, |metad, acting, request| {
-                async move { metad.enrol(request, acting.who).await }.boxed()
+            let enrolled = state.call_leader(route.path, context, request, |metad, context, request| {
+                async move { metad.enrol(request, context.principal).await }.boxed()
             });
             enrolled.await
         }
@@ -100,28 +109,40 @@ fn enrol(api: Api<State>) -> Api<State> {
     })
 }
 
-/// A vendor that is registered says anew what it offers, under its own key.
-fn registered(metad: Arc<Metad>, acting: Acting, request: RegisterRequest) -> Answer<RegisterReply> {
+/// Handles the re-registration of an enrolled vendor, which must use its own key.
+fn reregister(
+    metad: Arc<Metad>,
+    context: CallContext,
+    request: RegisterRequest,
+) -> HandlerFuture<RegisterReply> {
     async move {
-        let Peer::Known(Identity::Vendor(vendor)) = acting.who else {
-            return Err(refused(format!("this call is not for {}", acting.who)));
+        let Peer::Authenticated(Identity::Vendor(vendor)) = context.principal else {
+            return Err(invalid_call(format!(
+                "{} is not allowed to call this route",
+                context.principal
+            )));
         };
-        // What was registered under an earlier leader must be known.
+        // Wait for the takeover, so that registrations under an earlier leader are visible.
         metad.leading().await?;
         let row = metad.admitted_vendor(vendor)?;
         if row.public_key != request.public_key {
-            return Err(refused(format!("this key is not {vendor}'s")));
+            return Err(invalid_call(format!(
+                "the public key does not match the registered key of {vendor}"
+            )));
         }
         metad.register(request).await
     }
     .boxed()
 }
 
-/// Refuses a vendor that speaks for another.
-fn its_own(acting: Acting, vendor: VendorId) -> Result<Acting, MetadError> {
-    if acting.who == Peer::Known(Identity::Vendor(vendor)) {
-        Ok(acting)
+/// Rejects a call that one vendor makes on behalf of another.
+fn require_vendor(context: CallContext, vendor: VendorId) -> Result<CallContext, MetadError> {
+    if context.principal == Peer::Authenticated(Identity::Vendor(vendor)) {
+        Ok(context)
     } else {
-        Err(refused(format!("{} does not speak for {vendor}", acting.who)))
+        Err(invalid_call(format!(
+            "{} is not allowed to act on behalf of {vendor}",
+            context.principal
+        )))
     }
 }

@@ -1,29 +1,28 @@
-//! A backup of the metadata, as it streams to a gateway. Any node answers with its own state.
+//! Streams a metadata backup to a gateway. Any node can serve it from its own state.
 
 use super::{State, route_of};
 use futures::future::FutureExt;
 use std::sync::Arc;
-use ullage_protocol::metad::Done;
+use ullage_protocol::metad::EmptyMessage;
 use ullage_protocol::routes;
-use ullage_transport::api::{Api, level_of, message_of, refusal, streamed};
+use ullage_transport::api::{Api, error_response, level_of, read_message, streaming_response};
 
-use super::gateway_api::not_here;
+use super::gateway_api::without_redirect;
 
-/// Adds the call.
 pub(super) fn add(api: Api<State>) -> Api<State> {
     let route = route_of(routes::BACKUP);
     api.stream(route, move |state: State, _peer, request| {
         async move {
             let level = level_of(request.headers());
-            if let Err(refused) = message_of::<Done>(request.into_body(), route.body_bytes).await {
+            if let Err(refused) = read_message::<EmptyMessage>(request.into_body(), route.body_bytes).await {
                 return *refused;
             }
             let metad = Arc::clone(&state.metad);
-            let answer = metad.backup().await.map_err(not_here);
-            state.metrics.answered(route.path, &answer);
-            match answer {
-                Ok(bytes) => streamed(bytes),
-                Err(error) => refusal(&error, level),
+            let result = metad.backup().await.map_err(without_redirect);
+            state.metrics.record_result(route.path, &result);
+            match result {
+                Ok(bytes) => streaming_response(bytes),
+                Err(error) => error_response(&error, level),
             }
         }
         .boxed()

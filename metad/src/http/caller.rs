@@ -1,4 +1,4 @@
-//! On whose behalf a call is answered, and how long it may take.
+//! Determines on whose behalf a call is made, and its timeout.
 
 use http::HeaderMap;
 use std::time::Duration;
@@ -8,100 +8,112 @@ use ullage_protocol::routes::{DEADLINE_MS, FORWARDED_FOR};
 use ullage_transport::api::Caller;
 use ullage_transport::identity::{Callers, Identity, Peer};
 
-/// What [`FORWARDED_FOR`] says of a caller that has shown no certificate.
+/// The value of [`FORWARDED_FOR`] for a caller without a certificate.
 pub(super) const ANONYMOUS: &str = "anonymous";
-/// A call whose caller does not say how long it waits.
-const WITHIN: Duration = Duration::from_secs(15);
-/// No call is worked at for longer.
-const WITHIN_MAX: Duration = Duration::from_secs(600);
+/// The timeout of a call whose caller did not specify one.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
+/// The upper limit on any call's timeout.
+const TIMEOUT_MAX: Duration = Duration::from_secs(600);
 
-/// Who acts, by way of whom.
+/// The origin and the timeout of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Acting {
-    /// For whom the call is answered.
-    pub(super) who: Peer,
-    /// Whether another metadata node passed it on: then it is not passed on again.
+pub(super) struct CallContext {
+    /// The original caller.
+    pub(super) principal: Peer,
+    /// Whether another metadata node forwarded the call. Such a call is not forwarded again.
     pub(super) forwarded: bool,
-    /// How long it may take.
-    pub(super) within: Duration,
-    /// Whether the caller said so.
-    told: bool,
+    pub(super) timeout: Duration,
+    /// Whether the caller specified the timeout.
+    has_explicit_timeout: bool,
 }
 
-impl Acting {
-    /// Who acts by `caller`. Another metadata node's word is believed on who that is; anybody else's is not.
+impl CallContext {
+    /// Determines the original caller. The forwarding header is trusted only if it comes from another
+    /// metadata node.
     ///
     /// # Errors
-    /// When that is not one of `callers`, or cannot be told.
+    /// Fails if the original caller is not one of `callers`, or cannot be determined.
     pub(super) fn of(caller: &Caller, callers: Callers) -> Result<Self, MetadError> {
-        let told = within(&caller.headers);
-        let within = told.unwrap_or(WITHIN).min(WITHIN_MAX);
-        let (who, forwarded) = match caller.peer {
-            Peer::Known(Identity::Metad(_)) => (forwarded_for(&caller.headers)?, true),
+        let requested = requested_timeout(&caller.headers);
+        let timeout = requested.unwrap_or(DEFAULT_TIMEOUT).min(TIMEOUT_MAX);
+        let (principal, forwarded) = match caller.peer {
+            Peer::Authenticated(Identity::Metad(_)) => (forwarded_for(&caller.headers)?, true),
             direct => (direct, false),
         };
-        if !callers.admit(&who) || matches!(who, Peer::Known(Identity::Metad(_))) {
-            return Err(refused(format!("this call is not for {who}")));
+        if !callers.admit(&principal) || matches!(principal, Peer::Authenticated(Identity::Metad(_))) {
+            return Err(invalid_call(format!(
+                "{principal} is not allowed to call this route"
+            )));
         }
         Ok(Self {
-            who,
+            principal,
             forwarded,
-            within,
-            told: told.is_some(),
+            timeout,
+            has_explicit_timeout: requested.is_some(),
         })
     }
 
-    /// The same, for a call that may take long: a caller that stops waiting resets its stream, which ends it.
-    pub(super) fn patiently(self) -> Self {
-        let within = if self.told { self.within } else { WITHIN_MAX };
-        Self { within, ..self }
+    /// Uses the maximum timeout unless the caller specified one, for calls that can take long. A caller that
+    /// stops waiting resets its stream, which cancels the call.
+    pub(super) fn with_long_timeout(self) -> Self {
+        let timeout = if self.has_explicit_timeout {
+            self.timeout
+        } else {
+            TIMEOUT_MAX
+        };
+        Self { timeout, ..self }
     }
 
-    /// The gateway that acts.
+    /// Returns the instance number of the calling gateway.
     ///
     /// # Errors
-    /// When it is none.
+    /// Fails if the caller is not a gateway.
     pub(super) fn gateway(&self) -> Result<u64, MetadError> {
-        match self.who {
-            Peer::Known(Identity::Gateway(instance)) => Ok(instance),
-            other => Err(refused(format!("this call is not for {other}"))),
+        match self.principal {
+            Peer::Authenticated(Identity::Gateway(instance)) => Ok(instance),
+            other => Err(invalid_call(format!("{other} is not allowed to call this route"))),
         }
     }
 
-    /// How [`FORWARDED_FOR`] names who acts.
-    pub(super) fn named(&self) -> String {
-        match self.who {
+    /// Returns the value of [`FORWARDED_FOR`] for this caller.
+    pub(super) fn forwarded_for(&self) -> String {
+        match self.principal {
             Peer::Anonymous => ANONYMOUS.to_owned(),
-            Peer::Known(identity) => identity.to_string(),
+            Peer::Authenticated(identity) => identity.to_string(),
         }
     }
 }
 
-fn within(headers: &HeaderMap) -> Option<Duration> {
-    let told = headers.get(DEADLINE_MS).and_then(|told| told.to_str().ok());
-    told.and_then(|told| told.parse().ok()).map(Duration::from_millis)
+fn requested_timeout(headers: &HeaderMap) -> Option<Duration> {
+    let value = headers.get(DEADLINE_MS).and_then(|value| value.to_str().ok());
+    value
+        .and_then(|value| value.parse().ok())
+        .map(Duration::from_millis)
 }
 
 fn forwarded_for(headers: &HeaderMap) -> Result<Peer, MetadError> {
-    let named = headers.get(FORWARDED_FOR).and_then(|named| named.to_str().ok());
-    match named {
+    let value = headers.get(FORWARDED_FOR).and_then(|value| value.to_str().ok());
+    match value {
         Some(ANONYMOUS) => Ok(Peer::Anonymous),
-        Some(named) => {
-            let identity: Identity = named.parse().map_err(|error| refused(format!("{error}")))?;
-            Ok(Peer::Known(identity))
+        Some(value) => {
+            let identity: Identity = value.parse().map_err(|error| invalid_call(format!("{error}")))?;
+            Ok(Peer::Authenticated(identity))
         }
-        None => Err(refused("a metadata node calls for others only, and names them")),
+        None => Err(invalid_call(
+            "a metadata node may call this route only to forward a request, and must name the original caller",
+        )),
     }
 }
 
-pub(super) fn refused(words: impl Into<String>) -> MetadError {
-    MetadError::Refused(Rejection::Invalid(words.into()))
+pub(super) fn invalid_call(message: impl Into<String>) -> MetadError {
+    MetadError::Refused(Rejection::Invalid(message.into()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::{
-        Acting, Caller, Callers, DEADLINE_MS, Duration, FORWARDED_FOR, HeaderMap, Identity, Peer, WITHIN,
+        CallContext, Caller, Callers, DEADLINE_MS, DEFAULT_TIMEOUT, Duration, FORWARDED_FOR, HeaderMap,
+        Identity, Peer,
     };
     use ullage_model::ids::VendorId;
 
@@ -117,24 +129,24 @@ mod tests {
         }
     }
 
-    const METAD: Peer = Peer::Known(Identity::Metad(1));
-    const GATEWAY: Peer = Peer::Known(Identity::Gateway(5));
-    const VENDOR: Peer = Peer::Known(Identity::Vendor(VendorId(7)));
+    const METAD: Peer = Peer::Authenticated(Identity::Metad(1));
+    const GATEWAY: Peer = Peer::Authenticated(Identity::Gateway(5));
+    const VENDOR: Peer = Peer::Authenticated(Identity::Vendor(VendorId(7)));
 
     #[test]
-    fn only_metadata_nodes_are_believed_on_who_calls() {
+    fn forwarding_header_is_trusted_only_from_metadata_nodes() {
         let callers = Callers::GATEWAY.and(Callers::METAD);
         let forged = [(FORWARDED_FOR, "ullage:gateway/0000000000000009")];
-        let acting = Acting::of(&caller(GATEWAY, &forged), callers).unwrap();
+        let context = CallContext::of(&caller(GATEWAY, &forged), callers).unwrap();
         assert_eq!(
-            (acting.who, acting.forwarded),
+            (context.principal, context.forwarded),
             (GATEWAY, false),
-            "its own word on others is nothing"
+            "a gateway's forwarding header is ignored"
         );
-        let acting = Acting::of(&caller(METAD, &forged), callers).unwrap();
+        let context = CallContext::of(&caller(METAD, &forged), callers).unwrap();
         assert_eq!(
-            (acting.who, acting.forwarded),
-            (Peer::Known(Identity::Gateway(9)), true)
+            (context.principal, context.forwarded),
+            (Peer::Authenticated(Identity::Gateway(9)), true)
         );
         for named in [
             "ullage:vendor/0000000000000007",
@@ -143,31 +155,32 @@ mod tests {
             "root",
         ] {
             assert!(
-                Acting::of(&caller(METAD, &[(FORWARDED_FOR, named)]), callers).is_err(),
+                CallContext::of(&caller(METAD, &[(FORWARDED_FOR, named)]), callers).is_err(),
                 "{named}"
             );
         }
         assert!(
-            Acting::of(&caller(METAD, &[]), callers).is_err(),
-            "for itself it has nothing to ask"
+            CallContext::of(&caller(METAD, &[]), callers).is_err(),
+            "a metadata node cannot call on its own behalf"
         );
-        assert!(Acting::of(&caller(VENDOR, &forged), callers).is_err());
-        let anonymous = Acting::of(&caller(METAD, &[(FORWARDED_FOR, "anonymous")]), Callers::ANYONE).unwrap();
-        assert_eq!(anonymous.named(), "anonymous");
+        assert!(CallContext::of(&caller(VENDOR, &forged), callers).is_err());
+        let anonymous =
+            CallContext::of(&caller(METAD, &[(FORWARDED_FOR, "anonymous")]), Callers::ANYONE).unwrap();
+        assert_eq!(anonymous.forwarded_for(), "anonymous");
     }
 
     #[test]
-    fn a_call_ends_when_its_caller_stops_waiting() {
-        let within = |headers: &[(&'static str, &str)]| {
-            Acting::of(&caller(GATEWAY, headers), Callers::GATEWAY)
+    fn timeout_follows_callers_deadline_header() {
+        let timeout = |headers: &[(&'static str, &str)]| {
+            CallContext::of(&caller(GATEWAY, headers), Callers::GATEWAY)
                 .unwrap()
-                .within
+                .timeout
         };
-        assert_eq!(within(&[(DEADLINE_MS, "250")]), Duration::from_millis(250));
-        assert_eq!(within(&[]), WITHIN);
-        let untold = Acting::of(&caller(GATEWAY, &[]), Callers::GATEWAY).unwrap();
-        assert_eq!(untold.patiently().within, super::WITHIN_MAX);
-        assert_eq!(within(&[(DEADLINE_MS, "never")]), WITHIN);
-        assert_eq!(within(&[(DEADLINE_MS, "99999999999")]), super::WITHIN_MAX);
+        assert_eq!(timeout(&[(DEADLINE_MS, "250")]), Duration::from_millis(250));
+        assert_eq!(timeout(&[]), DEFAULT_TIMEOUT);
+        let without_deadline = CallContext::of(&caller(GATEWAY, &[]), Callers::GATEWAY).unwrap();
+        assert_eq!(without_deadline.with_long_timeout().timeout, super::TIMEOUT_MAX);
+        assert_eq!(timeout(&[(DEADLINE_MS, "never")]), DEFAULT_TIMEOUT);
+        assert_eq!(timeout(&[(DEADLINE_MS, "99999999999")]), super::TIMEOUT_MAX);
     }
 }

@@ -1,9 +1,10 @@
-//! What a node does with a call that only the leader answers: does it, if it leads; else passes it on, once, and
-//! tells apart what surely was not done from what may have been.
+//! Dispatches calls that only the leader can handle. The leader runs such a call itself. Any other node
+//! forwards it, at most once, and distinguishes failures where the call certainly did not run from failures
+//! where its outcome is unknown.
 
 use super::State;
-use super::caller::Acting;
-use crate::member_routes::FORWARD_LANE;
+use super::caller::CallContext;
+use crate::member_routes::FORWARD_CHANNEL;
 use crate::node::Metad;
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -16,16 +17,16 @@ use ullage_protocol::routes::{DEADLINE_MS, FORWARDED_FOR};
 use ullage_transport::client::{CallError, Client, Target};
 use ullage_transport::identity::{Expect, Identity};
 
-/// How long a leader that was replaced has to answer what it was passed before.
-const LAST_WORDS: Duration = Duration::from_millis(500);
+/// How long a replaced leader has to respond to a call that was forwarded to it earlier.
+const REPLACED_LEADER_GRACE: Duration = Duration::from_millis(500);
 
-/// What a call is answered.
-pub(super) type Answer<Resp> = BoxFuture<'static, Result<Resp, MetadError>>;
+/// The future that a handler returns.
+pub(super) type HandlerFuture<Resp> = BoxFuture<'static, Result<Resp, MetadError>>;
 
 /// A call without its message types, so that the logic around it is compiled once instead of once per route. Both methods
 /// store the response in the call when they succeed.
 trait LeaderCall: Send {
-    fn run_here(&mut self, metad: Arc<Metad>, acting: Acting) -> BoxFuture<'_, Result<(), MetadError>>;
+    fn run_here(&mut self, metad: Arc<Metad>, context: CallContext) -> BoxFuture<'_, Result<(), MetadError>>;
 
     fn send_to<'a>(
         &'a mut self,
@@ -39,7 +40,7 @@ trait LeaderCall: Send {
 
 struct TypedCall<Req, Resp> {
     request: Req,
-    handler: fn(Arc<Metad>, Acting, Req) -> Answer<Resp>,
+    handler: fn(Arc<Metad>, CallContext, Req) -> HandlerFuture<Resp>,
     response: Option<Resp>,
 }
 
@@ -48,8 +49,8 @@ where
     Req: Versioned + Clone + Send + Sync + 'static,
     Resp: Versioned + Send + 'static,
 {
-    fn run_here(&mut self, metad: Arc<Metad>, acting: Acting) -> BoxFuture<'_, Result<(), MetadError>> {
-        let running = (self.handler)(metad, acting, self.request.clone());
+    fn run_here(&mut self, metad: Arc<Metad>, context: CallContext) -> BoxFuture<'_, Result<(), MetadError>> {
+        let running = (self.handler)(metad, context, self.request.clone());
         Box::pin(async move {
             let response = running.await;
             response.map(|response| self.response = Some(response))
@@ -74,13 +75,14 @@ where
 }
 
 impl State {
-    /// Has the leader answer a call: this node by `handler`, or another one. Counts the answer.
-    pub(super) async fn by_leader<Req, Resp>(
+    /// Runs a call on the leader: with `handler` if this node is the leader, and otherwise by forwarding it.
+    /// Counts the result in the metrics.
+    pub(super) async fn call_leader<Req, Resp>(
         self,
         path: &'static str,
-        acting: Result<Acting, MetadError>,
+        context: Result<CallContext, MetadError>,
         request: Req,
-        handler: fn(Arc<Metad>, Acting, Req) -> Answer<Resp>,
+        handler: fn(Arc<Metad>, CallContext, Req) -> HandlerFuture<Resp>,
     ) -> Result<Resp, MetadError>
     where
         Req: Versioned + Clone + Send + Sync + 'static,
@@ -91,7 +93,7 @@ impl State {
             handler,
             response: None,
         };
-        self.dispatch(path, acting, &mut call).await?;
+        self.dispatch(path, context, &mut call).await?;
         let missing = || MetadError::Unknown("the leader returned no response".to_owned());
         call.response.ok_or_else(missing)
     }
@@ -99,56 +101,57 @@ impl State {
     fn dispatch<'a>(
         &'a self,
         path: &'static str,
-        acting: Result<Acting, MetadError>,
+        context: Result<CallContext, MetadError>,
         call: &'a mut dyn LeaderCall,
     ) -> BoxFuture<'a, Result<(), MetadError>> {
         Box::pin(async move {
-            let answer = match acting {
-                Ok(acting) => {
-                    let worked = tokio::time::timeout(acting.within, self.led(path, acting, call)).await;
-                    worked.unwrap_or_else(|_| Err(MetadError::Unknown("no answer in time".to_owned())))
+            let result = match context {
+                Ok(context) => {
+                    let finished =
+                        tokio::time::timeout(context.timeout, self.run_or_forward(path, context, call)).await;
+                    finished.unwrap_or_else(|_| Err(MetadError::Unknown("the request timed out".to_owned())))
                 }
                 Err(refused) => Err(refused),
             };
-            self.metrics.answered(path, &answer);
-            answer
+            self.metrics.record_result(path, &result);
+            result
         })
     }
 
-    async fn led(
+    async fn run_or_forward(
         &self,
         path: &'static str,
-        acting: Acting,
+        context: CallContext,
         call: &mut dyn LeaderCall,
     ) -> Result<(), MetadError> {
-        let deadline = Instant::now() + acting.within;
-        if self.metad.group.term_led().is_some() {
-            let answer = call.run_here(Arc::clone(&self.metad), acting).await;
-            // Not done here; it was another's already.
-            if !matches!(answer, Err(MetadError::NotLeader { .. })) {
-                return answer;
+        let deadline = Instant::now() + context.timeout;
+        if self.metad.group.leader_term().is_some() {
+            let result = call.run_here(Arc::clone(&self.metad), context).await;
+            // `NotLeader` means that the leadership was lost before the call ran, so it is safe to forward.
+            if !matches!(result, Err(MetadError::NotLeader { .. })) {
+                return result;
             }
         }
-        let leader = self.metad.leader_elsewhere();
+        let leader = self.metad.remote_leader();
         match leader {
             None => Err(MetadError::Unavailable("no leader is known".to_owned())),
-            Some((_, address)) if acting.forwarded => Err(MetadError::NotLeader {
+            Some((_, address)) if context.forwarded => Err(MetadError::NotLeader {
                 leader: Some(address),
             }),
             Some((node, address)) => {
                 let target = Target {
                     address,
                     expect: Expect::Exactly(Identity::Metad(node)),
-                    lane: FORWARD_LANE,
+                    channel: FORWARD_CHANNEL,
                 };
-                let forward = self.forward(&target, path, acting, call, deadline);
+                let forward = self.forward(&target, path, context, call, deadline);
                 self.unless_replaced(node, forward).await
             }
         }
     }
 
-    /// What `forward` answers, unless another node than `leader` leads meanwhile: then the old one has a moment
-    /// left to answer, and whoever asked need not wait for a node that is gone.
+    /// Awaits `forward`. If a node other than `leader` becomes the leader in the meantime, waits only for a
+    /// short grace period, so that the caller does not wait for a node that may be dead.
     async fn unless_replaced(
         &self,
         leader: u64,
@@ -158,33 +161,37 @@ impl State {
         let mut elections = self.metad.group.watch_leadership();
         let replaced = elections.wait_for(|now| now.leader.as_ref().is_some_and(|(node, _)| *node != leader));
         tokio::select! {
-            answer = forward.as_mut() => return answer,
+            result = forward.as_mut() => return result,
             Ok(_) = replaced => {}
         }
-        let late = tokio::time::timeout(LAST_WORDS, forward).await;
-        late.unwrap_or_else(|_| Err(MetadError::Unknown("another node leads now".to_owned())))
+        let late = tokio::time::timeout(REPLACED_LEADER_GRACE, forward).await;
+        late.unwrap_or_else(|_| {
+            Err(MetadError::Unknown(
+                "the leader changed while the request was in flight".to_owned(),
+            ))
+        })
     }
 
     async fn forward(
         &self,
         target: &Target,
         path: &'static str,
-        acting: Acting,
+        context: CallContext,
         call: &mut dyn LeaderCall,
         deadline: Instant,
     ) -> Result<(), MetadError> {
         let Some(client) = self.metad.client() else {
             return Err(MetadError::Unavailable(
-                "other nodes cannot be reached from here".to_owned(),
+                "this node cannot forward requests to other metadata nodes".to_owned(),
             ));
         };
         let left = deadline.saturating_duration_since(Instant::now());
-        let headers = headers(acting, left.as_millis());
+        let headers = headers(context, left.as_millis());
         self.metrics.forwarded.inc();
-        let answer = call.send_to(client, target, path, headers, left).await;
-        answer.map_err(|error| match error {
+        let result = call.send_to(client, target, path, headers, left).await;
+        result.map_err(|error| match error {
             CallError::Application(error) => error,
-            // Whoever asks may reach it all the same.
+            // The caller may still be able to reach the leader directly.
             CallError::NotSent { .. } => MetadError::NotLeader {
                 leader: Some(target.address.clone()),
             },
@@ -197,11 +204,11 @@ impl State {
     }
 }
 
-fn headers(acting: Acting, left_ms: u128) -> HeaderMap {
+fn headers(context: CallContext, left_ms: u128) -> HeaderMap {
     let mut headers = HeaderMap::new();
-    // Both are plain ASCII.
-    if let Ok(named) = HeaderValue::from_str(&acting.named()) {
-        headers.insert(HeaderName::from_static(FORWARDED_FOR), named);
+    // Both values are plain ASCII, so the conversions cannot fail.
+    if let Ok(value) = HeaderValue::from_str(&context.forwarded_for()) {
+        headers.insert(HeaderName::from_static(FORWARDED_FOR), value);
     }
     if let Ok(left) = HeaderValue::from_str(&left_ms.to_string()) {
         headers.insert(HeaderName::from_static(DEADLINE_MS), left);

@@ -1,7 +1,7 @@
-//! What gateways call. A session is its opener's: no other gateway acts for it.
+//! The routes for gateways. Only the gateway that opened a session can act for it.
 
-use super::caller::{Acting, refused};
-use super::forward::Answer;
+use super::caller::{CallContext, invalid_call};
+use super::forward::HandlerFuture;
 use super::{State, route_of};
 use crate::member_routes::{DISK, PUBLISH};
 use crate::node::Metad;
@@ -13,15 +13,15 @@ use ullage_model::codec::Versioned;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
 use ullage_model::ids::SessionId;
-use ullage_model::limits::{COMMANDS_TOGETHER, QUERIES_TOGETHER};
+use ullage_model::limits::{COMMANDS_PER_BATCH, QUERIES_PER_BATCH};
 use ullage_model::query::Query;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::enrol::InviteRequest;
 use ullage_protocol::members::MembersRequest;
 use ullage_protocol::metad::{
-    AllocateRequest, AllocateReservedRequest, Done, EndSessionRequest, MetadError, OpenSessionRequest,
-    QueryManyRequest, RenewSessionRequest, ReportDamagedRequest, ReserveRequest, ResolveRequest,
-    SubmitManyReply, SubmitManyRequest, SubmitReply, SubmitRequest,
+    AllocateRequest, AllocateReservedRequest, EmptyMessage, EndSessionRequest, MetadError,
+    OpenSessionRequest, QueryManyRequest, RenewSessionRequest, ReportDamagedRequest, ReserveRequest,
+    ResolveRequest, SubmitManyReply, SubmitManyRequest, SubmitReply, SubmitRequest,
 };
 use ullage_protocol::reachability::ReachabilityReport;
 use ullage_protocol::routes;
@@ -29,149 +29,150 @@ use ullage_protocol::scrub::ScrubRequest;
 use ullage_transport::api::Api;
 use ullage_transport::identity::{Identity, Peer};
 
-/// Adds the calls of gateways.
 pub(super) fn add(api: Api<State>) -> Api<State> {
-    let api = led(
+    let api = leader_route(
         api,
         routes::SESSION_OPEN,
-        |metad, acting, request: OpenSessionRequest| {
-            async move { metad.open_session_of(request, acting.gateway()?).await }.boxed()
+        |metad, context, request: OpenSessionRequest| {
+            async move { metad.open_session_for_instance(request, context.gateway()?).await }.boxed()
         },
     );
-    let api = led(
+    let api = leader_route(
         api,
         routes::SESSION_RENEW,
-        |metad, acting, request: RenewSessionRequest| {
+        |metad, context, request: RenewSessionRequest| {
             async move {
-                metad.owned(request.session, acting).await?;
+                metad.check_session_owner(request.session, context).await?;
                 metad.renew_session(request).await
             }
             .boxed()
         },
     );
-    let api = led(
+    let api = leader_route(
         api,
         routes::SESSION_END,
-        |metad, acting, request: EndSessionRequest| {
+        |metad, context, request: EndSessionRequest| {
             async move {
-                metad.owned(request.session, acting).await?;
-                metad.end_session(request.session).await.map(|()| Done)
+                metad.check_session_owner(request.session, context).await?;
+                metad.end_session(request.session).await.map(|()| EmptyMessage)
             }
             .boxed()
         },
     );
-    let api = led(
+    let api = leader_route(
         api,
         routes::ALLOCATE,
-        |metad, acting, request: AllocateRequest| {
+        |metad, context, request: AllocateRequest| {
             async move {
-                metad.owned(request.session, acting).await?;
+                metad.check_session_owner(request.session, context).await?;
                 metad.allocate(request).await
             }
             .boxed()
         },
     );
-    let api = led(
+    let api = leader_route(
         api,
         routes::ALLOCATE_RESERVED,
-        |metad, acting, request: AllocateReservedRequest| {
+        |metad, context, request: AllocateReservedRequest| {
             async move {
-                metad.owned(request.room.session, acting).await?;
+                metad.check_session_owner(request.room.session, context).await?;
                 metad.allocate_reserved(request).await
             }
             .boxed()
         },
     );
-    let api = submitted(
+    let api = submit_route(
         api,
         routes::RESERVE,
         |reply: &mut SubmitReply| &mut reply.leader,
-        |metad, acting, request: ReserveRequest| {
+        |metad, context, request: ReserveRequest| {
             async move {
-                metad.owned(request.session, acting).await?;
+                metad.check_session_owner(request.session, context).await?;
                 metad.reserve(request).await
             }
             .boxed()
         },
     );
-    let api = submitted(
+    let api = submit_route(
         api,
         routes::SUBMIT,
         |reply: &mut SubmitReply| &mut reply.leader,
-        |metad, acting, request: SubmitRequest| {
+        |metad, context, request: SubmitRequest| {
             async move {
-                metad.owned(request.session, acting).await?;
+                metad.check_session_owner(request.session, context).await?;
                 metad.submit(request).await
             }
             .boxed()
         },
     );
-    let api = submitted(
+    let api = submit_route(
         api,
         routes::SUBMIT_MANY,
         |reply: &mut SubmitManyReply| &mut reply.leader,
-        |metad, acting, request| async move { metad.submit_many_of(request, acting).await }.boxed(),
+        |metad, context, request| async move { metad.submit_many_of(request, context).await }.boxed(),
     );
-    let api = submitted(
+    let api = submit_route(
         api,
         routes::RESOLVE,
         |reply: &mut SubmitReply| &mut reply.leader,
-        |metad, acting, request: ResolveRequest| {
+        |metad, context, request: ResolveRequest| {
             async move {
-                metad.owned(request.session, acting).await?;
+                metad.check_session_owner(request.session, context).await?;
                 metad.resolve(request).await
             }
             .boxed()
         },
     );
-    let api = led(
+    let api = leader_route(
         api,
         routes::REPORT_DAMAGED,
-        |metad, acting, request: ReportDamagedRequest| {
+        |metad, context, request: ReportDamagedRequest| {
             async move {
-                metad.owned(request.session, acting).await?;
-                metad.report_damaged(request).await.map(|()| Done)
+                metad.check_session_owner(request.session, context).await?;
+                metad.report_damaged(request).await.map(|()| EmptyMessage)
             }
             .boxed()
         },
     );
-    let api = led(api, routes::OPERATE, |metad, _acting, command: Command| {
+    let api = leader_route(api, routes::OPERATE, |metad, _context, command: Command| {
         async move { metad.operate(command).await }.boxed()
     });
-    let api = led(api, routes::INVITE, |metad, _acting, request: InviteRequest| {
+    let api = leader_route(api, routes::INVITE, |metad, _context, request: InviteRequest| {
         async move { metad.invite(request).await }.boxed()
     });
-    let api = led(api, routes::UPKEEP, |metad, _acting, _nothing: Done| {
-        async move { metad.upkeep().await }.boxed()
-    });
-    answered_anywhere(members(vendor_checks(api)))
+    let api = leader_route(
+        api,
+        routes::REPAIR_STATUS,
+        |metad, _context, _request: EmptyMessage| async move { metad.repair_status().await }.boxed(),
+    );
+    local_routes(members(vendor_checks(api)))
 }
 
-/// Scrubs that the operator requests, and the gateways' reachability reports.
+/// Adds the routes for scrubs that the operator requests, and for the gateways' reachability reports.
 fn vendor_checks(api: Api<State>) -> Api<State> {
-    let api = led(api, routes::SCRUB, |metad, _acting, request: ScrubRequest| {
+    let api = leader_route(api, routes::SCRUB, |metad, _context, request: ScrubRequest| {
         async move { metad.request_scrub(request).await }.boxed()
     });
-    led(
+    leader_route(
         api,
         routes::REACHABILITY,
-        |metad, acting, report: ReachabilityReport| {
+        |metad, context, report: ReachabilityReport| {
             async move {
                 metad
-                    .report_reachability(acting.gateway()?, report)
+                    .report_reachability(context.gateway()?, report)
                     .await
-                    .map(|()| Done)
+                    .map(|()| EmptyMessage)
             }
             .boxed()
         },
     )
 }
 
-/// A call that the leader answers.
-pub(super) fn led<Req, Resp>(
+/// Adds a route that the leader handles.
+pub(super) fn leader_route<Req, Resp>(
     api: Api<State>,
     path: &'static str,
-    handler: fn(Arc<Metad>, Acting, Req) -> Answer<Resp>,
+    handler: fn(Arc<Metad>, CallContext, Req) -> HandlerFuture<Resp>,
 ) -> Api<State>
 where
     Req: Versioned + Clone + Send + Sync + 'static,
@@ -179,17 +180,18 @@ where
 {
     let route = route_of(path);
     api.call_with(route, move |state: State, caller, request: Req| {
-        let acting = Acting::of(&caller, route.callers);
-        state.by_leader(path, acting, request, handler).boxed()
+        let context = CallContext::of(&caller, route.callers);
+        state.call_leader(path, context, request, handler).boxed()
     })
 }
 
-/// [`led`], for calls whose answer names the leader, at `leader`, when it came from elsewhere.
-fn submitted<Req, Resp>(
+/// Like [`leader_route`], but if the call was forwarded, also stores the leader's address in the response
+/// field that `leader` selects.
+fn submit_route<Req, Resp>(
     api: Api<State>,
     path: &'static str,
     leader: fn(&mut Resp) -> &mut Option<String>,
-    handler: fn(Arc<Metad>, Acting, Req) -> Answer<Resp>,
+    handler: fn(Arc<Metad>, CallContext, Req) -> HandlerFuture<Resp>,
 ) -> Api<State>
 where
     Req: Versioned + Clone + Send + Sync + 'static,
@@ -198,104 +200,113 @@ where
     let route = route_of(path);
     api.call_with(route, move |state: State, caller, request: Req| {
         async move {
-            let acting = Acting::of(&caller, route.callers);
+            let context = CallContext::of(&caller, route.callers);
             let metad = Arc::clone(&state.metad);
-            let mut answer = state.by_leader(path, acting, request, handler).await?;
-            if let Some((_, address)) = metad.leader_elsewhere() {
-                *leader(&mut answer) = Some(address);
+            let mut response = state.call_leader(path, context, request, handler).await?;
+            if let Some((_, address)) = metad.remote_leader() {
+                *leader(&mut response) = Some(address);
             }
-            Ok::<_, MetadError>(answer)
+            Ok::<_, MetadError>(response)
         }
         .boxed()
     })
 }
 
-/// The membership: told by the leader, who knows most; by any node, if there is none. Changed by the leader.
+/// Adds the membership routes. The leader handles changes, and also lists the members because it knows the
+/// most about them. If that fails, any node lists them.
 fn members(api: Api<State>) -> Api<State> {
     let route = route_of(routes::MEMBERS);
     let api = api.call_with(route, move |state: State, caller, request: MembersRequest| {
         async move {
-            let acting = Acting::of(&caller, route.callers).map(Acting::patiently);
+            let context = CallContext::of(&caller, route.callers).map(CallContext::with_long_timeout);
             let metad = Arc::clone(&state.metad);
-            let list = request == MembersRequest::List && acting.is_ok();
-            let asked = state.by_leader(route.path, acting, request, |metad, _acting, request| {
+            let list = request == MembersRequest::List && context.is_ok();
+            let from_leader = state.call_leader(route.path, context, request, |metad, _context, request| {
                 async move { metad.members(request).await }.boxed()
             });
-            match asked.await {
+            match from_leader.await {
                 Err(error) if list => {
-                    tracing::debug!(%error, "the membership is told as this node knows it");
+                    tracing::debug!(%error, "cannot get the member list from the leader; returning this node's view");
                     metad.members(MembersRequest::List).await
                 }
-                answer => answer,
+                result => result,
             }
         }
         .boxed()
     });
-    let api = api.call(route_of(DISK), |state: State, _peer, _nothing: Done| {
-        async move { state.metad.check_own_disk().map(|()| Done) }.boxed()
+    let api = api.call(route_of(DISK), |state: State, _peer, _request: EmptyMessage| {
+        async move { state.metad.check_own_disk().map(|()| EmptyMessage) }.boxed()
     });
-    // A metadata node speaks for itself here.
+    // On this route, a metadata node calls on its own behalf.
     api.call(route_of(PUBLISH), |state: State, peer, command: Command| {
         async move {
-            let answer = match peer {
-                Peer::Known(Identity::Metad(node)) => state.metad.published(node, command).await,
-                other => Err(refused(format!("this call is not for {other}"))),
+            let result = match peer {
+                Peer::Authenticated(Identity::Metad(node)) => {
+                    state.metad.record_member_row(node, command).await
+                }
+                other => Err(invalid_call(format!("{other} is not allowed to call this route"))),
             };
-            state.metrics.answered(PUBLISH, &answer);
-            answer
+            state.metrics.record_result(PUBLISH, &result);
+            result
         }
         .boxed()
     })
 }
 
-/// Questions that each node answers itself.
-fn answered_anywhere(api: Api<State>) -> Api<State> {
+/// Adds the queries that every node handles itself.
+fn local_routes(api: Api<State>) -> Api<State> {
     let route = route_of(routes::QUERY);
-    let api = api.call_with(route, move |state: State, caller, question: Query| {
+    let api = api.call_with(route, move |state: State, caller, query: Query| {
         async move {
-            let answer = match Acting::of(&caller, route.callers) {
-                Ok(acting) => {
-                    let answer = tokio::time::timeout(acting.within, state.metad.query(question)).await;
-                    answer.unwrap_or_else(|_| Err(unavailable("no answer in time")))
+            let result = match CallContext::of(&caller, route.callers) {
+                Ok(context) => {
+                    let result = tokio::time::timeout(context.timeout, state.metad.query(query)).await;
+                    result.unwrap_or_else(|_| Err(unavailable("the query timed out")))
                 }
                 Err(refused) => Err(refused),
             };
-            let answer = answer.map_err(not_here);
-            state.metrics.answered(route.path, &answer);
-            answer
+            let result = result.map_err(without_redirect);
+            state.metrics.record_result(route.path, &result);
+            result
         }
         .boxed()
     });
     let many = route_of(routes::QUERY_MANY);
-    let api = api.call_with(many, move |state: State, caller, questions: QueryManyRequest| {
+    let api = api.call_with(many, move |state: State, caller, batch: QueryManyRequest| {
         async move {
-            let answer = match Acting::of(&caller, many.callers) {
-                Ok(_) if questions.queries.len() > QUERIES_TOGETHER => Err(refused("too many questions")),
-                Ok(acting) => {
-                    let asked = state.metad.query_many(questions);
-                    let answer = tokio::time::timeout(acting.within, asked).await;
-                    answer.unwrap_or_else(|_| Err(unavailable("no answer in time")))
+            let result = match CallContext::of(&caller, many.callers) {
+                Ok(_) if batch.queries.len() > QUERIES_PER_BATCH => {
+                    Err(invalid_call("too many queries in one batch"))
+                }
+                Ok(context) => {
+                    let querying = state.metad.query_many(batch);
+                    let result = tokio::time::timeout(context.timeout, querying).await;
+                    result.unwrap_or_else(|_| Err(unavailable("the queries timed out")))
                 }
                 Err(refused) => Err(refused),
             };
-            let answer = answer.map_err(not_here);
-            state.metrics.answered(many.path, &answer);
-            answer
+            let result = result.map_err(without_redirect);
+            state.metrics.record_result(many.path, &result);
+            result
         }
         .boxed()
     });
-    api.call(route_of(routes::STATUS), |state: State, _peer, _nothing: Done| {
-        async move {
-            let answer = state.metad.status();
-            state.metrics.answered(routes::STATUS, &answer);
-            answer
-        }
-        .boxed()
-    })
+    api.call(
+        route_of(routes::STATUS),
+        |state: State, _peer, _request: EmptyMessage| {
+            async move {
+                let result = state.metad.status();
+                state.metrics.record_result(routes::STATUS, &result);
+                result
+            }
+            .boxed()
+        },
+    )
 }
 
-/// A question that this node cannot answer now need not go to the leader.
-pub(super) fn not_here(error: MetadError) -> MetadError {
+/// Converts `NotLeader` to `Unavailable`, because a query that this node cannot serve right now does not need
+/// to be redirected to the leader.
+pub(super) fn without_redirect(error: MetadError) -> MetadError {
     match error {
         MetadError::NotLeader { .. } => MetadError::Unavailable("no leader is known".to_owned()),
         error => error,
@@ -303,43 +314,45 @@ pub(super) fn not_here(error: MetadError) -> MetadError {
 }
 
 impl Metad {
-    /// Refuses a gateway that acts for a session of another one, or for one that is not there.
-    async fn owned(&self, session: SessionId, acting: Acting) -> Result<(), MetadError> {
-        let instance = acting.gateway()?;
-        // What was opened by an earlier leader must be known.
+    /// Rejects a call for a session that belongs to another gateway or does not exist.
+    async fn check_session_owner(&self, session: SessionId, context: CallContext) -> Result<(), MetadError> {
+        let instance = context.gateway()?;
+        // Wait for the takeover, so that sessions opened under an earlier leader are visible.
         self.leading().await?;
-        self.owned_by(session, instance)
+        self.check_session_instance(session, instance)
     }
 
-    fn owned_by(&self, session: SessionId, instance: u64) -> Result<(), MetadError> {
+    fn check_session_instance(&self, session: SessionId, instance: u64) -> Result<(), MetadError> {
         let row = query::session(&**self.stale(), session).map_err(unavailable)?;
         match row {
             Some(row) if row.instance == instance => Ok(()),
-            Some(_) => Err(refused(format!("{session} is another gateway's"))),
+            Some(_) => Err(invalid_call(format!("{session} belongs to another gateway"))),
             None => Err(MetadError::Refused(Rejection::SessionGone)),
         }
     }
 
-    /// Decides commands that came together; each must be of a session that `acting` may act for.
+    /// Submits a batch of commands. Each must belong to a session of the calling gateway.
     async fn submit_many_of(
         &self,
         request: SubmitManyRequest,
-        acting: Acting,
+        context: CallContext,
     ) -> Result<SubmitManyReply, MetadError> {
-        if request.commands.len() > COMMANDS_TOGETHER {
-            return Err(refused("too many commands"));
+        if request.commands.len() > COMMANDS_PER_BATCH {
+            return Err(invalid_call("too many commands in one batch"));
         }
-        let instance = acting.gateway()?;
-        // What was opened by an earlier leader must be known.
+        let instance = context.gateway()?;
+        // Wait for the takeover, so that sessions opened under an earlier leader are visible.
         self.leading().await?;
-        let mut known = BTreeMap::new();
-        let may = |session: SessionId| {
-            let known = known.entry(session);
-            known.or_insert_with(|| self.owned_by(session, instance)).clone()
+        let mut checked = BTreeMap::new();
+        let check_owner = |session: SessionId| {
+            let checked = checked.entry(session);
+            checked
+                .or_insert_with(|| self.check_session_instance(session, instance))
+                .clone()
         };
-        let answers = self.submit_many(request, may).await?;
+        let responses = self.submit_many(request, check_owner).await?;
         Ok(SubmitManyReply {
-            answers,
+            answers: responses,
             leader: None,
         })
     }

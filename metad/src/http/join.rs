@@ -1,8 +1,8 @@
-//! The call of a vendor that holds the join key. The node that it comes to checks the vendor's proof and adds its own; the
-//! leader invites the vendor.
+//! The route for a vendor that has the join key. The node that receives the call verifies the vendor's proof
+//! and adds its own proof to the response. The leader creates the invitation.
 
 use super::State;
-use super::caller::Acting;
+use super::caller::CallContext;
 use super::route_of;
 use futures::future::FutureExt;
 use ullage_model::codec;
@@ -13,25 +13,24 @@ use ullage_protocol::routes;
 use ullage_transport::api::{Api, Caller};
 use ullage_transport::join_key::{Binding, JoinKey};
 
-/// Adds the call.
 pub(super) fn add(api: Api<State>) -> Api<State> {
     let route = route_of(routes::JOIN);
     api.call_with(route, move |state: State, caller, request: JoinRequest| {
         async move {
-            let (acting, shown) = match Acting::of(&caller, route.callers) {
-                Ok(acting) if !acting.forwarded => match proven(&state, &caller, &request).await {
-                    Ok(shown) => (Ok(acting), Some(shown)),
+            let (context, verified) = match CallContext::of(&caller, route.callers) {
+                Ok(context) if !context.forwarded => match verify_join_key(&state, &caller, &request).await {
+                    Ok(verified) => (Ok(context), Some(verified)),
                     Err(refused) => (Err(refused), None),
                 },
-                // Another metadata node has seen the proof, and adds its own.
-                acting => (acting, None),
+                // The forwarding node has verified the vendor's proof, and adds its own.
+                context => (context, None),
             };
-            let invited = state.by_leader(route.path, acting, request, |metad, _acting, _request| {
+            let invited = state.call_leader(route.path, context, request, |metad, _context, _request| {
                 async move { metad.invite_by_key().await }.boxed()
             });
             let mut reply = invited.await?;
-            if let Some((key, binding)) = shown {
-                reply.proof = key.proof_of_metad(&binding, &codec::encode(&reply.token));
+            if let Some((key, binding)) = verified {
+                reply.proof = key.metad_proof(&binding, &codec::encode(&reply.token));
             }
             Ok::<_, MetadError>(reply)
         }
@@ -39,8 +38,8 @@ pub(super) fn add(api: Api<State>) -> Api<State> {
     })
 }
 
-/// The join key, if the caller has shown that it has it.
-async fn proven(
+/// Verifies that the caller has the join key. Returns the key and the TLS channel binding.
+async fn verify_join_key(
     state: &State,
     caller: &Caller,
     request: &JoinRequest,
@@ -49,9 +48,9 @@ async fn proven(
         return Err(MetadError::Overloaded);
     }
     let key = state.metad.join_key().await?;
-    // Who has a certificate needs no key.
+    // A caller that already has a certificate needs no join key.
     let binding = caller.binding.ok_or(MetadError::Refused(Rejection::NotInvited))?;
-    if !key.is_of_vendor(&binding, &request.proof) {
+    if !key.verify_vendor_proof(&binding, &request.proof) {
         return Err(MetadError::Refused(Rejection::NotInvited));
     }
     Ok((key, binding))

@@ -1,4 +1,4 @@
-//! What is counted of calls.
+//! Metrics for incoming calls.
 
 use super::ROUTES;
 use crate::error::Error;
@@ -9,16 +9,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use ullage_protocol::metad::MetadError;
 
-/// Upper bounds of the buckets of calls' durations, in seconds.
+/// The upper bounds of the call duration buckets, in seconds.
 const SECONDS: [f64; 11] = [
     0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.5, 1.0, 5.0, 20.0,
 ];
 
-/// Counters of the calls of one node.
 #[derive(Clone, Debug)]
 pub struct CallMetrics {
     calls: IntCounterVec,
-    /// By route, so that no call waits for the lock of the whole.
+    /// One histogram per route, resolved in advance so that no call contends for the lock of the whole
+    /// vector.
     seconds: BTreeMap<&'static str, Histogram>,
     pub(super) in_flight: IntGauge,
     pub(super) in_flight_bytes: IntGauge,
@@ -27,16 +27,16 @@ pub struct CallMetrics {
 }
 
 impl CallMetrics {
-    /// Counters in `registry`.
+    /// Creates the metrics and registers them in `registry`.
     ///
     /// # Errors
-    /// When they are there already.
+    /// Fails if they are already registered.
     pub fn new(registry: &Registry) -> Result<Self, Error> {
-        let made = || -> prometheus::Result<Self> {
+        let create = || -> prometheus::Result<Self> {
             let seconds = HistogramVec::new(
                 HistogramOpts::new(
                     "ullage_metad_call_duration_seconds",
-                    "Time from a call's head until its answer, by route; the body's way here and waiting for the leader count.",
+                    "Time from a call's request headers to its response, by route. Includes receiving the body and waiting for the leader.",
                 )
                 .buckets(SECONDS.to_vec()),
                 &["route"],
@@ -49,22 +49,22 @@ impl CallMetrics {
                 calls: IntCounterVec::new(
                     Opts::new(
                         "ullage_metad_calls_total",
-                        "Calls answered by this node, by route and answer.",
+                        "Calls handled by this node, by route and result (the answer label).",
                     ),
                     &["route", "answer"],
                 )?,
-                in_flight: IntGauge::new("ullage_metad_calls_in_flight", "Calls being answered.")?,
+                in_flight: IntGauge::new("ullage_metad_calls_in_flight", "Calls in flight.")?,
                 in_flight_bytes: IntGauge::new(
                     "ullage_metad_call_bytes_in_flight",
-                    "Bytes of the requests of calls being answered.",
+                    "Total request bytes of the calls in flight.",
                 )?,
                 not_admitted: IntCounter::new(
                     "ullage_metad_calls_not_admitted_total",
-                    "Calls turned away because too much was in flight, or too many vendors enrolled at once.",
+                    "Calls rejected because too many calls or bytes were in flight, or because too many vendors enrolled at once.",
                 )?,
                 forwarded: IntCounter::new(
                     "ullage_metad_calls_forwarded_total",
-                    "Calls passed on to the leader by this node.",
+                    "Calls forwarded to the leader by this node.",
                 )?,
             };
             registry.register(Box::new(seconds))?;
@@ -75,22 +75,22 @@ impl CallMetrics {
             registry.register(Box::new(metrics.forwarded.clone()))?;
             Ok(metrics)
         };
-        made().map_err(|error| Error::Setting {
+        create().map_err(|error| Error::Setting {
             key: "metrics",
             reason: error.to_string(),
         })
     }
 
-    /// Notes how long a call took; a path that is no route of this service has none to be noted at.
-    pub(super) fn took(&self, path: &str, took: Duration) {
+    /// Records the duration of a call. Paths that are not routes of this service are ignored.
+    pub(super) fn record_duration(&self, path: &str, record_duration: Duration) {
         if let Some(seconds) = self.seconds.get(path) {
-            seconds.observe(took.as_secs_f64());
+            seconds.observe(record_duration.as_secs_f64());
         }
     }
 
-    /// Counts an answer.
-    pub(super) fn answered<T>(&self, path: &str, answer: &Result<T, MetadError>) {
-        let label = match answer {
+    /// Counts a call by its result.
+    pub(super) fn record_result<T>(&self, path: &str, result: &Result<T, MetadError>) {
+        let label = match result {
             Ok(_) => "done",
             Err(MetadError::Refused(_)) => "refused",
             Err(MetadError::NoRoom(_)) => "no_room",

@@ -1,5 +1,5 @@
-//! The service on the network: the table of its routes, who may call each, and what a node that does not lead
-//! does with a call. What a call does is [`crate::service`]'s; only this module names axum.
+//! The network interface of the service: the route table, the callers that each route allows, and forwarding
+//! to the leader. The calls are implemented in [`crate::service`]. Only this module uses axum.
 
 mod admission;
 mod agent_api;
@@ -26,20 +26,20 @@ use ullage_protocol::routes;
 use ullage_transport::api::{Api, Route};
 use ullage_transport::identity::Callers;
 
-/// Bytes of a message that holds a command.
+/// The size limit of a request that contains a command.
 const COMMAND_CALL_BYTES: usize = COMMAND_BYTES_MAX + 64 * 1024;
-/// Bytes of a message that holds a few numbers and names.
+/// The size limit of a request that contains only a few numbers and names.
 const SMALL_CALL_BYTES: usize = 64 * 1024;
-/// Bytes of what a vendor says of itself.
+/// The size limit of a request in which a vendor describes itself.
 const VENDOR_CALL_BYTES: usize = 256 * 1024;
-/// Bytes of a vendor's report: `limits::COPIES_PER_REPORT` copies of each kind.
+/// The size limit of a vendor's heartbeat, which has up to `limits::COPIES_PER_REPORT` copies of each kind.
 const REPORT_BYTES: usize = 12 * 1024 * 1024;
 
-// Metadata nodes are callers of each, for those for whom they pass a call on.
+// Metadata nodes are included because they forward calls on behalf of gateways and vendors.
 const GATEWAYS: Callers = Callers::GATEWAY.and(Callers::METAD);
 const VENDORS: Callers = Callers::VENDOR.and(Callers::METAD);
 
-/// What gateways, vendors and enrolling vendors call. Raft's routes are [`raft::PEER_ROUTES`].
+/// The routes for gateways, vendors and enrolling vendors. Raft's routes are in [`raft::PEER_ROUTES`].
 pub const ROUTES: &[Route] = &[
     route(routes::SESSION_OPEN, GATEWAYS, SMALL_CALL_BYTES),
     route(routes::SESSION_RENEW, GATEWAYS, SMALL_CALL_BYTES),
@@ -57,7 +57,7 @@ pub const ROUTES: &[Route] = &[
     route(routes::STATUS, Callers::GATEWAY, SMALL_CALL_BYTES),
     route(routes::MEMBERS, GATEWAYS, SMALL_CALL_BYTES),
     route(routes::INVITE, GATEWAYS, SMALL_CALL_BYTES),
-    route(routes::UPKEEP, GATEWAYS, SMALL_CALL_BYTES),
+    route(routes::REPAIR_STATUS, GATEWAYS, SMALL_CALL_BYTES),
     route(routes::SCRUB, GATEWAYS, SMALL_CALL_BYTES),
     route(routes::REACHABILITY, GATEWAYS, COMMAND_CALL_BYTES),
     route(routes::BACKUP, Callers::GATEWAY, SMALL_CALL_BYTES),
@@ -65,7 +65,7 @@ pub const ROUTES: &[Route] = &[
     route(routes::JOIN, Callers::ANYONE, SMALL_CALL_BYTES),
     route(routes::REGISTER, VENDORS, VENDOR_CALL_BYTES),
     route(routes::HEARTBEAT, VENDORS, REPORT_BYTES),
-    route(routes::JUDGE, Callers::VENDOR, SMALL_CALL_BYTES),
+    route(routes::EVALUATE_COPIES, Callers::VENDOR, SMALL_CALL_BYTES),
     route(routes::COMPARE, Callers::VENDOR, SMALL_CALL_BYTES),
     route(routes::OFFER, VENDORS, VENDOR_CALL_BYTES),
     route(routes::OWN_STATUS, VENDORS, SMALL_CALL_BYTES),
@@ -88,11 +88,11 @@ const fn route(path: &'static str, callers: Callers, body_bytes: usize) -> Route
 
 fn route_of(path: &'static str) -> Route {
     let found = ROUTES.iter().find(|route| route.path == path).copied();
-    // Nobody may call what the table does not name.
-    found.unwrap_or(route(path, Callers::NOBODY, 0))
+    // A path that is missing from the table rejects all callers.
+    found.unwrap_or(route(path, Callers::NONE, 0))
 }
 
-/// What handlers share.
+/// The state that all handlers share.
 #[derive(Clone)]
 struct State {
     metad: Arc<Metad>,
@@ -100,13 +100,12 @@ struct State {
     metrics: CallMetrics,
 }
 
-/// The routes of a node, all of them.
+/// Returns all routes that a node serves, including Raft's.
 #[must_use]
 pub fn routes_served() -> Vec<Route> {
     ROUTES.iter().chain(raft::PEER_ROUTES).copied().collect()
 }
 
-/// The router of `metad`.
 pub fn router(metad: &Arc<Metad>, metrics: CallMetrics) -> Router {
     let state = State {
         metad: Arc::clone(metad),
@@ -119,7 +118,7 @@ pub fn router(metad: &Arc<Metad>, metrics: CallMetrics) -> Router {
     let services = owner_api::add(services)
         .into_router()
         .layer(from_fn_with_state(Arc::clone(&state.admission), admission::admit));
-    // What Raft says must not wait behind what others ask.
+    // Raft's routes bypass admission control, so that they never wait behind other calls.
     let peers = peer_api(Api::new(Arc::clone(metad)), |metad: &Arc<Metad>| {
         Arc::clone(&metad.group)
     });
@@ -132,7 +131,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_path_is_in_the_table_once() {
+    fn route_table_lists_each_path_once() {
         let paths: BTreeSet<&str> = routes_served().iter().map(|route| route.path).collect();
         assert_eq!(paths.len(), routes_served().len());
         for route in ROUTES {

@@ -15,14 +15,15 @@ use ullage_protocol::metad::MetadError;
 const CHECK_TTL: Duration = Duration::from_secs(30);
 /// The shortest time between two checks of one vendor.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(2);
-/// A gateway that has not polled for this long is not waited for. It polls every 2 s, or after 5 s of checking.
+/// The leader does not wait for a gateway that has not polled for this long. A gateway polls every 2 s, or
+/// after 5 s of checking.
 const GATEWAY_TTL: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 struct Check {
     request: AddressCheck,
     started: Duration,
-    /// By the gateway's instance number.
+    /// Keyed by the gateway's instance number.
     results: BTreeMap<u64, Vec<bool>>,
 }
 
@@ -60,10 +61,10 @@ impl AddressChecks {
         inner
     }
 
-    /// Returns the result of `request`, which is started if it is new.
+    /// Returns the result of `request`, and starts the check if it is new.
     ///
     /// # Errors
-    /// `Overloaded` when the vendor has started another check a moment ago.
+    /// `Overloaded` if the vendor started another check too recently.
     pub(crate) fn poll(
         &self,
         vendor: VendorId,
@@ -153,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_needs_every_gateway_that_still_polls() {
+    fn result_needs_every_gateway_that_still_polls() {
         let checks = AddressChecks::default();
         assert_eq!((result(&checks, 7, 0), result(&checks, 7, 0)), (None, None));
         for gateway in 1..=3 {
@@ -173,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_check_must_wait_and_ignores_earlier_results() {
+    fn new_check_must_wait_and_ignores_earlier_results() {
         let checks = AddressChecks::default();
         result(&checks, 7, 0);
         assert_eq!(

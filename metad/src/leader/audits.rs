@@ -1,46 +1,49 @@
-//! Audits that go on: what each vendor was asked to show, and whether what it showed is what was stored. The copies are
-//! chosen, and the outcomes committed, by the duty of the same name.
+//! Tracks open audits and verifies the vendors' proofs.
+//!
+//! Each vendor has at most one open audit. Its order is repeated in every heartbeat response until the vendor
+//! responds or the audit ends. A proof passes if it reproduces the chunk's digest in the FAT. Responses with
+//! another nonce are ignored, so a repeated response does not count twice. A vendor that stops supporting
+//! audits while one is open gets an inconclusive outcome.
+//!
+//! The `audits` background task chooses the copies, and commits the outcomes that are queued here. None of
+//! this state is replicated, so open audits are forgotten when the leader changes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use ullage_model::fat::rows::AuditOutcome;
 use ullage_model::ids::{CopyId, Digest, VendorId};
-use ullage_protocol::audit::{AuditAnswer, AuditOrder, NotShown};
+use ullage_protocol::audit::{AuditOrder, AuditReadError, AuditResponse};
 
-/// An audit that a vendor has yet to answer.
+/// An audit to which the vendor has not responded yet.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OpenAudit {
-    /// What it was told.
     pub(crate) order: AuditOrder,
-    /// BLAKE3 of the chunk's stored bytes, as the FAT has it.
+    /// The BLAKE3 digest of the chunk's stored bytes, as recorded in the FAT.
     pub(crate) digest: Digest,
-    /// When it was begun, by the leader's clock.
+    /// When the audit started, by the leader's clock.
     pub(crate) since: Duration,
 }
 
-/// What became of an audit.
+/// An audit that has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Audited {
-    /// Who was audited.
+pub(crate) struct FinishedAudit {
     pub(crate) vendor: VendorId,
-    /// The copy.
     pub(crate) copy: CopyId,
-    /// The outcome.
     pub(crate) outcome: AuditOutcome,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// One at a time for each vendor; `None` for those that take part and have none now.
+    /// The open audit of each vendor, or `None` for a vendor that supports audits and has no open one.
     vendors: BTreeMap<VendorId, Option<OpenAudit>>,
-    /// Those that say that they know no audits.
-    without: BTreeSet<VendorId>,
-    /// To be committed, oldest first: at most one for each vendor and answer.
-    done: VecDeque<Audited>,
+    /// The vendors that report that they do not support audits.
+    unsupported: BTreeSet<VendorId>,
+    /// The outcomes to commit, oldest first. There is at most one per vendor and response.
+    finished: VecDeque<FinishedAudit>,
 }
 
-/// Audits of one leadership.
+/// The audits of one leadership.
 #[derive(Debug, Default)]
 pub(crate) struct Audits(Mutex<Inner>);
 
@@ -49,85 +52,89 @@ impl Audits {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Begins one, in place of any that `vendor` has not answered.
+    /// Starts an audit, replacing any open audit of `vendor`.
     pub(crate) fn begin(&self, vendor: VendorId, audit: OpenAudit) {
         self.lock().vendors.insert(vendor, Some(audit));
     }
 
-    /// Whether `vendor` answers audits, if it has told this leader.
-    pub(crate) fn takes_part(&self, vendor: VendorId) -> Option<bool> {
+    /// Returns whether `vendor` supports audits, or `None` if it has not reported to this leader.
+    pub(crate) fn supports_audits(&self, vendor: VendorId) -> Option<bool> {
         let inner = self.lock();
-        let refuses = inner.without.contains(&vendor);
-        (refuses || inner.vendors.contains_key(&vendor)).then_some(!refuses)
+        let is_unsupported = inner.unsupported.contains(&vendor);
+        (is_unsupported || inner.vendors.contains_key(&vendor)).then_some(!is_unsupported)
     }
 
-    /// What `vendor` has yet to show.
+    /// Returns the open audit of `vendor`.
     pub(crate) fn open(&self, vendor: VendorId) -> Option<OpenAudit> {
         self.lock().vendors.get(&vendor).copied().flatten()
     }
 
-    /// What `vendor` is told with each answer to its reports.
+    /// Returns the orders to include in each heartbeat response to `vendor`.
     pub(crate) fn orders(&self, vendor: VendorId) -> Vec<AuditOrder> {
         self.open(vendor).map(|open| open.order).into_iter().collect()
     }
 
-    /// Takes a vendor's answers; `None` if it knows no audits. True if one has ended.
-    pub(crate) fn answered(&self, vendor: VendorId, answers: Option<Vec<AuditAnswer>>) -> bool {
-        let Some(answers) = answers else {
-            // Who stops taking part when it is asked has not shown what it was asked for.
+    /// Processes a vendor's audit responses, which are `None` if it does not support audits. Returns true if
+    /// an audit ended.
+    pub(crate) fn record_responses(&self, vendor: VendorId, responses: Option<Vec<AuditResponse>>) -> bool {
+        let Some(responses) = responses else {
+            // A vendor that drops support while an audit is open has not provided the proof.
             let open = self.open(vendor);
             if let Some(open) = open {
                 self.end(vendor, &open, AuditOutcome::CannotTell);
             }
-            self.lock().without.insert(vendor);
+            self.lock().unsupported.insert(vendor);
             return open.is_some();
         };
-        let mut any = false;
+        let mut any_ended = false;
         let mut inner = self.lock();
-        inner.without.remove(&vendor);
+        inner.unsupported.remove(&vendor);
         inner.vendors.entry(vendor).or_insert(None);
         drop(inner);
-        for answer in answers {
-            let open = self.open(vendor).filter(|open| open.order.nonce == answer.nonce);
+        for response in responses {
+            let open = self
+                .open(vendor)
+                .filter(|open| open.order.nonce == response.nonce);
             let Some(open) = open else { continue };
-            let outcome = judge(&open, &answer);
+            let outcome = evaluate(&open, &response);
             if outcome == AuditOutcome::Wrong {
-                let why = answer.result.err().map_or_else(
-                    || "its bytes are not those that were stored".to_owned(),
-                    |why| why.to_string(),
+                let reason = response.result.err().map_or_else(
+                    || "the proof does not match the chunk's digest".to_owned(),
+                    |reason| reason.to_string(),
                 );
-                tracing::warn!(%vendor, copy = %open.order.copy, why, "a vendor did not prove that it has a copy");
+                tracing::warn!(%vendor, copy = %open.order.copy, reason, "vendor failed a storage audit");
             }
             self.end(vendor, &open, outcome);
-            any = true;
+            any_ended = true;
         }
-        any
+        any_ended
     }
 
-    /// Ends an audit of `vendor`.
+    /// Ends an audit of `vendor` and queues its outcome.
     pub(crate) fn end(&self, vendor: VendorId, open: &OpenAudit, outcome: AuditOutcome) {
         let mut inner = self.lock();
         inner.vendors.insert(vendor, None);
-        inner.done.push_back(Audited {
+        inner.finished.push_back(FinishedAudit {
             vendor,
             copy: open.order.copy,
             outcome,
         });
     }
 
-    /// The oldest outcome that was not taken yet. Nobody gets it again: it may be committed although the proposal seemed to fail, and a
-    /// vendor must not fail twice for one audit. One that is lost does no harm.
-    pub(crate) fn take_done(&self) -> Option<Audited> {
-        self.lock().done.pop_front()
+    /// Removes and returns the oldest outcome. An outcome is never retried, because a proposal that seemed to
+    /// fail may still be committed, and a vendor must not fail twice for one audit. Losing an outcome is
+    /// harmless.
+    pub(crate) fn take_finished(&self) -> Option<FinishedAudit> {
+        self.lock().finished.pop_front()
     }
 }
 
-fn judge(open: &OpenAudit, answer: &AuditAnswer) -> AuditOutcome {
+fn evaluate(open: &OpenAudit, response: &AuditResponse) -> AuditOutcome {
     let AuditOrder { stored_bytes, at, .. } = open.order;
-    match &answer.result {
-        Ok(shown) if shown.digest(stored_bytes, at) == Some(open.digest) => AuditOutcome::Passed,
-        Ok(_) | Err(NotShown::NotHere | NotShown::Damaged) => AuditOutcome::Wrong,
-        Err(NotShown::NotNow) => AuditOutcome::CannotTell,
+    match &response.result {
+        Ok(proof) if proof.digest(stored_bytes, at) == Some(open.digest) => AuditOutcome::Passed,
+        Ok(_) | Err(AuditReadError::NotHere | AuditReadError::Damaged) => AuditOutcome::Wrong,
+        Err(AuditReadError::NotNow) => AuditOutcome::CannotTell,
     }
 }
 
@@ -149,31 +156,37 @@ mod tests {
     }
 
     #[test]
-    fn an_outcome_is_proposed_once_whatever_becomes_of_the_proposal() {
+    fn outcome_is_proposed_at_most_once() {
         let (audits, vendor) = (Audits::default(), VendorId(1));
         audits.begin(vendor, open(7));
-        let answer = AuditAnswer {
+        let response = AuditResponse {
             nonce: 7,
-            result: Err(NotShown::NotHere),
+            result: Err(AuditReadError::NotHere),
         };
-        assert!(audits.answered(vendor, Some(vec![answer.clone()])));
-        assert!(!audits.answered(vendor, Some(vec![answer])), "it says so again");
-        let outcome = audits.take_done().map(|done| done.outcome);
-        assert_eq!((outcome, audits.take_done()), (Some(AuditOutcome::Wrong), None));
+        assert!(audits.record_responses(vendor, Some(vec![response.clone()])));
+        assert!(
+            !audits.record_responses(vendor, Some(vec![response])),
+            "a repeated response is ignored"
+        );
+        let outcome = audits.take_finished().map(|audit| audit.outcome);
+        assert_eq!(
+            (outcome, audits.take_finished()),
+            (Some(AuditOutcome::Wrong), None)
+        );
     }
 
     #[test]
-    fn who_stops_taking_part_when_it_is_asked_has_an_excuse_and_no_more() {
+    fn dropping_audit_support_during_an_audit_is_inconclusive() {
         let (audits, vendor) = (Audits::default(), VendorId(1));
-        assert_eq!(audits.takes_part(vendor), None);
-        assert!(!audits.answered(vendor, Some(Vec::new())));
-        assert_eq!(audits.takes_part(vendor), Some(true));
+        assert_eq!(audits.supports_audits(vendor), None);
+        assert!(!audits.record_responses(vendor, Some(Vec::new())));
+        assert_eq!(audits.supports_audits(vendor), Some(true));
         audits.begin(vendor, open(7));
-        assert!(audits.answered(vendor, None) && !audits.answered(vendor, None));
-        assert_eq!(audits.takes_part(vendor), Some(false));
-        let outcome = audits.take_done().map(|done| done.outcome);
+        assert!(audits.record_responses(vendor, None) && !audits.record_responses(vendor, None));
+        assert_eq!(audits.supports_audits(vendor), Some(false));
+        let outcome = audits.take_finished().map(|audit| audit.outcome);
         assert_eq!(outcome, Some(AuditOutcome::CannotTell));
-        audits.answered(vendor, Some(Vec::new()));
-        assert_eq!(audits.takes_part(vendor), Some(true));
+        audits.record_responses(vendor, Some(Vec::new()));
+        assert_eq!(audits.supports_audits(vendor), Some(true));
     }
 }

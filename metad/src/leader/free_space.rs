@@ -1,25 +1,27 @@
-//! Keeps the capacities in the FAT close to what the vendors' file systems really have.
+//! Keeps the capacities in the FAT close to the real capacity of the vendors' file systems.
 //!
-//! A vendor reports each device's capacity as what it stores plus what it can still store, so the capacity falls when the
-//! owner's files grow. The leader lowers it further where several vendors share a file system, and commits it when it has
-//! changed noticeably. Every reader of the FAT then works with real figures: status, the metrics of followers, placement,
-//! repair, reservations and their limits, and what-if.
+//! A vendor reports each device's capacity as its stored bytes plus the bytes that it can still store, so the
+//! capacity falls when the owner's files grow. The leader lowers it further where several vendors share a
+//! file system, and commits it when it has changed noticeably. Every reader of the FAT then works with real
+//! figures: status, the metrics of followers, placement, repair, reservations and their limits, and what-if.
 //!
-//! The free space of a shared file system is the largest that any of its vendors reports, so a low report shrinks only the
-//! vendor that sent it. Each vendor first gets what it has promised to leases and reservations; the rest is divided fairly.
+//! The free space of a shared file system is the largest that any of its vendors reports, so a low report
+//! shrinks only the vendor that sent it. Each vendor first gets the space that it has promised to leases and
+//! reservations, and the rest is divided fairly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use ullage_model::fair_share;
 use ullage_model::fat::rows::DeviceReport;
-use ullage_model::fat::rows::RoomRow;
+use ullage_model::fat::rows::SpaceRow;
 use ullage_model::ids::{DeviceId, VendorId};
 use ullage_protocol::disks::{DeviceDisk, DeviceSpace, DiskReport, FileSystemId, SpaceReport};
 
-/// A capacity is committed again when it has changed by more than one part in this many of the device's free space …
+/// A capacity is committed again when it has changed by more than the device's free space divided by this
+/// number.
 const FREE_STEP: u64 = 64;
-/// … and by more than this many bytes.
+/// The change must also exceed this many bytes.
 const STEP_BYTES_MIN: u64 = 1024 * 1024;
 
 /// A vendor's use of one file system, in bytes.
@@ -35,7 +37,7 @@ struct Claim {
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct VendorSpaceState {
     devices: Vec<DeviceSpace>,
     file_systems: Vec<FileSystemId>,
     /// When a small change of its capacity was last committed.
@@ -45,16 +47,16 @@ struct Known {
 #[derive(Debug, Default)]
 struct Inner {
     claims: BTreeMap<FileSystemId, BTreeMap<VendorId, Claim>>,
-    vendors: BTreeMap<VendorId, Known>,
+    vendors: BTreeMap<VendorId, VendorSpaceState>,
 }
 
 /// One heartbeat's figures, with the vendor's rows in the FAT.
-pub(crate) struct Reported<'a> {
+pub(crate) struct SpaceHeartbeat<'a> {
     pub(crate) vendor: VendorId,
     pub(crate) devices: &'a [DeviceReport],
     pub(crate) disks: &'a DiskReport,
-    pub(crate) rooms: &'a [(String, RoomRow)],
-    /// The FAT has it as dead, so it leaves shared file systems to the other vendors.
+    pub(crate) space_rows: &'a [(String, SpaceRow)],
+    /// The vendor is dead according to the FAT, so it gets no share of a shared file system.
     pub(crate) is_dead: bool,
 }
 
@@ -69,12 +71,17 @@ impl FreeSpace {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records a heartbeat and returns its devices with the space that they really have. A vendor that has been silent for
-    /// `dead` loses its share of a file system.
-    pub(crate) fn record(&self, reported: &Reported<'_>, now: Duration, dead: Duration) -> Vec<DeviceReport> {
+    /// Records a heartbeat and returns its devices with their effective capacity and free space. A vendor
+    /// that has sent no heartbeat for `dead` loses its share of a file system.
+    pub(crate) fn record(
+        &self,
+        reported: &SpaceHeartbeat<'_>,
+        now: Duration,
+        dead: Duration,
+    ) -> Vec<DeviceReport> {
         let mut devices = reported.devices.to_vec();
         if reported.disks.devices.is_empty() {
-            subtract_foreign_files(&mut devices, reported.rooms);
+            subtract_foreign_files(&mut devices, reported.space_rows);
         }
         let disks: BTreeMap<DeviceId, &DeviceDisk> = reported
             .disks
@@ -92,8 +99,8 @@ impl FreeSpace {
         }
         let mut inner = self.lock();
         let Inner { claims, vendors } = &mut *inner;
-        let known = vendors.entry(reported.vendor).or_default();
-        for id in std::mem::replace(&mut known.file_systems, groups.keys().copied().collect()) {
+        let state = vendors.entry(reported.vendor).or_default();
+        for id in std::mem::replace(&mut state.file_systems, groups.keys().copied().collect()) {
             if let Some(sharers) = claims.get_mut(&id) {
                 sharers.remove(&reported.vendor);
                 if sharers.is_empty() {
@@ -102,7 +109,7 @@ impl FreeSpace {
             }
         }
         for (id, group) in groups {
-            let own = claim(&group, reported.rooms, now);
+            let own = claim(&group, reported.space_rows, now);
             let sharers = claims.entry(id).or_default();
             sharers.retain(|_, claim| now.saturating_sub(claim.at) < dead);
             sharers.insert(reported.vendor, own);
@@ -113,19 +120,20 @@ impl FreeSpace {
                 device.capacity = device.capacity.saturating_sub(excess);
             }
         }
-        let shown = |device: &DeviceReport| DeviceSpace {
+        let to_device_space = |device: &DeviceReport| DeviceSpace {
             device: device.device,
             capacity: device.capacity,
             free: device.free,
             file_system_free: disks.get(&device.device).map(|disk| disk.file_system_free),
             keep_free: disks.get(&device.device).map(|disk| disk.keep_free),
         };
-        known.devices = devices.iter().map(shown).collect();
+        state.devices = devices.iter().map(to_device_space).collect();
         devices
     }
 
-    /// Whether the capacities of `vendor` should be committed because they have drifted from `committed`. The less is free,
-    /// the smaller the drift that counts. Returns true at most once in `interval`, which bounds the load on the Raft log.
+    /// Returns whether the capacities of `vendor` should be committed because they have drifted from
+    /// `committed`. The threshold shrinks with the free space. Returns true at most once per `interval`,
+    /// which limits the load on the Raft log.
     pub(crate) fn commit_is_due(
         &self,
         vendor: VendorId,
@@ -133,7 +141,7 @@ impl FreeSpace {
         (now, interval): (Duration, Duration),
     ) -> bool {
         let mut inner = self.lock();
-        let Some(known) = inner.vendors.get_mut(&vendor) else {
+        let Some(state) = inner.vendors.get_mut(&vendor) else {
             return false;
         };
         let has_drifted = |new: &DeviceSpace| {
@@ -144,17 +152,18 @@ impl FreeSpace {
                 drift > step || drift > 0 && new.free == 0
             })
         };
-        let is_due = known
+        let is_due = state
             .committed
             .is_none_or(|at| now.saturating_sub(at) >= interval)
-            && known.devices.iter().any(has_drifted);
+            && state.devices.iter().any(has_drifted);
         if is_due {
-            known.committed = Some(now);
+            state.committed = Some(now);
         }
         is_due
     }
 
-    /// The vendors that could store a copy on one of the file systems that limit the devices in `disks`.
+    /// Returns the vendors that could store a copy on one of the file systems that limit the devices in
+    /// `disks`.
     pub(crate) fn sharing_full_file_systems(&self, disks: &DiskReport) -> BTreeSet<VendorId> {
         let inner = self.lock();
         let full = disks.devices.iter().filter(|disk| disk.constrained);
@@ -167,13 +176,13 @@ impl FreeSpace {
             .collect()
     }
 
-    /// The figures of the last heartbeats.
+    /// Returns the figures from the last heartbeats.
     pub(crate) fn report(&self) -> SpaceReport {
         let inner = self.lock();
         let vendors = inner.vendors.iter();
         SpaceReport {
             vendors: vendors
-                .map(|(vendor, known)| (*vendor, known.devices.clone()))
+                .map(|(vendor, state)| (*vendor, state.devices.clone()))
                 .collect(),
         }
     }
@@ -183,46 +192,47 @@ fn sum(values: impl Iterator<Item = u64>) -> u64 {
     values.fold(0, u64::saturating_add)
 }
 
-/// The claim of one vendor's devices on one file system, each with its [`DeviceDisk::available`].
-fn claim(group: &[(&mut DeviceReport, u64)], rooms: &[(String, RoomRow)], at: Duration) -> Claim {
+/// Computes the claim of one vendor's devices on one file system. Each device is paired with its
+/// [`DeviceDisk::available`].
+fn claim(group: &[(&mut DeviceReport, u64)], space_rows: &[(String, SpaceRow)], at: Duration) -> Claim {
     let free = sum(group.iter().map(|(device, _)| device.free));
-    let here = rooms
+    let here = space_rows
         .iter()
         .filter(|(class, _)| group.iter().any(|(device, _)| device.class == *class));
     Claim {
         available: group.iter().map(|(_, available)| *available).fold(free, u64::max),
         free,
-        promised: sum(here.flat_map(|(_, room)| [room.leased, room.reserved])).min(free),
+        promised: sum(here.flat_map(|(_, row)| [row.leased, row.reserved])).min(free),
         at,
     }
 }
 
-/// The part of a file system's free space that goes to `own`, which is one of `sharers`.
+/// Returns the share of a file system's free space for `own`, which is one of `sharers`.
 fn share(sharers: &BTreeMap<VendorId, Claim>, own: Claim) -> u64 {
     let total = sharers.values().map(|claim| claim.available).max().unwrap_or(0);
     let promised = || sharers.values().map(|claim| claim.promised);
     let first = own.promised.min(fair_share::limit(total, promised()));
     let rest = total.saturating_sub(sum(promised()));
-    let wanted = sharers.values().map(|claim| claim.free - claim.promised);
-    first + (own.free - own.promised).min(fair_share::limit(rest, wanted))
+    let demands = sharers.values().map(|claim| claim.free - claim.promised);
+    first + (own.free - own.promised).min(fair_share::limit(rest, demands))
 }
 
-/// Vendors of releases before format level 7 count the owner's files as part of their capacity. Whatever is neither free
-/// nor in the FAT is such a file.
-fn subtract_foreign_files(devices: &mut [DeviceReport], rooms: &[(String, RoomRow)]) {
+/// Vendors of releases before format level 7 count the owner's files as part of their capacity. Any space
+/// that is neither free nor accounted for in the FAT is taken to be such files.
+fn subtract_foreign_files(devices: &mut [DeviceReport], space_rows: &[(String, SpaceRow)]) {
     let occupied = |device: &DeviceReport| device.capacity.saturating_sub(device.free);
-    for (class, room) in rooms {
+    for (class, row) in space_rows {
         let total = sum(devices.iter().filter(|it| it.class == *class).map(occupied));
-        let foreign = total.saturating_sub(room.taken().saturating_add(room.leased));
+        let foreign = total.saturating_sub(row.taken().saturating_add(row.leased));
         for device in devices.iter_mut().filter(|it| it.class == *class && foreign > 0) {
             let part = u128::from(occupied(device)) * u128::from(foreign) / u128::from(total);
             device.capacity -= u64::try_from(part).unwrap_or(0);
         }
     }
-    // Without a row, the FAT has nothing on the devices of a class.
+    // If a device class has no row, the FAT has no data on its devices.
     for device in devices
         .iter_mut()
-        .filter(|it| rooms.iter().all(|(class, _)| it.class != *class))
+        .filter(|it| space_rows.iter().all(|(class, _)| it.class != *class))
     {
         device.capacity = device.capacity.min(device.free);
     }
@@ -231,8 +241,8 @@ fn subtract_foreign_files(devices: &mut [DeviceReport], rooms: &[(String, RoomRo
 #[cfg(test)]
 mod tests {
     use super::{
-        DeviceDisk, DeviceId, DeviceReport, DiskReport, Duration, FileSystemId, FreeSpace, Reported, RoomRow,
-        VendorId,
+        DeviceDisk, DeviceId, DeviceReport, DiskReport, Duration, FileSystemId, FreeSpace, SpaceHeartbeat,
+        SpaceRow, VendorId,
     };
     use ullage_model::fat::rows::DeviceState;
 
@@ -261,7 +271,7 @@ mod tests {
         }
     }
 
-    /// Sends a heartbeat of a vendor that stores 100 MiB, and returns its capacity and free space in MiB.
+    /// Sends a heartbeat for a vendor that stores 100 MiB, and returns its capacity and free space in MiB.
     fn heartbeat(
         space: &FreeSpace,
         (vendor, boot): (u64, u128),
@@ -269,17 +279,17 @@ mod tests {
         reserved: u64,
         second: u64,
     ) -> (u64, u64) {
-        let room = RoomRow {
+        let row = SpaceRow {
             reserved: reserved * MIB,
-            ..RoomRow::default()
+            ..SpaceRow::default()
         };
-        let reported = Reported {
+        let reported = SpaceHeartbeat {
             vendor: VendorId(vendor),
             devices: &[device(100 + free, free)],
             disks: &DiskReport {
                 devices: vec![disk(boot, free)],
             },
-            rooms: &[("ssd".to_owned(), room)],
+            space_rows: &[("ssd".to_owned(), row)],
             is_dead: false,
         };
         let devices = space.record(&reported, Duration::from_secs(second), DEAD);
@@ -299,7 +309,7 @@ mod tests {
         assert_eq!(
             heartbeat(&space, (1, 7), 600, 400, 1),
             (600, 500),
-            "a reservation comes first"
+            "a reservation has priority"
         );
         assert_eq!(heartbeat(&space, (2, 7), 600, 0, 1), (200, 100));
         assert_eq!(
@@ -310,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn only_vendors_with_space_on_a_full_file_system_are_excluded_from_offloading() {
+    fn offloading_excludes_only_vendors_with_space_on_the_full_file_system() {
         let space = FreeSpace::default();
         heartbeat(&space, (1, 7), 0, 0, 0);
         heartbeat(&space, (2, 7), 600, 0, 0);
@@ -324,23 +334,23 @@ mod tests {
     }
 
     #[test]
-    fn a_low_report_shrinks_no_other_vendor() {
+    fn low_report_shrinks_no_other_vendor() {
         let space = FreeSpace::default();
         heartbeat(&space, (1, 7), 0, 0, 0);
         assert_eq!(heartbeat(&space, (2, 7), 600, 0, 0), (700, 600));
     }
 
     #[test]
-    fn the_owners_files_are_subtracted_for_vendors_of_earlier_releases() {
-        let room = RoomRow {
+    fn owners_files_are_subtracted_for_vendors_of_earlier_releases() {
+        let row = SpaceRow {
             used: 100 * MIB,
-            ..RoomRow::default()
+            ..SpaceRow::default()
         };
-        let reported = Reported {
+        let reported = SpaceHeartbeat {
             vendor: VendorId(1),
             devices: &[device(1000, 50)],
             disks: &DiskReport::default(),
-            rooms: &[("ssd".to_owned(), room)],
+            space_rows: &[("ssd".to_owned(), row)],
             is_dead: false,
         };
         assert_eq!(
@@ -357,7 +367,7 @@ mod tests {
             let times = (Duration::from_secs(second), Duration::from_secs(2));
             space.commit_is_due(VendorId(1), &[device(740, 640)], times)
         };
-        assert!(!is_due(635, 0), "a small step");
+        assert!(!is_due(635, 0), "the drift is too small");
         assert!(is_due(620, 1));
         assert!(!is_due(620, 2), "too soon");
         assert!(is_due(620, 3));

@@ -1,5 +1,6 @@
-//! One term in which this node leads: begun when the state is known to hold all that earlier leaders
-//! acknowledged, ended when another leads. What a leader knows without Raft lives and dies with it.
+//! One term in which this node is the leader. It starts once the state is known to include everything that
+//! earlier leaders acknowledged, and ends when another node becomes the leader. It owns all of the leader's
+//! unreplicated state.
 
 use super::audits::Audits;
 use super::health::HealthState;
@@ -10,31 +11,30 @@ use ullage_model::fat::choice::VendorLoad;
 use ullage_model::ids::VendorId;
 use ullage_model::traffic::TrafficState;
 
-/// A term in which this node leads.
+/// A term in which this node is the leader.
 #[derive(Debug)]
 pub(crate) struct Leadership {
-    /// The Raft term.
     pub(crate) term: u64,
-    /// When it began, by this node's monotonic clock.
+    /// When the leadership started, by this node's monotonic clock.
     pub(crate) since: Duration,
-    /// What vendors and sessions have told in it.
+    /// The reports of vendors and sessions during this term.
     pub(crate) soft: SoftState,
-    /// Copies on their way.
+    /// The moves in flight.
     pub(crate) moves: Moves,
-    /// Copies that vendors are to show.
+    /// The open audits.
     pub(crate) audits: Audits,
     /// The last health findings, and the scans and polls behind them.
     pub(crate) health: HealthState,
 }
 
 impl Leadership {
-    /// What the vendor last reported.
+    /// Returns the load that the vendor last reported.
     pub(crate) fn load_of(&self, vendor: VendorId) -> VendorLoad {
-        let seen = self.soft.vendor(vendor);
-        seen.map_or_else(VendorLoad::default, |seen| VendorLoad {
-            reported_free: seen.free,
-            in_flight_bytes: seen.in_flight_bytes,
-            near_traffic_limit: seen.traffic.state() >= TrafficState::NearLimit,
+        let report = self.soft.vendor(vendor);
+        report.map_or_else(VendorLoad::default, |report| VendorLoad {
+            reported_free: report.free,
+            in_flight_bytes: report.in_flight_bytes,
+            near_traffic_limit: report.traffic.state() >= TrafficState::NearLimit,
         })
     }
 }

@@ -1,15 +1,17 @@
-//! Which vendors send heartbeats although no gateway can connect to them.
+//! Detects vendors that send heartbeats although no gateway can connect to them.
 //!
-//! A vendor is declared unreachable when every gateway that reports on it has failed for [`FAILING_FOR`] while its
-//! heartbeats arrived. Failures during a restart or a pause of the vendor therefore do not count, and one gateway with a
-//! broken network cannot take a vendor out of service. A gateway that reaches none of several vendors is itself
-//! reported as isolated, and its failures do not count. Only a successful check or another address ends the verdict.
+//! A vendor is declared unreachable when every gateway that reports on it has failed for [`FAILING_FOR`]
+//! while its heartbeats arrived. Failures during a restart or a pause of the vendor therefore do not count,
+//! and one gateway with a broken network cannot take a vendor out of service. A gateway that reaches none of
+//! several vendors is itself reported as isolated, and its failures do not count. Only a successful check or
+//! a new address clears the verdict.
 //!
-//! An outbound-only vendor fails a gateway's check when it has no connection to that gateway. The reports also carry the
-//! gateways' vendor ports, which the leader passes on to the vendors.
+//! An outbound-only vendor fails a gateway's check when it has no connection to that gateway. The reports
+//! also carry the gateways' vendor ports, which the leader passes on to the vendors.
 //!
-//! The verdict is not replicated. Its effect, the vendor's state in the FAT, is. A new leader does not know why a vendor
-//! is stale or dead, so it leaves that state alone while the gateways report failures, until one has reached the vendor.
+//! The verdict is not replicated, but its effect, the vendor's state in the FAT, is. A new leader does not
+//! know why a vendor is stale or dead, so it keeps that state while the gateways report failures, until one
+//! of them has reached the vendor.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -44,19 +46,20 @@ impl Report {
     }
 }
 
-/// That a vendor is unreachable, and why.
+/// The verdict that a vendor is unreachable, with its cause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Unreachable {
     address: String,
     /// The error of one gateway.
     pub(crate) error: String,
     declared: Duration,
-    /// How long all gateways had been failing at that time. It may go back to before this node started.
+    /// How long all gateways had been failing when the verdict was declared. This may extend to before this
+    /// node started.
     failed_before: Duration,
 }
 
 impl Unreachable {
-    /// How long no gateway has reached the vendor.
+    /// Returns the time since any gateway last reached the vendor.
     pub(crate) fn duration(&self, now: Duration) -> Duration {
         self.failed_before + now.saturating_sub(self.declared)
     }
@@ -78,19 +81,19 @@ pub(crate) struct MissingVendors {
 struct Vendor {
     /// The first and the last of the heartbeats that arrived without a gap.
     heartbeats: Option<(Duration, Duration)>,
-    /// A gateway has reached it during this leadership.
+    /// Whether a gateway has reached the vendor during this leadership.
     reached: bool,
     verdict: Option<Unreachable>,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// By the gateway's instance number.
+    /// Keyed by the gateway's instance number.
     reports: BTreeMap<u64, Report>,
     vendors: BTreeMap<VendorId, Vendor>,
 }
 
-/// What the gateways currently report about one vendor.
+/// The gateways' current reports about one vendor.
 enum Checks<'a> {
     Unknown,
     Reached,
@@ -177,13 +180,13 @@ impl Reachability {
         *heartbeats = Some((unbroken.map_or(now, |(first, _)| first), now));
     }
 
-    /// Records the report of `gateway`, and ends the verdicts on the vendors that it reached.
+    /// Records the report of `gateway`, and clears the verdicts on the vendors that it reached.
     pub(crate) fn report(&self, gateway: u64, report: ReachabilityReport, now: Duration) {
         let mut inner = self.lock();
         for vendor in &report.reached {
-            if let Some(known) = inner.vendors.get_mut(vendor) {
-                known.reached = true;
-                if known.verdict.take().is_some() {
+            if let Some(state) = inner.vendors.get_mut(vendor) {
+                state.reached = true;
+                if state.verdict.take().is_some() {
                     tracing::info!(%vendor, "vendor is reachable again");
                 }
             }
@@ -214,7 +217,8 @@ impl Reachability {
         verdict
     }
 
-    /// One failure of each gateway that can connect to no vendor, although at least one is running.
+    /// Returns one failure from each gateway that cannot connect to any vendor, although at least one is
+    /// running.
     pub(crate) fn isolated_gateways(&self, now: Duration) -> Vec<FailedChecks> {
         let inner = self.lock();
         let reports = inner.reports.values();
@@ -227,7 +231,8 @@ impl Reachability {
         examples.cloned().collect()
     }
 
-    /// The gateways that have lacked connections from running outbound-only vendors for [`FAILING_FOR`].
+    /// Returns the gateways that have lacked connections from running outbound-only vendors for
+    /// [`FAILING_FOR`].
     pub(crate) fn missing_vendors(&self, now: Duration) -> Vec<MissingVendors> {
         let inner = self.lock();
         let reports = inner.reports.iter();
@@ -255,7 +260,7 @@ impl Reachability {
         missing.collect()
     }
 
-    /// The vendor ports of the gateways that are running.
+    /// Returns the vendor ports of the gateways that are running.
     pub(crate) fn gateway_ports(&self, now: Duration) -> GatewayPorts {
         let inner = self.lock();
         let reports = inner.reports.values();
@@ -266,19 +271,19 @@ impl Reachability {
         }
     }
 
-    /// The verdict on the vendor, if it is unreachable.
+    /// Returns the verdict on the vendor, if it is unreachable.
     pub(crate) fn verdict(&self, row: &VendorRow) -> Option<Unreachable> {
         self.lock().verdict(row).cloned()
     }
 
-    /// Whether a vendor that is stale or dead must stay so although it is running. `awaits_reports` is true while
-    /// gateways may not have found this leader yet.
+    /// Whether a stale or dead vendor must keep that state although it is running. `awaits_reports` is true
+    /// while gateways may not have found this leader yet.
     pub(crate) fn blocks_return(&self, row: &VendorRow, now: Duration, awaits_reports: bool) -> bool {
         let inner = self.lock();
         if inner.verdict(row).is_some() {
             return true;
         }
-        let was_reached = inner.vendors.get(&row.vendor).is_some_and(|known| known.reached);
+        let was_reached = inner.vendors.get(&row.vendor).is_some_and(|state| state.reached);
         match inner.checks(row, now) {
             _ if was_reached || !expects_connections(row) => false,
             Checks::Reached => false,
@@ -332,7 +337,7 @@ mod tests {
         }
     }
 
-    /// A leader that received heartbeats in `seconds`, and `reports` at second 100.
+    /// Returns a leader that received heartbeats at `seconds`, and `reports` at second 100.
     fn leader(seconds: impl IntoIterator<Item = u64>, reports: &[ReachabilityReport]) -> Reachability {
         let leader = Reachability::default();
         for second in seconds {
@@ -349,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn all_gateways_that_are_believed_must_have_failed_for_long_enough() {
+    fn verdict_requires_all_non_isolated_gateways_to_fail_for_long_enough() {
         let failing = report(&[2], &[1], 10);
         for (other, expected) in [
             (report(&[2], &[1], 30), true),
@@ -367,13 +372,16 @@ mod tests {
     #[test]
     fn failures_count_only_while_heartbeats_arrive() {
         let reports = [report(&[2], &[1], 60)];
-        assert!(!is_declared(&leader(0..=45, &reports)), "it has stopped");
+        assert!(!is_declared(&leader(0..=45, &reports)), "the vendor has stopped");
         let paused = (0..=40).chain(95..=100);
-        assert!(!is_declared(&leader(paused, &reports)), "it has just returned");
+        assert!(
+            !is_declared(&leader(paused, &reports)),
+            "the vendor has just returned"
+        );
     }
 
     #[test]
-    fn only_a_successful_check_or_another_address_ends_the_verdict() {
+    fn only_successful_check_or_new_address_clears_verdict() {
         let leader = leader(90..=100, &[report(&[2], &[1], 500)]);
         assert!(is_declared(&leader));
         let verdict = leader.evaluate(&row("a:1"), at(200));
@@ -394,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn outbound_only_vendors_without_connections_are_unreachable_and_do_not_isolate_the_gateway() {
+    fn unconnected_outbound_only_vendor_is_unreachable_without_isolating_gateway() {
         let leader = leader(0..=100, &[outbound_report(&[], &[1, 2], None)]);
         assert!(leader.evaluate(&row(OUTBOUND_ONLY_ADDRESS), at(100)).is_some());
         assert!(leader.isolated_gateways(at(100)).is_empty());
@@ -402,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gateway_that_lacks_a_vendor_which_another_has_is_reported() {
+    fn reports_gateway_that_lacks_a_vendor_connected_to_another() {
         for (port, port_is_shared) in [(None, false), (Some("g2:1"), false), (Some("g1:1"), true)] {
             let reports = [
                 outbound_report(&[1], &[], Some("g1:1")),
@@ -421,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gateway_that_stops_reporting_leaves_the_list_of_ports() {
+    fn gateway_that_stops_reporting_is_removed_from_port_list() {
         let reports = [Some("g2:1"), None, Some("g1:1")].map(|port| outbound_report(&[], &[], port));
         let leader = leader([], &reports);
         assert_eq!(leader.gateway_ports(at(100)).addresses, ["g1:1", "g2:1"]);
@@ -430,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_waits_for_a_successful_check() {
+    fn new_leader_waits_for_successful_check() {
         let blocks =
             |reports: &[_], awaits| leader([100], reports).blocks_return(&row("a:1"), at(100), awaits);
         assert!(blocks(&[], true) && !blocks(&[], false));

@@ -36,13 +36,13 @@ impl Scrubs {
     /// Orders a scrub of all devices, and returns a request number that the vendor has not seen yet.
     pub(crate) fn request(&self, vendor: VendorId) -> u64 {
         let mut vendors = self.lock();
-        let known = vendors.entry(vendor).or_default();
-        let accepted = known.reported.map_or(0, |(_, request)| request);
-        known.orders.request = known.orders.request.max(accepted).saturating_add(1);
-        known.orders.request
+        let state = vendors.entry(vendor).or_default();
+        let accepted = state.reported.map_or(0, |(_, request)| request);
+        state.orders.request = state.orders.request.max(accepted).saturating_add(1);
+        state.orders.request
     }
 
-    /// [`ScrubReport::rate`] and [`ScrubReport::request`] of the vendor's last heartbeat.
+    /// Returns [`ScrubReport::rate`] and [`ScrubReport::request`] from the vendor's last heartbeat.
     pub(crate) fn reported(&self, vendor: VendorId) -> Option<(Option<u64>, u64)> {
         self.lock().get(&vendor)?.reported
     }
@@ -50,9 +50,9 @@ impl Scrubs {
     /// Drops the orders that `report` confirms, and all orders if the vendor runs no urgent scrubs.
     pub(crate) fn heartbeat(&self, vendor: VendorId, report: &ScrubReport) {
         let mut vendors = self.lock();
-        let known = vendors.entry(vendor).or_default();
-        known.reported = Some((report.rate, report.request));
-        let orders = &mut known.orders;
+        let state = vendors.entry(vendor).or_default();
+        state.reported = Some((report.rate, report.request));
+        let orders = &mut state.orders;
         orders.damaged.retain(|copy| !report.acknowledged.contains(copy));
         if report.request >= orders.request {
             orders.request = 0;
@@ -62,11 +62,11 @@ impl Scrubs {
         }
     }
 
-    /// The orders for a heartbeat response.
+    /// Returns the orders for a heartbeat response.
     pub(crate) fn orders(&self, vendor: VendorId) -> ScrubOrders {
         let vendors = self.lock();
-        let known = vendors.get(&vendor);
-        known.map(|known| known.orders.clone()).unwrap_or_default()
+        let state = vendors.get(&vendor);
+        state.map(|state| state.orders.clone()).unwrap_or_default()
     }
 }
 

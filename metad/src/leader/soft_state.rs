@@ -1,11 +1,11 @@
-//! What the leader knows without Raft: when each vendor was last heard and what it said of its load, how far
-//! each session's reads have come, where each vendor's erase orders begin, which leases were recalled when.
-//! Lost with the leader and learned again by the next one.
+//! The leader's unreplicated state about vendors and sessions: each vendor's last heartbeat and load, the
+//! progress of each session's reads, the position in each vendor's queue of deletion orders, and the times at
+//! which leases were recalled. It is lost when the leader changes, and the next leader collects it again.
 
 use super::free_space::FreeSpace;
-use super::leaving::Leaving;
 use super::reachability::Reachability;
 use super::scrubs::Scrubs;
+use super::shutdown_approval::ShutdownApprovals;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -16,91 +16,92 @@ use ullage_model::signature::PublicKey;
 use ullage_model::traffic::{TrafficReport, TrafficState};
 use ullage_protocol::agent::Heartbeat;
 use ullage_protocol::disks::DiskReport;
+use ullage_protocol::repair::{OffloadRequest, QuarantineUsage, ScrubState};
 use ullage_protocol::scrub::ScrubReport;
-use ullage_protocol::upkeep::{Quarantined, Relief, ScrubState};
 
-/// Orders that are remembered as sent to a vendor, at most; the others are looked up when they are
-/// acknowledged.
+/// The maximum number of sent deletion orders that are cached per vendor. Other orders are looked up in the
+/// FAT when they are acknowledged.
 const ISSUED_MAX: usize = 4 * COPIES_PER_BATCH;
 
-/// A vendor's last words.
+/// The latest report from a vendor.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
-    /// When, by the leader's monotonic clock.
+pub struct LastVendorReport {
+    /// When it arrived, by the leader's monotonic clock.
     pub at: Duration,
-    /// How much longer than on a local network its heartbeats may take.
+    /// How much longer the vendor's heartbeats may take than on a local network.
     pub allowance: Duration,
-    /// Free bytes it reported, by device class.
+    /// The free bytes, by device class.
     pub free: BTreeMap<String, u64>,
-    /// Bytes it was receiving or writing.
+    /// The bytes that the vendor was receiving or writing.
     pub in_flight_bytes: u64,
-    /// Its call for relief.
-    pub relief: Option<Relief>,
-    /// How its scrubber gets on.
+    /// The vendor's offload request.
+    pub offload_request: Option<OffloadRequest>,
+    /// The progress of the vendor's scrubber.
     pub scrub: ScrubState,
-    /// What it keeps of earlier epochs.
-    pub quarantined: Quarantined,
-    /// The file systems below its devices.
+    /// The quarantined copies from earlier epochs.
+    pub quarantined: QuarantineUsage,
+    /// The file systems that hold the vendor's devices.
     pub disks: DiskReport,
-    /// Its urgent scrubs.
+    /// The vendor's urgent scrubs.
     pub scrubs: ScrubReport,
-    /// Its traffic limits and usage.
+    /// The vendor's traffic limits and usage.
     pub traffic: TrafficReport,
 }
 
-impl Seen {
-    /// How long the vendor has been silent at `now`, beyond what its line explains.
+impl LastVendorReport {
+    /// Returns the time since the last heartbeat, minus the allowance for the vendor's link.
     #[must_use]
     pub fn silence(&self, now: Duration) -> Duration {
         now.saturating_sub(self.at + self.allowance)
     }
 }
 
-/// Where an erase order stands in its vendor's queue: release index, copy.
-pub type OrderPlace = (u64, CopyId);
+/// The position of a deletion order in its vendor's queue: the log index at which the copy became garbage,
+/// and the copy.
+pub type DeletionOrderPosition = (u64, CopyId);
 
 #[derive(Debug, Default)]
-struct Orders {
-    /// No order before this place is left, nor will one come.
-    first: Option<OrderPlace>,
-    /// The last order of the last reply, if there are more.
-    next: Option<OrderPlace>,
-    /// Release indexes of copies lately ordered erased.
+struct DeletionOrderCursor {
+    /// No order before this position remains, and none will be added.
+    first: Option<DeletionOrderPosition>,
+    /// The last order in the previous response, if more orders follow it.
+    next: Option<DeletionOrderPosition>,
+    /// The queue index of each copy whose deletion was ordered recently.
     issued: BTreeMap<CopyId, u64>,
 }
 
-/// Soft state of a leader.
+/// The leader's unreplicated state about vendors and sessions.
 #[derive(Debug, Default)]
 pub struct SoftState {
-    vendors: Mutex<BTreeMap<VendorId, Seen>>,
+    vendors: Mutex<BTreeMap<VendorId, LastVendorReport>>,
     observed: Mutex<BTreeMap<SessionId, u64>>,
-    orders: Mutex<BTreeMap<VendorId, Orders>>,
+    orders: Mutex<BTreeMap<VendorId, DeletionOrderCursor>>,
     recalled: Mutex<BTreeMap<LeaseId, Duration>>,
-    /// Vendors for whose sake the epoch was raised.
-    outlived: Mutex<BTreeSet<VendorId>>,
-    /// Keys with which vendors of the time before a restore have joined again, by the numbers that they had.
-    joined_again: Mutex<BTreeMap<VendorId, PublicKey>>,
-    /// The key of each registration that is under way.
+    /// The vendors whose reports caused the epoch to be raised.
+    epoch_raised_for: Mutex<BTreeSet<VendorId>>,
+    /// The keys with which vendors from before a restore have rejoined, by their former ids.
+    rejoined: Mutex<BTreeMap<VendorId, PublicKey>>,
+    /// The key of each registration in progress.
     registering: Mutex<Vec<PublicKey>>,
-    /// Vendors that were told to end.
-    pub leaving: Leaving,
+    /// The vendors' shutdown requests.
+    pub shutdowns: ShutdownApprovals,
     /// Addresses that vendors want checked before they register them.
     pub(crate) address_checks: super::address_checks::AddressChecks,
     /// Scrub orders that vendors have not confirmed.
     pub(crate) scrubs: Scrubs,
     /// Which vendors the gateways can connect to.
     pub(crate) reachability: Reachability,
-    /// The space that vendors really have.
+    /// The vendors' effective capacity and free space.
     pub(crate) space: FreeSpace,
 }
 
-/// A registration that is under way until this is dropped.
-pub(crate) struct Registering<'a> {
+/// Marks a registration as in progress until it is dropped.
+pub(crate) struct RegistrationGuard<'a> {
     soft: &'a SoftState,
     key: PublicKey,
 }
 
-impl Drop for Registering<'_> {
+impl Drop for RegistrationGuard<'_> {
     fn drop(&mut self) {
         let mut keys = lock(&self.soft.registering);
         if let Some(at) = keys.iter().position(|key| *key == self.key) {
@@ -114,158 +115,163 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl SoftState {
-    /// Takes in a heartbeat. True if the one before it came within `steady` too: a vendor heard again after
-    /// a silence is back only when it keeps talking, else one that stammers would turn its state for ever.
-    pub fn heard(&self, heartbeat: &Heartbeat, at: Duration, steady: Duration) -> bool {
+    /// Records a heartbeat. Returns true if the previous one arrived within `steady`. An unresponsive vendor
+    /// is only restored once its heartbeats are steady, because the state of a flapping vendor would
+    /// otherwise change endlessly.
+    pub fn record_heartbeat(&self, heartbeat: &Heartbeat, at: Duration, steady: Duration) -> bool {
         let mut free: BTreeMap<String, u64> = BTreeMap::new();
         for device in &heartbeat.devices {
-            // A class whose devices all stand still has nothing free: to be silent of it would say "not known".
+            // Record zero for a class without healthy devices, because a missing entry means "unknown".
             let sum = free.entry(device.class.clone()).or_insert(0);
             if device.state == DeviceState::Healthy {
                 *sum = sum.saturating_add(device.free);
             }
         }
-        let seen = Seen {
+        let report = LastVendorReport {
             at,
             allowance: heartbeat.line.allowance(),
             free,
             in_flight_bytes: heartbeat.in_flight_bytes,
-            relief: heartbeat.relief.clone(),
+            offload_request: heartbeat.relief.clone(),
             scrub: heartbeat.scrub,
             quarantined: heartbeat.quarantined,
             disks: heartbeat.disks.clone(),
             scrubs: heartbeat.scrubs.clone(),
             traffic: heartbeat.traffic,
         };
-        let before = lock(&self.vendors).insert(heartbeat.vendor, seen);
+        let before = lock(&self.vendors).insert(heartbeat.vendor, report);
         self.scrubs.heartbeat(heartbeat.vendor, &heartbeat.scrubs);
         before.is_some_and(|before| at.saturating_sub(before.at) < steady + heartbeat.line.allowance())
     }
 
-    /// The epoch was raised for `vendor`, which learns of it with the next answer.
-    pub fn outlived(&self, vendor: VendorId) {
-        lock(&self.outlived).insert(vendor);
+    /// Records that the epoch was raised for `vendor`, which learns of it from the next response.
+    pub fn record_epoch_raised(&self, vendor: VendorId) {
+        lock(&self.epoch_raised_for).insert(vendor);
     }
 
-    /// Whether that was done before: a vendor that tells of an epoch as great once more lies.
+    /// Whether the epoch has already been raised for `vendor`. If that vendor reports such a high epoch
+    /// again, its report is false.
     #[must_use]
-    pub fn has_outlived(&self, vendor: VendorId) -> bool {
-        lock(&self.outlived).contains(&vendor)
+    pub fn was_epoch_raised_for(&self, vendor: VendorId) -> bool {
+        lock(&self.epoch_raised_for).contains(&vendor)
     }
 
-    /// Whether the vendor that had the number `vendor` before a restore may join again with `key`: it has one key.
-    pub fn joins_again(&self, vendor: VendorId, key: &PublicKey) -> bool {
-        *lock(&self.joined_again).entry(vendor).or_insert(*key) == *key
+    /// Whether the vendor that had the id `vendor` before a restore may rejoin with `key`. Only the first key
+    /// that is presented for an id is accepted.
+    pub fn may_rejoin(&self, vendor: VendorId, key: &PublicKey) -> bool {
+        *lock(&self.rejoined).entry(vendor).or_insert(*key) == *key
     }
 
-    /// A vendor begins to register. Its row is applied before [`SoftState::registered`] can be told its id.
-    pub(crate) fn registering(&self, key: PublicKey) -> Registering<'_> {
+    /// Records the start of a registration. The vendor's row is applied before [`SoftState::registered`] can
+    /// be called with its id.
+    pub(crate) fn registering(&self, key: PublicKey) -> RegistrationGuard<'_> {
         lock(&self.registering).push(key);
-        Registering { soft: self, key }
+        RegistrationGuard { soft: self, key }
     }
 
-    /// Whether a registration with this key is under way.
+    /// Whether a registration with this key is in progress.
     pub(crate) fn is_registering(&self, key: &PublicKey) -> bool {
         lock(&self.registering).contains(key)
     }
 
-    /// A vendor registered, which is a sign of life.
+    /// Records a registration, which counts as contact with the vendor.
     pub fn registered(&self, vendor: VendorId, at: Duration) {
         lock(&self.vendors).entry(vendor).or_default().at = at;
     }
 
-    /// The last words of `vendor` to this leader.
+    /// Returns the latest report of `vendor` to this leader.
     #[must_use]
-    pub fn vendor(&self, vendor: VendorId) -> Option<Seen> {
+    pub fn vendor(&self, vendor: VendorId) -> Option<LastVendorReport> {
         lock(&self.vendors).get(&vendor).cloned()
     }
 
-    /// As [`SoftState::vendor`], but `None` if the vendor has only registered and has reported no device yet.
+    /// Like [`SoftState::vendor`], but returns `None` if the vendor has only registered and has not reported
+    /// any device yet.
     #[must_use]
-    pub fn last_heartbeat(&self, vendor: VendorId) -> Option<Seen> {
-        self.vendor(vendor).filter(|seen| !seen.free.is_empty())
+    pub fn last_heartbeat(&self, vendor: VendorId) -> Option<LastVendorReport> {
+        self.vendor(vendor).filter(|report| !report.free.is_empty())
     }
 
-    /// The last scrub report of each vendor whose release sends one.
+    /// Returns the last scrub report of each vendor whose release sends one.
     #[must_use]
     pub fn scrub_reports(&self) -> Vec<(VendorId, ScrubReport)> {
         let vendors = lock(&self.vendors);
-        let reporting = vendors.iter().filter(|(_, seen)| seen.scrubs.rate.is_some());
+        let reporting = vendors.iter().filter(|(_, report)| report.scrubs.rate.is_some());
         reporting
-            .map(|(vendor, seen)| (*vendor, seen.scrubs.clone()))
+            .map(|(vendor, report)| (*vendor, report.scrubs.clone()))
             .collect()
     }
 
-    /// The last traffic report of each vendor, if it is `wanted`.
+    /// Returns the last traffic report of each vendor, if it matches `filter`.
     #[must_use]
-    pub fn traffic(&self, wanted: impl Fn(&TrafficReport) -> bool) -> Vec<(VendorId, TrafficReport)> {
+    pub fn traffic(&self, filter: impl Fn(&TrafficReport) -> bool) -> Vec<(VendorId, TrafficReport)> {
         let vendors = lock(&self.vendors);
-        let reports = vendors.iter().map(|(vendor, seen)| (*vendor, seen.traffic));
-        reports.filter(|(_, report)| wanted(report)).collect()
+        let reports = vendors.iter().map(|(vendor, last)| (*vendor, last.traffic));
+        reports.filter(|(_, report)| filter(report)).collect()
     }
 
-    /// The vendors whose traffic state is `least` or worse.
+    /// Returns the vendors whose traffic state is `threshold` or worse.
     #[must_use]
-    pub fn traffic_states(&self, least: TrafficState) -> BTreeMap<VendorId, TrafficState> {
-        let reports = self.traffic(|report| report.state() >= least).into_iter();
+    pub fn traffic_states(&self, threshold: TrafficState) -> BTreeMap<VendorId, TrafficState> {
+        let reports = self.traffic(|report| report.state() >= threshold).into_iter();
         reports.map(|(vendor, report)| (vendor, report.state())).collect()
     }
 
-    /// Vendors that want relief.
+    /// Returns the vendors' offload requests.
     #[must_use]
-    pub fn reliefs(&self) -> Vec<(VendorId, Relief)> {
+    pub fn offload_requests(&self) -> Vec<(VendorId, OffloadRequest)> {
         let vendors = lock(&self.vendors);
-        let wanted = vendors
+        let requests = vendors
             .iter()
-            .filter_map(|(vendor, seen)| Some((*vendor, seen.relief.clone()?)));
-        wanted.collect()
+            .filter_map(|(vendor, report)| Some((*vendor, report.offload_request.clone()?)));
+        requests.collect()
     }
 
-    /// A session's reads that began before `index` was applied are over.
+    /// Records that all of a session's reads that started before `index` was applied have finished.
     pub fn observed(&self, session: SessionId, index: u64) {
         let mut observed = lock(&self.observed);
-        let known = observed.entry(session).or_insert(0);
-        *known = (*known).max(index);
+        let highest = observed.entry(session).or_insert(0);
+        *highest = (*highest).max(index);
     }
 
-    /// The index below which no read of any of `sessions` began; 0 while one has not reported to this
-    /// leader.
+    /// Returns the log index before which no running read of any of `sessions` started. Returns 0 while any
+    /// of them has not reported to this leader.
     #[must_use]
     pub fn safe_index(&self, sessions: &BTreeSet<SessionId>) -> u64 {
         let mut observed = lock(&self.observed);
         observed.retain(|session, _| sessions.contains(session));
-        let told = sessions
+        let reported = sessions
             .iter()
             .map(|session| observed.get(session).copied().unwrap_or(0));
-        told.min().unwrap_or(u64::MAX)
+        reported.min().unwrap_or(u64::MAX)
     }
 
-    /// The place before which `vendor` has no erase order left.
+    /// Returns the position before which `vendor` has no deletion orders left.
     #[must_use]
-    pub fn first_order(&self, vendor: VendorId) -> Option<OrderPlace> {
+    pub fn first_order(&self, vendor: VendorId) -> Option<DeletionOrderPosition> {
         lock(&self.orders).get(&vendor).and_then(|orders| orders.first)
     }
 
-    /// No erase order of `vendor` before `place` is left, nor will one come.
-    pub fn no_order_before(&self, vendor: VendorId, place: OrderPlace) {
+    /// Records that `vendor` has no deletion orders before `place`, and that none will be added.
+    pub fn no_order_before(&self, vendor: VendorId, place: DeletionOrderPosition) {
         let mut orders = lock(&self.orders);
         let orders = orders.entry(vendor).or_default();
         orders.first = orders.first.max(Some(place));
     }
 
-    /// The last order that `vendor` was sent, if there were more behind it.
+    /// Returns the last order that was sent to `vendor`, if more orders follow it.
     #[must_use]
-    pub fn next_order(&self, vendor: VendorId) -> Option<OrderPlace> {
+    pub fn next_order(&self, vendor: VendorId) -> Option<DeletionOrderPosition> {
         lock(&self.orders).get(&vendor).and_then(|orders| orders.next)
     }
 
-    /// The last order that `vendor` is being sent, if there are more behind it.
-    pub fn go_on_from(&self, vendor: VendorId, last: Option<OrderPlace>) {
+    /// Records the last order that is being sent to `vendor`, or `None` if no more orders follow it.
+    pub fn set_next_order(&self, vendor: VendorId, last: Option<DeletionOrderPosition>) {
         lock(&self.orders).entry(vendor).or_default().next = last;
     }
 
-    /// These orders are being sent to `vendor`.
-    pub fn issued(&self, vendor: VendorId, sent: &[OrderPlace]) {
+    /// Caches the orders that are being sent to `vendor`.
+    pub fn issued(&self, vendor: VendorId, sent: &[DeletionOrderPosition]) {
         let mut orders = lock(&self.orders);
         let issued = &mut orders.entry(vendor).or_default().issued;
         if issued.len() + sent.len() > ISSUED_MAX {
@@ -274,9 +280,13 @@ impl SoftState {
         issued.extend(sent.iter().map(|(index, copy)| (*copy, *index)));
     }
 
-    /// The places of those of `copies` whose orders were sent lately, and the other copies.
+    /// Splits `copies` into the positions of those whose orders are cached, and the remaining copies.
     #[must_use]
-    pub fn issued_places(&self, vendor: VendorId, copies: &[CopyId]) -> (Vec<OrderPlace>, Vec<CopyId>) {
+    pub fn issued_positions(
+        &self,
+        vendor: VendorId,
+        copies: &[CopyId],
+    ) -> (Vec<DeletionOrderPosition>, Vec<CopyId>) {
         let orders = lock(&self.orders);
         let issued = orders.get(&vendor).map(|orders| &orders.issued);
         let (mut found, mut others) = (Vec::new(), Vec::new());
@@ -289,8 +299,8 @@ impl SoftState {
         (found, others)
     }
 
-    /// When each of `leases` was recalled, the last time any was: `now` for one that this leader had not seen
-    /// recalled before. Leases that are not among them are forgotten.
+    /// Returns the latest time at which any of `leases` was recalled, using `now` for a lease that this
+    /// leader has not seen recalled before. Forgets all other leases.
     pub fn recalled(&self, leases: &[LeaseId], now: Duration) -> Duration {
         let mut recalled = lock(&self.recalled);
         let leases: BTreeSet<LeaseId> = leases.iter().copied().collect();
@@ -311,7 +321,7 @@ mod tests {
     use ullage_model::ids::{ChunkId, DeviceId};
 
     #[test]
-    fn a_session_that_has_not_reported_holds_back_every_erase() {
+    fn session_that_has_not_reported_blocks_all_deletions() {
         let soft = SoftState::default();
         let (one, two) = (SessionId(1), SessionId(2));
         soft.observed(one, 7);
@@ -322,19 +332,22 @@ mod tests {
     }
 
     #[test]
-    fn a_vendor_is_steady_when_it_is_heard_twice_in_time() {
+    fn vendor_is_steady_after_two_timely_heartbeats() {
         let soft = SoftState::default();
         let heartbeat = Heartbeat::new(VendorId(1), Vec::new());
         let second = Duration::from_secs;
-        assert!(!soft.heard(&heartbeat, second(10), second(5)));
-        assert!(soft.heard(&heartbeat, second(14), second(5)));
-        assert!(!soft.heard(&heartbeat, second(20), second(5)), "it was silent");
+        assert!(!soft.record_heartbeat(&heartbeat, second(10), second(5)));
+        assert!(soft.record_heartbeat(&heartbeat, second(14), second(5)));
+        assert!(
+            !soft.record_heartbeat(&heartbeat, second(20), second(5)),
+            "the heartbeat came after a gap"
+        );
         soft.registered(VendorId(1), second(60));
-        assert!(soft.heard(&heartbeat, second(61), second(5)));
+        assert!(soft.record_heartbeat(&heartbeat, second(61), second(5)));
     }
 
     #[test]
-    fn devices_that_take_nothing_have_nothing_free() {
+    fn read_only_devices_have_no_free_space() {
         let soft = SoftState::default();
         let device = |device, free, state| DeviceReport {
             device: DeviceId(device),
@@ -352,16 +365,16 @@ mod tests {
         );
         let second = Duration::from_secs;
         let free = |heartbeat: &Heartbeat| {
-            soft.heard(heartbeat, second(1), second(5));
+            soft.record_heartbeat(heartbeat, second(1), second(5));
             soft.vendor(VendorId(1)).unwrap().free["hdd"]
         };
         assert_eq!(free(&heartbeat), 300);
         heartbeat.devices[0].state = DeviceState::ReadOnly;
-        assert_eq!(free(&heartbeat), 0, "known to be none, not unknown");
+        assert_eq!(free(&heartbeat), 0, "the free space is zero, not unknown");
     }
 
     #[test]
-    fn orders_sent_are_found_again_and_the_first_place_only_moves_on() {
+    fn sent_orders_are_cached_and_first_position_only_advances() {
         let soft = SoftState::default();
         let vendor = VendorId(1);
         let copy = |counter| CopyId {
@@ -372,7 +385,7 @@ mod tests {
             lease: LeaseId(1),
         };
         soft.issued(vendor, &[(7, copy(1)), (8, copy(2))]);
-        let (found, others) = soft.issued_places(vendor, &[copy(2), copy(3)]);
+        let (found, others) = soft.issued_positions(vendor, &[copy(2), copy(3)]);
         assert_eq!((found, others), (vec![(8, copy(2))], vec![copy(3)]));
         soft.no_order_before(vendor, (8, copy(0)));
         soft.no_order_before(vendor, (7, copy(9)));

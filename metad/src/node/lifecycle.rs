@@ -1,11 +1,11 @@
 //! Opens a node's parts, creates the first rows of a new cluster, and shuts the node down.
 
-use super::duty_states::DutyStates;
-use super::{DEFAULT_CLASS, Issuing, Metad};
+use super::task_states::TaskStates;
+use super::{DEFAULT_CLASS, EnrolmentIssuer, Metad};
+use crate::access_tokens::AccessTokenSigner;
 use crate::clock::Clock;
 use crate::config::MetadConfig;
 use crate::error::Error;
-use crate::grants::GrantSigner;
 use crate::propose::{ProposalLimits, Proposer};
 use crate::raft::{Group, GroupConfig, GroupParts, Metrics, ModelMachine, Peers, RestoreFrom};
 use crate::reads::Reads;
@@ -26,33 +26,30 @@ use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 
-/// How long a linearizable read may wait for its confirmation.
-const READ_PATIENCE: Duration = Duration::from_secs(5);
-/// Queries that read many rows, under way at a time.
+/// How long a linearizable read waits for its confirmation.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// The limit on concurrent queries that read many rows.
 const LONG_QUERIES_MAX: usize = 256;
-/// How long a shutdown waits for calls under way.
-const LET_GO_WITHIN: Duration = Duration::from_secs(5);
+/// How long a shutdown waits for calls in flight.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a node is made of beside its settings.
+/// The dependencies of a node, other than its settings.
 pub struct MetadParts<'a> {
-    /// Where it lies.
     pub data: DataDirectory,
-    /// Memory shared with other databases.
+    /// The memory budget that is shared with other databases.
     pub budget: Budget,
-    /// Where its figures go.
     pub registry: &'a Registry,
-    /// Its monotonic clock.
     pub clock: Arc<dyn Clock>,
-    /// Where the seeds of its secrets come from.
+    /// The source of the seeds for the node's secrets.
     pub random: &'a mut (dyn RngCore + Send),
-    /// Settings of its replication group.
     pub group: GroupConfig,
-    /// How it reaches other members, and the first of them; `None` makes a group of one that nobody can reach.
+    /// The client for other members, and the initial members. `None` creates a single-node group without a
+    /// network.
     pub peers: Option<Peers>,
-    /// Seed of Raft's randomness; `None` takes the operating system's.
+    /// The seed for Raft's randomness. `None` uses the operating system's.
     pub raft_seed: Option<u64>,
-    /// How it lets vendors in; `None` in one process.
-    pub issuing: Option<Issuing>,
+    /// Enrols vendors. `None` in a standalone store.
+    pub issuing: Option<EnrolmentIssuer>,
 }
 
 impl std::fmt::Debug for MetadParts<'_> {
@@ -79,12 +76,12 @@ impl Metad {
         } = parts;
         let client = peers.as_ref().map(|peers| peers.client.clone());
         let blocks = data.blocks();
-        let (mut seed, mut of_secrets) = ([0; 32], [0; 32]);
+        let (mut seed, mut secrets_seed) = ([0; 32], [0; 32]);
         random.fill_bytes(&mut seed);
-        random.fill_bytes(&mut of_secrets);
+        random.fill_bytes(&mut secrets_seed);
         let space = Space::open(data.path(), config.free_mark_bytes, config.ballast_bytes)?;
         let space = Arc::new(space);
-        let grants = GrantSigner::open(data.path(), seed)?;
+        let token_signer = AccessTokenSigner::open(data.path(), seed)?;
         let metrics = Metrics::new(registry).map_err(|error| Error::Setting {
             key: "metrics",
             reason: error.to_string(),
@@ -98,36 +95,39 @@ impl Metad {
             peers,
             seed: raft_seed,
         };
-        let authority = issuing.as_ref().map(|issuing| issuing.authority.fingerprint());
-        let authority = authority.map(|fingerprint| hex::encode(fingerprint.0));
+        let ca_fingerprint = issuing.as_ref().map(|issuing| issuing.ca.fingerprint());
+        let ca_fingerprint = ca_fingerprint.map(|fingerprint| hex::encode(fingerprint.0));
         let restore_from = config.restore_from.clone();
         let group = GroupConfig {
-            restore_from: restore_from.map(|path| RestoreFrom { path, authority }),
+            restore_from: restore_from.map(|path| RestoreFrom {
+                path,
+                authority: ca_fingerprint,
+            }),
             ..group
         };
         let group = Arc::new(Group::start(&group, parts).await?);
         let proposer = Proposer::new(Arc::clone(&group), ProposalLimits::default());
-        let reads = Reads::new(Arc::clone(&group), READ_PATIENCE);
+        let reads = Reads::new(Arc::clone(&group), READ_TIMEOUT);
         Ok(Arc::new(Self {
             config,
             group,
             proposer,
             reads,
-            grants,
+            token_signer,
             leadership: std::sync::Mutex::default(),
             taking_over: Mutex::default(),
-            made_cluster: AtomicBool::new(false),
-            named: OnceLock::new(),
+            bootstrapped_cluster: AtomicBool::new(false),
+            cluster_id: OnceLock::new(),
             client,
             blocks,
             issuing,
-            random: std::sync::Mutex::new(StdRng::from_seed(of_secrets)),
+            random: std::sync::Mutex::new(StdRng::from_seed(secrets_seed)),
             clock,
             space,
             allocation: Mutex::default(),
             kek: Mutex::default(),
             long_queries: Arc::new(Semaphore::new(LONG_QUERIES_MAX)),
-            duties: DutyStates::default(),
+            task_states: TaskStates::default(),
             lacks_quorum: AtomicBool::new(false),
             wake: Notify::new(),
             stop: watch::Sender::new(false),
@@ -135,15 +135,15 @@ impl Metad {
         }))
     }
 
-    /// Stops the duties and the group. Callers under way get an unknown outcome. Whoever calls this should
-    /// hold the last handle: the databases close in an orderly way only then.
+    /// Stops the background tasks and the Raft group. Calls in flight get an unknown outcome. The caller
+    /// should hold the last handle, because only then are the databases closed cleanly.
     pub fn shutdown(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.stop.send_replace(true);
             let tasks = std::mem::take(&mut *self.tasks());
             for task in tasks {
                 if let Err(error) = task.await {
-                    tracing::error!(%error, "a task of the metadata service did not end well");
+                    tracing::error!(%error, "a background task of the metadata service panicked or was cancelled");
                 }
             }
             let Some(Self {
@@ -154,7 +154,7 @@ impl Metad {
             }) = last_handle(self).await
             else {
                 tracing::warn!(
-                    "the metadata service is still in use; its databases recover at the next start"
+                    "the metadata service is still in use at shutdown; its databases will recover at the next start"
                 );
                 return;
             };
@@ -165,7 +165,7 @@ impl Metad {
         })
     }
 
-    /// Makes the cluster's first rows, if nobody has.
+    /// Creates the cluster's initial rows if they do not exist yet.
     pub(crate) async fn initialise(&self) -> Result<(), Error> {
         if query::cluster(&**self.stale())?.is_some() {
             return Ok(());
@@ -192,21 +192,22 @@ impl Metad {
         };
         match self.propose(&command).await? {
             Reply::Done => {
-                self.made_cluster.store(true, Ordering::Relaxed);
+                self.bootstrapped_cluster.store(true, Ordering::Relaxed);
                 Ok(())
             }
             Reply::Refused(Rejection::Cluster(_)) => Ok(()),
             other => Err(Error::Setting {
-                key: "first settings",
+                key: "initial cluster settings",
                 reason: format!("{other:?}"),
             }),
         }
     }
 }
 
-/// What `handle` holds, as soon as nobody else holds it: whoever scrapes or calls lets go soon.
+/// Waits until `handle` is the last reference, and unwraps it. Metric scrapes and calls drop their references
+/// quickly.
 async fn last_handle(mut handle: Arc<Metad>) -> Option<Metad> {
-    let deadline = tokio::time::Instant::now() + LET_GO_WITHIN;
+    let deadline = tokio::time::Instant::now() + SHUTDOWN_TIMEOUT;
     loop {
         handle = match Arc::try_unwrap(handle) {
             Ok(metad) => return Some(metad),

@@ -1,23 +1,22 @@
-//! One metadata node: its replication group, the leader's state while it leads, and the limits that its calls share.
-//! The calls themselves are in [`crate::service`], which also starts the node.
+//! One metadata node: its Raft group, the leader's state while it is the leader, and the limits that its
+//! calls share. The calls themselves are in [`crate::service`], which also starts the node.
 
-mod duty_states;
 mod lifecycle;
 mod take_over;
+mod task_states;
 
 pub use lifecycle::MetadParts;
 
+use crate::access_tokens::AccessTokenSigner;
 use crate::clock::Clock;
 use crate::config::MetadConfig;
 use crate::error::Error;
-use crate::grants::GrantSigner;
 use crate::leader::leadership::Leadership;
 use crate::propose::Proposer;
 use crate::raft::Group;
 use crate::reads::Reads;
 use crate::space::Space;
 use crate::store::{OpenState, offload};
-use duty_states::DutyStates;
 use futures::future::BoxFuture;
 use rand::RngCore;
 use rand::rngs::StdRng;
@@ -25,6 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::Duration;
+use task_states::TaskStates;
 use tokio::sync::{Mutex, MutexGuard, Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinHandle;
 use ullage_model::command::Command;
@@ -32,28 +32,28 @@ use ullage_model::fat::query;
 use ullage_model::ids::ClusterId;
 use ullage_model::reply::Reply;
 use ullage_protocol::metad::MetadError;
-use ullage_transport::authority::Authority;
+use ullage_transport::certificate_authority::CertificateAuthority;
 use ullage_transport::client::Client;
 use ullage_transport::credentials::WallClock;
 
-/// The first replication group: the FAT and, as long as it is not split, the whole namespace.
+/// The first Raft group. It holds the FAT, and the whole namespace as long as that is not split.
 pub(crate) const FIRST_GROUP: u64 = 0;
-/// How long a caller waits for its turn to allocate or to open a session.
-const TURN_PATIENCE: Duration = Duration::from_secs(5);
-/// Class of objects that name none.
+/// How long a caller waits for the lock to allocate space or to open a session.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+/// The class of objects that do not specify one.
 pub const DEFAULT_CLASS: &str = "STANDARD";
 
-/// What a node needs to let vendors in: the cluster's authority, and the wall clock that certificates go by.
-pub struct Issuing {
-    /// Issues certificates.
-    pub authority: Arc<Authority>,
-    /// What time it is.
+/// The parts that a node needs to enrol vendors: the cluster's CA, and the wall clock that dates
+/// certificates.
+pub struct EnrolmentIssuer {
+    pub ca: Arc<CertificateAuthority>,
     pub wall: WallClock,
-    /// File of the join key, read whenever a vendor shows that it has one; without it none is taken.
+    /// The join key file, which is read whenever a vendor presents a join key. Without it, all join keys are
+    /// rejected.
     pub join_key: Option<PathBuf>,
 }
 
-impl std::fmt::Debug for Issuing {
+impl std::fmt::Debug for EnrolmentIssuer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Issuing").finish_non_exhaustive()
     }
@@ -66,24 +66,24 @@ pub struct Metad {
     pub(crate) group: Arc<Group>,
     pub(crate) proposer: Proposer,
     pub(crate) reads: Reads,
-    grants: GrantSigner,
+    token_signer: AccessTokenSigner,
     leadership: std::sync::Mutex<Option<Arc<Leadership>>>,
     taking_over: Mutex<()>,
-    made_cluster: AtomicBool,
-    /// The cluster, once its rows are here.
-    named: OnceLock<ClusterId>,
+    bootstrapped_cluster: AtomicBool,
+    /// The cluster id, cached once the cluster's row exists.
+    cluster_id: OnceLock<ClusterId>,
     client: Option<Client>,
-    /// Whether reading its state may wait for a disk.
+    /// Whether reading the state may block on disk I/O.
     blocks: bool,
-    issuing: Option<Issuing>,
+    issuing: Option<EnrolmentIssuer>,
     random: std::sync::Mutex<StdRng>,
     clock: Arc<dyn Clock>,
     pub(crate) space: Arc<Space>,
     allocation: Mutex<()>,
     kek: Mutex<()>,
     long_queries: Arc<Semaphore>,
-    /// How the leader's duties get on.
-    pub(crate) duties: DutyStates,
+    /// The progress of the leader's background tasks.
+    pub(crate) task_states: TaskStates,
     /// This node has seen no sign of a quorum for several seconds.
     pub(crate) lacks_quorum: AtomicBool,
     wake: Notify,
@@ -92,96 +92,99 @@ pub struct Metad {
 }
 
 impl Metad {
-    /// Whether this process has made the cluster: then no earlier release has ever run it, and its format level may
-    /// rise by itself.
-    pub(crate) fn made_cluster(&self) -> bool {
-        self.made_cluster.load(Ordering::Relaxed)
+    /// Whether this process bootstrapped the cluster. If so, no earlier release has ever run it, and its
+    /// format level can be raised automatically.
+    pub(crate) fn bootstrapped_cluster(&self) -> bool {
+        self.bootstrapped_cluster.load(Ordering::Relaxed)
     }
 
-    /// Its settings.
     #[must_use]
     pub fn config(&self) -> &MetadConfig {
         &self.config
     }
 
-    /// The cluster; 0 until one has taken this node in.
+    /// Returns the cluster id, or 0 until this node has joined a cluster.
     #[must_use]
     pub fn cluster(&self) -> ClusterId {
-        if let Some(named) = self.named.get() {
-            return *named;
+        if let Some(id) = self.cluster_id.get() {
+            return *id;
         }
-        // A restored cluster keeps its name, while its metadata nodes are a group of their own.
+        // A restored cluster keeps its id, although its metadata nodes form a new Raft group with a different
+        // one.
         match query::cluster(&**self.stale()) {
-            Ok(Some(row)) => *self.named.get_or_init(|| row.cluster),
+            Ok(Some(row)) => *self.cluster_id.get_or_init(|| row.cluster),
             _ => ClusterId(self.group.identity().cluster),
         }
     }
 
-    /// Hands the leadership to another voter, if this node leads and there is one: a stop need not cost an
-    /// election.
-    pub fn step_down(&self, patience: Duration) -> BoxFuture<'_, ()> {
+    /// Transfers the leadership to another voter, if this node is the leader and there is one, so that a
+    /// shutdown does not cause an election.
+    pub fn step_down(&self, total_timeout: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            if self.group.term_led().is_none() || self.group.leads_alone() {
+            if self.group.leader_term().is_none() || self.group.is_sole_voter_and_leader() {
                 return;
             }
             let successor = self
-                .led_now()
+                .active_leadership()
                 .and_then(|leadership| leadership.health.successor());
             let timeout = if successor.is_some() {
-                patience / 2
+                total_timeout / 2
             } else {
-                patience
+                total_timeout
             };
-            let mut handed = self.group.hand_over(successor, timeout).await;
-            if handed.is_err() && successor.is_some() {
+            let mut result = self.group.hand_over(successor, timeout).await;
+            if result.is_err() && successor.is_some() {
                 // The preferred node may have stopped since it was chosen.
-                handed = self.group.hand_over(None, timeout).await;
+                result = self.group.hand_over(None, timeout).await;
             }
-            match handed {
-                Ok(to) => tracing::info!(to = format!("{to:016x}"), "another node leads"),
-                // Nothing is amiss: the others elect, or they all stop with this one.
-                Err(error) => tracing::info!(%error, "the leadership is not handed over"),
+            match result {
+                Ok(to) => tracing::info!(
+                    to = format!("{to:016x}"),
+                    "leadership transferred to another node"
+                ),
+                // This is harmless: the other nodes elect a leader, or they are all stopping too.
+                Err(error) => tracing::info!(%error, "leadership was not transferred before shutdown"),
             }
         })
     }
 
-    /// The applied state, however old: for status pages and tests.
+    /// Returns the applied state, which may be stale. For status pages and tests.
     #[must_use]
     pub fn rows(&self) -> Arc<OpenState> {
         self.stale()
     }
 
-    /// This node's id.
+    /// Returns this node's id.
     #[must_use]
     pub fn node(&self) -> u64 {
         self.group.identity().node
     }
 
-    /// The state as applied up to now and the log index it has at least reached: for whoever compares replicas.
+    /// Returns the applied state, and a log index that it has reached at least. For comparing replicas.
     #[must_use]
     pub fn applied(&self) -> (u64, Arc<OpenState>) {
         (self.group.applied_index(), self.reads.stale())
     }
 
-    /// Where it lies.
+    /// Returns the data directory.
     #[must_use]
     pub fn data(&self) -> &Path {
         &self.config.data
     }
 
-    /// Whether the node does not need to be restarted: the group has not stopped, and the duties are at work.
+    /// The liveness check: the Raft group has not stopped, and the background tasks are running.
     #[must_use]
     pub fn is_live(&self) -> bool {
         self.failure().is_none() && !self.tasks().iter().any(JoinHandle::is_finished)
     }
 
-    /// Why the node has stopped for good, if it has.
+    /// Returns the reason why the node has stopped permanently, if it has.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
         self.group.status().failure
     }
 
-    /// Whether the node serves: it is live and knows a leader, be it itself.
+    /// The readiness check: the node is live and knows a leader, which may be itself.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.is_live() && self.group.leader().is_some()
@@ -199,11 +202,11 @@ impl Metad {
         self.client.as_ref()
     }
 
-    pub(crate) fn issuing(&self) -> Option<&Issuing> {
+    pub(crate) fn issuing(&self) -> Option<&EnrolmentIssuer> {
         self.issuing.as_ref()
     }
 
-    /// A fresh secret.
+    /// Generates a random secret.
     pub(crate) fn secret(&self) -> [u8; 32] {
         let mut secret = [0; 32];
         let mut random = self.random.lock().unwrap_or_else(PoisonError::into_inner);
@@ -211,23 +214,23 @@ impl Metad {
         secret
     }
 
-    /// A number that nobody can foresee.
+    /// Generates an unpredictable number.
     pub(crate) fn random(&self) -> u64 {
         let mut random = self.random.lock().unwrap_or_else(PoisonError::into_inner);
         random.next_u64()
     }
 
-    pub(crate) fn grants(&self) -> &GrantSigner {
-        &self.grants
+    pub(crate) fn token_signer(&self) -> &AccessTokenSigner {
+        &self.token_signer
     }
 
-    /// The applied state, for those whose proposals are checked again when they are decided. See
-    /// [`Metad::leading`].
+    /// Returns the applied state, which may be stale. For callers whose proposals are validated again by
+    /// `decide`. See [`Metad::leading`].
     pub(crate) fn stale(&self) -> Arc<OpenState> {
         self.reads.stale()
     }
 
-    /// Runs `work`, which reads many rows, where it holds up nobody.
+    /// Runs `work`, which reads many rows, without blocking other tasks.
     pub(crate) async fn offload<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -235,31 +238,31 @@ impl Metad {
         offload(self.blocks, work).await
     }
 
-    /// Proposes any command, including the service's own, and waits until it is applied. Commands from outside the
-    /// service go through [`Metad::operate`] or [`Metad::submit`], which check them.
+    /// Proposes any command, including the service's own, and waits until it is applied. Commands from
+    /// outside the service go through [`Metad::operate`] or [`Metad::submit`], which check them.
     ///
     /// # Errors
-    /// As [`Proposer::propose`].
+    /// See [`Proposer::propose`].
     pub async fn propose(&self, command: &Command) -> Result<Reply, Error> {
         self.proposer.propose(command).await
     }
 
-    pub(crate) async fn kek_turn(&self) -> Result<MutexGuard<'_, ()>, MetadError> {
-        turn(&self.kek).await
+    pub(crate) async fn lock_kek(&self) -> Result<MutexGuard<'_, ()>, MetadError> {
+        lock_with_timeout(&self.kek).await
     }
 
-    /// Leave to answer a query that reads many rows.
+    /// Acquires a permit for a query that reads many rows.
     pub(crate) fn long_query(&self) -> Result<OwnedSemaphorePermit, MetadError> {
         let permit = Arc::clone(&self.long_queries).try_acquire_owned();
         permit.map_err(|_| MetadError::Overloaded)
     }
 
-    /// Refuses what makes the metadata grow while the disk of this node, or of a follower that the quorum needs, is nearly
-    /// full.
+    /// Rejects commands that grow the metadata while the disk of this node, or of a follower that the quorum
+    /// needs, is nearly full.
     pub(crate) fn admit_data(&self) -> Result<(), MetadError> {
         if self
-            .led_now()
-            .is_some_and(|leadership| leadership.health.refuses_data())
+            .active_leadership()
+            .is_some_and(|leadership| leadership.health.rejects_data())
         {
             return Err(MetadError::NoRoom(
                 "the metadata service's disk is full on too many nodes".to_owned(),
@@ -282,11 +285,11 @@ impl Metad {
         &self.space
     }
 
-    pub(crate) async fn allocation_turn(&self) -> Result<MutexGuard<'_, ()>, MetadError> {
-        turn(&self.allocation).await
+    pub(crate) async fn lock_allocation(&self) -> Result<MutexGuard<'_, ()>, MetadError> {
+        lock_with_timeout(&self.allocation).await
     }
 
-    /// Makes the duties take their next turn at once.
+    /// Wakes the background tasks, so that their next round starts immediately.
     pub(crate) fn wake(&self) {
         self.wake.notify_one();
     }
@@ -296,8 +299,8 @@ impl Metad {
     }
 }
 
-/// A turn at what goes one after another; who would wait long is told so.
-async fn turn(turns: &Mutex<()>) -> Result<MutexGuard<'_, ()>, MetadError> {
-    let turn = tokio::time::timeout(TURN_PATIENCE, turns.lock()).await;
-    turn.map_err(|_| MetadError::Overloaded)
+/// Acquires a lock that serializes calls. Fails with `Overloaded` if that takes too long.
+async fn lock_with_timeout(mutex: &Mutex<()>) -> Result<MutexGuard<'_, ()>, MetadError> {
+    let lock_with_timeout = tokio::time::timeout(LOCK_TIMEOUT, mutex.lock()).await;
+    lock_with_timeout.map_err(|_| MetadError::Overloaded)
 }

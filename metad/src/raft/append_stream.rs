@@ -1,11 +1,11 @@
-//! Entries on their way to a follower: requests go out as openraft makes them, answers come back in their order, so
-//! that many are under way at a time. Bytes under way are bounded by the stream's windows; a follower that does not
-//! answer while requests wait is given up.
+//! The stream of log entries to a follower. Requests are sent as openraft produces them and responses return
+//! in the same order, so requests are pipelined. The stream's flow-control windows limit the bytes in flight.
+//! The stream fails if the follower does not respond in time to outstanding requests.
 
 use super::link::Link;
-use super::network::{Failure, failure, unreachable};
+use super::network::{RaftRpcError, to_rpc_error, unreachable};
 use super::types::{TypeConfig, decode, encode};
-use super::wire::{ANSWER_BYTES_MAX, APPEND, Appended, PeerError, StreamHead, encode_append};
+use super::wire::{APPEND, AppendStreamResult, PeerError, RESPONSE_BYTES_MAX, StreamHead, encode_append};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use http::HeaderMap;
@@ -20,34 +20,38 @@ use tokio::time::{Instant, Sleep};
 use ullage_transport::client::{CallError, Target};
 use ullage_transport::frame::{FrameError, framed, messages};
 
-type Answers = BoxStream<'static, Result<Bytes, FrameError>>;
+type ResponseFrames = BoxStream<'static, Result<Bytes, FrameError>>;
 
-/// Requests that are under way at a time, at most. What comes meanwhile goes as one request when an answer has come:
-/// a follower that syncs one would not begin with a third before it has synced the second.
-const UNDER_WAY_MAX: u64 = 2;
+/// The maximum number of requests in flight. Entries that arrive in the meantime are sent as one request
+/// after the next response. More would not help: a follower that is syncing one request would not start on a
+/// third before it has synced the second.
+const IN_FLIGHT_MAX: u64 = 2;
 
-/// How long a request is held back that has no entries and only says what is committed. Under load entries follow at
-/// once, and whatever goes with them says it too.
-const HOLD: Duration = Duration::from_millis(2);
+/// How long a request is delayed if it has no entries and only advances the commit index. Under load, entries
+/// follow immediately and carry the commit index too.
+const COMMIT_ONLY_DELAY: Duration = Duration::from_millis(2);
 
 type Request = AppendEntriesRequest<TypeConfig>;
 
-/// openraft's requests on their way out, shared by the body that sends them and by whoever waits for the answers: when
-/// nobody waits any more, no further request is taken, however long the transport holds on to the body.
+/// openraft's outgoing requests, shared by the body that sends them and the task that waits for the
+/// responses. Once that task stops waiting, no further request is taken, however long the transport keeps the
+/// body.
 ///
-/// openraft makes a request when it is asked for one, of all there is to say then. So asking late makes fewer and
-/// larger ones.
+/// openraft builds a request when it is polled, from everything that is pending at that time. Polling late
+/// therefore produces fewer and larger requests.
 struct Outgoing<S> {
     input: Option<S>,
     sent: u64,
-    answered: u64,
-    /// Whether entries have gone out: from then on requests without any say only what is committed.
-    began: bool,
-    /// A request without entries, held back. Whatever follows says the same and more, and is answered for both.
-    held: Option<Request>,
+    acknowledged: u64,
+    /// Whether the first request has been sent. After it, a request without entries only carries the commit
+    /// index.
+    has_started: bool,
+    /// A delayed request without entries. Any later request supersedes it, and the response to that request
+    /// covers both.
+    delayed: Option<Request>,
     until: Pin<Box<Sleep>>,
-    /// Who asked while too many were under way.
-    waits: Option<Waker>,
+    /// The waker of the task that polled while too many requests were in flight.
+    waker: Option<Waker>,
 }
 
 impl<S> Outgoing<S>
@@ -58,43 +62,43 @@ where
         Self {
             input: Some(input),
             sent: 0,
-            answered: 0,
-            began: false,
-            held: None,
-            until: Box::pin(tokio::time::sleep(HOLD)),
-            waits: None,
+            acknowledged: 0,
+            has_started: false,
+            delayed: None,
+            until: Box::pin(tokio::time::sleep(COMMIT_ONLY_DELAY)),
+            waker: None,
         }
     }
 
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Request>> {
-        if self.sent - self.answered >= UNDER_WAY_MAX {
-            self.waits = Some(context.waker().clone());
+        if self.sent - self.acknowledged >= IN_FLIGHT_MAX {
+            self.waker = Some(context.waker().clone());
             return Poll::Pending;
         }
         while let Some(input) = self.input.as_mut() {
             let next = match input.poll_next_unpin(context) {
-                Poll::Ready(Some(request)) if request.entries.is_empty() && self.began => {
-                    if self.held.replace(request).is_none() {
-                        self.until.as_mut().reset(Instant::now() + HOLD);
+                Poll::Ready(Some(request)) if request.entries.is_empty() && self.has_started => {
+                    if self.delayed.replace(request).is_none() {
+                        self.until.as_mut().reset(Instant::now() + COMMIT_ONLY_DELAY);
                     }
                     continue;
                 }
                 Poll::Ready(Some(request)) => {
-                    self.began = true;
-                    self.held = None;
+                    self.has_started = true;
+                    self.delayed = None;
                     Some(request)
                 }
                 Poll::Ready(None) => {
                     self.input = None;
-                    self.held.take()
+                    self.delayed.take()
                 }
                 Poll::Pending => {
-                    if self.held.is_some() {
+                    if self.delayed.is_some() {
                         std::task::ready!(self.until.as_mut().poll(context));
                     } else {
                         return Poll::Pending;
                     }
-                    self.held.take()
+                    self.delayed.take()
                 }
             };
             self.sent += u64::from(next.is_some());
@@ -103,15 +107,15 @@ where
         Poll::Ready(None)
     }
 
-    fn answered(&mut self) {
-        self.answered += 1;
-        if let Some(waits) = self.waits.take() {
-            waits.wake();
+    fn acknowledge(&mut self) {
+        self.acknowledged += 1;
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
         }
     }
 }
 
-/// [`Outgoing`] for both of its users.
+/// A handle to [`Outgoing`] for its two users.
 struct Shared<S>(Arc<Mutex<Outgoing<S>>>);
 
 impl<S> Clone for Shared<S> {
@@ -126,7 +130,7 @@ impl<S> Shared<S> {
     }
 }
 
-/// The requests as a body sends them.
+/// The requests as a stream of body frames.
 struct Requests<S>(Shared<S>);
 
 impl<S> Stream for Requests<S>
@@ -141,68 +145,73 @@ where
     }
 }
 
-/// Drops the requests with the answers.
-struct Waiting<S> {
+/// The response side of the stream. Dropping it also drops the pending requests.
+struct AppendResponses<S> {
     outgoing: Shared<S>,
-    most: IntGauge,
-    answers: Answers,
+    in_flight_peak: IntGauge,
+    responses: ResponseFrames,
     idle: Duration,
     ended: bool,
 }
 
-impl<S> Drop for Waiting<S> {
+impl<S> Drop for AppendResponses<S> {
     fn drop(&mut self) {
         let mut outgoing = self.outgoing.lock();
-        let waits = outgoing.waits.take();
-        drop((outgoing.input.take(), outgoing.held.take()));
-        if let Some(waits) = waits {
-            waits.wake();
+        let waker = outgoing.waker.take();
+        drop((outgoing.input.take(), outgoing.delayed.take()));
+        if let Some(waker) = waker {
+            waker.wake();
         }
     }
 }
 
-impl<S> Waiting<S>
+impl<S> AppendResponses<S>
 where
     S: Stream<Item = Request> + Unpin,
 {
-    async fn next(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, Failure>> {
+    async fn next(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, RaftRpcError>> {
         loop {
-            let waited_for = {
+            let has_outstanding = {
                 let outgoing = self.outgoing.lock();
-                outgoing.sent > outgoing.answered
+                outgoing.sent > outgoing.acknowledged
             };
-            let answer = match tokio::time::timeout(self.idle, self.answers.next()).await {
-                Ok(answer) => answer?,
-                Err(_) if waited_for => {
-                    return Some(Err(unreachable("entries wait too long for their answer").into()));
+            let response = match tokio::time::timeout(self.idle, self.responses.next()).await {
+                Ok(response) => response?,
+                Err(_) if has_outstanding => {
+                    return Some(Err(unreachable(
+                        "timed out waiting for the follower's response to appended entries",
+                    )
+                    .into()));
                 }
                 Err(_) => continue,
             };
             {
                 let mut outgoing = self.outgoing.lock();
-                let in_flight = outgoing.sent.saturating_sub(outgoing.answered);
+                let in_flight = outgoing.sent.saturating_sub(outgoing.acknowledged);
                 let in_flight = i64::try_from(in_flight).unwrap_or(i64::MAX);
-                if in_flight > self.most.get() {
-                    self.most.set(in_flight);
+                if in_flight > self.in_flight_peak.get() {
+                    self.in_flight_peak.set(in_flight);
                 }
-                outgoing.answered();
+                outgoing.acknowledge();
             }
-            let answer = answer.map_err(|error| unreachable(error).into());
-            return Some(answer.and_then(|bytes| match decode::<Appended>(&bytes) {
-                Ok(answer) => answer.map_err(|error| unreachable(error).into()),
-                Err(error) => Err(unreachable(error).into()),
-            }));
+            let response = response.map_err(|error| unreachable(error).into());
+            return Some(
+                response.and_then(|bytes| match decode::<AppendStreamResult>(&bytes) {
+                    Ok(response) => response.map_err(|error| unreachable(error).into()),
+                    Err(error) => Err(unreachable(error).into()),
+                }),
+            );
         }
     }
 }
 
-/// Opens a stream to `to`.
+/// Opens an append stream to node `to`.
 pub(super) async fn open<S>(
     link: &Link,
     to: u64,
     target: Target,
     input: S,
-) -> Result<BoxStream<'static, Result<StreamAppendResult<TypeConfig>, Failure>>, Failure>
+) -> Result<BoxStream<'static, Result<StreamAppendResult<TypeConfig>, RaftRpcError>>, RaftRpcError>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
@@ -211,36 +220,41 @@ where
     let requests = Requests(outgoing.clone());
     let body = stream::once(std::future::ready(Ok(framed(&head)))).chain(requests);
     let body = StreamBody::new(body.map(|bytes| bytes.map(http_body::Frame::data))).boxed_unsync();
-    let mut waiting = Waiting {
+    let mut receiver = AppendResponses {
         outgoing,
-        most: link.in_flight_most.clone(),
-        answers: stream::empty().boxed(),
+        in_flight_peak: link.in_flight_peak.clone(),
+        responses: stream::empty().boxed(),
         idle: link.idle,
         ended: false,
     };
     let opened = link.client.open(&target, APPEND, HeaderMap::new(), body);
     let response = match tokio::time::timeout(link.idle, opened).await {
         Ok(Ok(response)) => response,
-        Ok(Err(error)) => return Err(failure(widened(error))),
-        Err(_) => return Err(unreachable("the stream was not accepted in time").into()),
+        Ok(Err(error)) => return Err(to_rpc_error(widened(error))),
+        Err(_) => return Err(unreachable("timed out opening the append stream").into()),
     };
     if !response.status().is_success() {
-        return Err(unreachable(format!("{} answered {}", target.address, response.status())).into());
+        return Err(unreachable(format!(
+            "{} responded with status {}",
+            target.address,
+            response.status()
+        ))
+        .into());
     }
-    waiting.answers = messages(response.into_body(), ANSWER_BYTES_MAX);
-    let answers = stream::unfold(waiting, |mut waiting| async move {
-        if waiting.ended {
+    receiver.responses = messages(response.into_body(), RESPONSE_BYTES_MAX);
+    let responses = stream::unfold(receiver, |mut receiver| async move {
+        if receiver.ended {
             return None;
         }
-        let next = waiting.next().await?;
-        // Neither a refusal nor a failure is followed by anything.
-        waiting.ended = !matches!(next, Ok(Ok(_)));
-        Some((next, waiting))
+        let next = receiver.next().await?;
+        // The stream ends after a rejection or a failure.
+        receiver.ended = !matches!(next, Ok(Ok(_)));
+        Some((next, receiver))
     });
-    Ok(answers.boxed())
+    Ok(responses.boxed())
 }
 
-/// An error of a call that has no refusals of its own, as one that might have.
+/// Converts the error of a call that has no application errors to the general error type.
 pub(super) fn widened(error: CallError<std::convert::Infallible>) -> CallError<PeerError> {
     match error {
         CallError::NotSent { address, reason } => CallError::NotSent { address, reason },
@@ -263,7 +277,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
     use super::super::types::{CommandBytes, Entry, Vote, log_id};
-    use super::{HOLD, Outgoing, Request};
+    use super::{COMMIT_ONLY_DELAY, Outgoing, Request};
     use bytes::Bytes;
     use futures::FutureExt;
     use futures::stream::{self, BoxStream, StreamExt};
@@ -271,23 +285,24 @@ mod tests {
     use openraft::entry::RaftEntry;
     use tokio::sync::mpsc;
 
-    struct Scene {
+    struct Fixture {
         openraft: Option<mpsc::UnboundedSender<Request>>,
         outgoing: Outgoing<BoxStream<'static, Request>>,
     }
 
-    impl Scene {
+    impl Fixture {
         fn new() -> Self {
-            let (openraft, mut made) = mpsc::unbounded_channel();
-            let input = stream::poll_fn(move |context| made.poll_recv(context)).boxed();
+            let (openraft, mut receiver) = mpsc::unbounded_channel();
+            let input = stream::poll_fn(move |context| receiver.poll_recv(context)).boxed();
             Self {
                 openraft: Some(openraft),
                 outgoing: Outgoing::new(input),
             }
         }
 
-        /// openraft makes a request of so many entries behind `prev`, with all committed up to `committed`.
-        fn makes(&self, prev: u64, entries: u64, committed: u64) {
+        /// Simulates a request from openraft with `entries` entries after `prev`, and the commit index
+        /// `committed`.
+        fn produce(&self, prev: u64, entries: u64, committed: u64) {
             let payload = || EntryPayload::Normal(CommandBytes(Bytes::from_static(b"a command")));
             let entry = |index| Entry::new(log_id(3, 7, index), payload());
             let request = Request {
@@ -299,67 +314,80 @@ mod tests {
             self.openraft.as_ref().unwrap().send(request).unwrap();
         }
 
-        /// What goes out now, as entries and the index committed; `None` if nothing does.
-        fn goes(&mut self) -> Option<Option<(usize, u64)>> {
+        /// Polls the next outgoing request, as its entry count and commit index. Returns `None` if no request
+        /// is ready.
+        fn poll_sent(&mut self) -> Option<Option<(usize, u64)>> {
             let next = std::future::poll_fn(|context| self.outgoing.poll_next(context)).now_or_never()?;
             Some(next.map(|request| (request.entries.len(), request.leader_commit.unwrap().index)))
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_committed_goes_with_the_entries_that_follow() {
-        let mut scene = Scene::new();
-        scene.makes(10, 0, 5);
-        assert_eq!(scene.goes(), Some(Some((0, 5))), "a probe goes at once");
-        scene.makes(10, 2, 5);
-        assert_eq!(scene.goes(), Some(Some((2, 5))));
-        scene.outgoing.answered();
-        scene.outgoing.answered();
-        scene.makes(12, 0, 11);
-        scene.makes(12, 0, 12);
-        assert_eq!(scene.goes(), None);
-        scene.makes(12, 1, 12);
-        assert_eq!(scene.goes(), Some(Some((1, 12))));
-        tokio::time::sleep(2 * HOLD).await;
-        assert_eq!(scene.goes(), None, "it has been said");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn what_is_committed_goes_by_itself_if_nothing_follows() {
-        let mut scene = Scene::new();
-        scene.makes(10, 1, 5);
-        assert_eq!(scene.goes(), Some(Some((1, 5))));
-        scene.makes(11, 0, 10);
-        assert_eq!(scene.goes(), None);
-        tokio::time::sleep(HOLD / 2).await;
-        scene.makes(11, 0, 11);
-        assert_eq!(scene.goes(), None);
-        tokio::time::sleep(HOLD / 2).await;
+    async fn commit_index_is_sent_with_following_entries() {
+        let mut fixture = Fixture::new();
+        fixture.produce(10, 0, 5);
         assert_eq!(
-            scene.goes(),
-            Some(Some((0, 11))),
-            "the first of them has waited long enough"
+            fixture.poll_sent(),
+            Some(Some((0, 5))),
+            "a probe is sent immediately"
         );
-        scene.outgoing.answered();
-        scene.outgoing.answered();
-        scene.makes(11, 0, 12);
-        assert_eq!(scene.goes(), None);
-        scene.openraft = None;
-        assert_eq!(scene.goes(), Some(Some((0, 12))), "the end waits for nothing");
-        assert_eq!(scene.goes(), Some(None));
+        fixture.produce(10, 2, 5);
+        assert_eq!(fixture.poll_sent(), Some(Some((2, 5))));
+        fixture.outgoing.acknowledge();
+        fixture.outgoing.acknowledge();
+        fixture.produce(12, 0, 11);
+        fixture.produce(12, 0, 12);
+        assert_eq!(fixture.poll_sent(), None);
+        fixture.produce(12, 1, 12);
+        assert_eq!(fixture.poll_sent(), Some(Some((1, 12))));
+        tokio::time::sleep(2 * COMMIT_ONLY_DELAY).await;
+        assert_eq!(
+            fixture.poll_sent(),
+            None,
+            "the commit index has already been sent"
+        );
     }
 
     #[tokio::test(start_paused = true)]
-    async fn two_are_under_way_at_a_time() {
-        let mut scene = Scene::new();
+    async fn commit_index_is_sent_alone_if_no_entries_follow() {
+        let mut fixture = Fixture::new();
+        fixture.produce(10, 1, 5);
+        assert_eq!(fixture.poll_sent(), Some(Some((1, 5))));
+        fixture.produce(11, 0, 10);
+        assert_eq!(fixture.poll_sent(), None);
+        tokio::time::sleep(COMMIT_ONLY_DELAY / 2).await;
+        fixture.produce(11, 0, 11);
+        assert_eq!(fixture.poll_sent(), None);
+        tokio::time::sleep(COMMIT_ONLY_DELAY / 2).await;
+        assert_eq!(
+            fixture.poll_sent(),
+            Some(Some((0, 11))),
+            "the delay counts from the first delayed request"
+        );
+        fixture.outgoing.acknowledge();
+        fixture.outgoing.acknowledge();
+        fixture.produce(11, 0, 12);
+        assert_eq!(fixture.poll_sent(), None);
+        fixture.openraft = None;
+        assert_eq!(
+            fixture.poll_sent(),
+            Some(Some((0, 12))),
+            "a delayed request is flushed when the input ends"
+        );
+        assert_eq!(fixture.poll_sent(), Some(None));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn at_most_two_requests_are_in_flight() {
+        let mut fixture = Fixture::new();
         for prev in 0..4 {
-            scene.makes(prev, 1, 0);
+            fixture.produce(prev, 1, 0);
         }
-        assert_eq!(scene.goes(), Some(Some((1, 0))));
-        assert_eq!(scene.goes(), Some(Some((1, 0))));
-        assert_eq!(scene.goes(), None);
-        scene.outgoing.answered();
-        assert_eq!(scene.goes(), Some(Some((1, 0))));
-        assert_eq!(scene.goes(), None);
+        assert_eq!(fixture.poll_sent(), Some(Some((1, 0))));
+        assert_eq!(fixture.poll_sent(), Some(Some((1, 0))));
+        assert_eq!(fixture.poll_sent(), None);
+        fixture.outgoing.acknowledge();
+        assert_eq!(fixture.poll_sent(), Some(Some((1, 0))));
+        assert_eq!(fixture.poll_sent(), None);
     }
 }

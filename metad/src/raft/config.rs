@@ -1,11 +1,11 @@
-//! Settings of a group, and what it is made of.
+//! The settings and dependencies of a Raft group.
 
 use super::machine::Machine;
 use super::metrics::Metrics;
 use super::restore::RestoreFrom;
 use crate::config::{
-    ELECTION_MAX_MS_DEFAULT, ELECTION_MIN_MS_DEFAULT, KEEP_LOG_BYTES_DEFAULT, MetadFile,
-    RAFT_HEARTBEAT_MS_DEFAULT, SEATS_DEFAULT, SNAPSHOT_AFTER_BYTES_DEFAULT,
+    AUTO_PROMOTION_DEFAULT, ELECTION_MAX_MS_DEFAULT, ELECTION_MIN_MS_DEFAULT, KEEP_LOG_BYTES_DEFAULT,
+    MetadFile, RAFT_HEARTBEAT_MS_DEFAULT, SNAPSHOT_AFTER_BYTES_DEFAULT,
 };
 use crate::error::Error;
 use crate::store::{Budget, DataDirectory, Identity, Steps};
@@ -13,41 +13,43 @@ use openraft::{Config, SnapshotPolicy};
 use std::sync::Arc;
 use ullage_transport::client::Client;
 
-/// Entries of one append request, at most; its bytes are bounded by the log's reader.
+/// The maximum number of entries per append request. The log reader limits its size in bytes.
 const ENTRIES_PER_REQUEST_MAX: u64 = 2048;
 
-/// Settings of a group.
+/// The settings of a Raft group.
 #[derive(Clone, Debug)]
 pub struct GroupConfig {
-    /// Address at which the other members reach this node.
+    /// The address at which the other members reach this node.
     pub address: String,
-    /// Interval of heartbeats; must exceed a round trip plus the p99.9 of a sync.
+    /// The heartbeat interval. It must exceed a round trip plus the p99.9 of a disk sync.
     pub heartbeat_ms: u64,
-    /// Shortest silence after which a follower stands for election.
+    /// The minimum time without a heartbeat after which a follower starts an election.
     pub election_min_ms: u64,
-    /// Longest such silence.
+    /// The maximum time without a heartbeat after which a follower starts an election.
     pub election_max_ms: u64,
-    /// Bytes of log behind a snapshot that make the next one due.
+    /// The amount of log written since the last snapshot that triggers the next one.
     pub snapshot_after_bytes: u64,
-    /// Bytes of log kept although they are in a snapshot.
+    /// The amount of log that is kept although a snapshot covers it.
     pub keep_log_bytes: u64,
-    /// How long a start waits until what was written before is applied again.
+    /// How long startup waits for the existing log to be applied again.
     pub recovery_ms: u64,
-    /// Entries between two digests that replicas compare. The same on all members, or they have few to compare.
+    /// The number of entries between two digests that replicas compare. It should be the same on all members,
+    /// or they have few digests in common.
     pub digest_every_entries: u64,
     /// How often the leader compares digests.
     pub compare_every_ms: u64,
-    /// Silence of the other side after which a snapshot's transfer, or an append that waits for its answer, is
-    /// given up. A transfer goes on where it stopped.
+    /// The idle timeout of a snapshot transfer, and of an append that waits for its response. An aborted
+    /// transfer resumes where it stopped.
     pub idle_ms: u64,
-    /// What the group begins with if it is empty and this node makes it.
+    /// The backup to restore if the group is empty and this node bootstraps it.
     pub restore_from: Option<RestoreFrom>,
-    /// Whether the leader promotes nodes at [`Peers::first`], and replaces members whose data is gone, by itself.
-    pub seats: bool,
+    /// Whether the leader automatically promotes nodes at [`Peers::first`] to voters, and replaces members
+    /// that have lost their data.
+    pub auto_promotion: bool,
 }
 
 impl Default for GroupConfig {
-    /// The settings of a group of one.
+    /// Returns the settings for a single-node group.
     fn default() -> Self {
         Self {
             address: String::new(),
@@ -60,15 +62,15 @@ impl Default for GroupConfig {
             digest_every_entries: super::DIGEST_EVERY_ENTRIES,
             compare_every_ms: 10_000,
             idle_ms: 5_000,
-            seats: SEATS_DEFAULT,
+            auto_promotion: AUTO_PROMOTION_DEFAULT,
             restore_from: None,
         }
     }
 }
 
 impl GroupConfig {
-    /// The settings of a member of a larger group, which the others reach at `address`: more log is kept, so
-    /// that a node that was away for a while needs no snapshot.
+    /// Returns the settings for a member of a larger group, which the others reach at `address`. More log is
+    /// kept, so that a node that was offline for a while needs no snapshot.
     #[must_use]
     pub fn member(address: String) -> Self {
         Self {
@@ -86,17 +88,19 @@ impl GroupConfig {
             election_timeout_max: self.election_max_ms,
             max_payload_entries: ENTRIES_PER_REQUEST_MAX,
             enable_pre_vote: Some(true),
-            // A restarted leader whose committed mark was lost with the power must not lead on without a vote.
+            // A restarted leader may have lost its committed index in a power failure, so it must not resume
+            // leading without an election.
             enable_leader_restore: Some(alone),
             // Damage in a follower's write-ahead file looks like a power cut, and shortens its log. Without this, the leader
             // never resends the entries that the follower had acknowledged, and the follower is stuck until the next election.
             allow_log_reversion: Some(true),
-            // Both by bytes, see `retention`.
+            // Snapshots and log purging are both triggered by size; see `retention`.
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,
-            // A follower far behind gets log as long as there is any; a snapshot only when it was purged.
+            // A lagging follower receives log entries as long as they exist, and a snapshot only if they were
+            // purged.
             replication_lag_threshold: u64::MAX,
-            // The whole of a snapshot must pass within this; the transfer has its own idle time-out.
+            // This timeout covers the whole snapshot. The transfer has its own idle timeout.
             install_snapshot_timeout: 3_600_000,
             ..Config::default()
         };
@@ -107,32 +111,31 @@ impl GroupConfig {
     }
 }
 
-/// How a group reaches its other members.
+/// The connection to the other members of a group.
 #[derive(Clone, Debug)]
 pub struct Peers {
-    /// Calls them, with this node's credentials (`Identity::Metad` of the data directory's node id).
+    /// The client, with this node's credentials (`Identity::Metad` with the data directory's node id).
     pub client: Client,
-    /// Addresses of the members that make a new cluster, this node's own among them: the first one, if all are
-    /// empty, begins. A node that is not among them, or comes later, asks them to let it join. A leader has whoever has
-    /// caught up at one of them vote ([`GroupConfig::seats`]).
+    /// The addresses of the initial members, including this node's own. If all of them are empty, the first
+    /// one bootstraps the cluster. A node that is not listed, or that starts later, contacts them to join.
+    /// The leader promotes a node at one of these addresses to voter once it has caught up
+    /// ([`GroupConfig::auto_promotion`]).
     pub first: Vec<String>,
 }
 
-/// What a group is made of.
+/// The dependencies of a Raft group.
 pub struct GroupParts {
-    /// Where it lies.
     pub data: DataDirectory,
-    /// Memory it shares with other databases.
+    /// The memory budget that is shared with other databases.
     pub budget: Budget,
-    /// What its log drives.
+    /// The state machine that the log drives.
     pub machine: Arc<dyn Machine>,
-    /// Its counters.
     pub metrics: Metrics,
-    /// Where tests stop it.
+    /// The points at which tests can stop the group.
     pub steps: Steps,
-    /// The other members; `None` makes a group of one that nobody can reach.
+    /// The other members. `None` creates a single-node group without a network.
     pub peers: Option<Peers>,
-    /// Seed of Raft's randomness; `None` takes the operating system's.
+    /// The seed for Raft's randomness. `None` uses the operating system's.
     pub seed: Option<u64>,
 }
 
@@ -155,7 +158,7 @@ impl From<&MetadFile> for GroupConfig {
             election_max_ms: raft.election_max_ms.unwrap_or(defaults.election_max_ms),
             snapshot_after_bytes: raft.snapshot_after_bytes.unwrap_or(defaults.snapshot_after_bytes),
             keep_log_bytes: raft.keep_log_bytes.unwrap_or(defaults.keep_log_bytes),
-            seats: raft.seats.unwrap_or(defaults.seats),
+            auto_promotion: raft.seats.unwrap_or(defaults.auto_promotion),
             ..defaults
         }
     }

@@ -1,16 +1,17 @@
-//! What the parts of a group share: its Raft, its databases, its link to the others.
+//! The state that all parts of a group share: the Raft instance, the databases, and the link to the other
+//! members.
 
 use super::config::GroupConfig;
 use super::digest::DigestPoints;
 use super::health::Health;
-use super::link::{Link, Me};
+use super::link::{Link, LocalNode};
 use super::metrics::Metrics;
-use super::restore::Restored;
-use super::rounds::Rounds;
-use super::snapshot_receiver::Receiving;
+use super::restore::RestoredState;
+use super::rounds::ReadIndexRounds;
+use super::snapshot_receiver::SnapshotReceiveSlot;
 use super::state_machine::StateMachine;
 use super::types::{LogId, StoredMembership, TypeConfig};
-use super::wire::{PeerError, Who};
+use super::wire::{PeerError, PeerInfo};
 use crate::error::Error;
 use crate::store::{DataDirectory, States, offload};
 use openraft::alias::WatchReceiverOf;
@@ -24,36 +25,37 @@ use tokio::sync::oneshot;
 use ullage_model::fat::query;
 use ullage_transport::identity::{Identity, Peer};
 
-/// The shared parts. Tasks and calls hold it while they are at work.
+/// The shared state. Tasks and calls hold a reference while they run.
 pub(super) struct Core {
     pub(super) config: GroupConfig,
-    pub(super) me: Arc<Me>,
+    pub(super) me: Arc<LocalNode>,
     pub(super) raft: Raft<TypeConfig, StateMachine>,
     pub(super) server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     pub(super) all: WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
     pub(super) states: Arc<States>,
     pub(super) digests: Arc<DigestPoints>,
-    pub(super) rounds: Arc<Rounds>,
+    pub(super) rounds: Arc<ReadIndexRounds>,
     pub(super) link: Option<Link>,
     pub(super) health: Health,
     pub(super) metrics: Metrics,
-    pub(super) receiving: Receiving,
-    /// What the group is to begin with.
-    pub(super) restored: Mutex<Option<Restored>>,
-    /// The backup that it was to begin with, and that is not there.
+    pub(super) receiving: SnapshotReceiveSlot,
+    /// The restored state with which the group will start.
+    pub(super) restored: Mutex<Option<RestoredState>>,
+    /// The backup that was configured for a restore but does not exist.
     pub(super) missing_backup: Option<PathBuf>,
-    /// This node was started to go on alone: others must not count it as empty, whatever it has yet to do.
+    /// This node was started to recover from a lost quorum on its own. Other nodes must not count it as
+    /// empty, even before the recovery has finished.
     pub(super) alone: bool,
-    /// Held by whoever changes the members.
-    pub(super) changing: tokio::sync::Mutex<()>,
+    /// Held during a membership change.
+    pub(super) membership_lock: tokio::sync::Mutex<()>,
     pub(super) idle: Duration,
-    // Last: the directory is unlocked when everything above is closed.
+    // Must be the last field, so that the directory is unlocked only after everything above is closed.
     pub(super) data: Arc<DataDirectory>,
 }
 
 impl Core {
-    /// Whether Raft is at work. What it told last stays to be seen when it is not.
-    pub(super) fn runs(&self) -> bool {
+    /// Whether Raft is running. Its last metrics remain visible after it has stopped.
+    pub(super) fn is_running(&self) -> bool {
         self.all.borrow_watched().running_state.is_ok()
     }
 
@@ -61,15 +63,15 @@ impl Core {
         self.term_led().is_some()
     }
 
-    /// The term in which this node leads.
+    /// Returns the current term if this node is the leader.
     pub(super) fn term_led(&self) -> Option<u64> {
         let server = self.server.borrow_watched();
-        (server.state == ServerState::Leader && self.runs()).then(|| server.vote.leader_id().term)
+        (server.state == ServerState::Leader && self.is_running()).then(|| server.vote.leader_id().term)
     }
 
-    /// The leader that this node knows, and where it is.
+    /// Returns the id and address of the leader that this node knows.
     pub(super) fn leader(&self) -> Option<(u64, String)> {
-        if !self.runs() {
+        if !self.is_running() {
             return None;
         }
         let server = self.server.borrow_watched();
@@ -78,7 +80,7 @@ impl Core {
         Some((leader, node.addr.clone()))
     }
 
-    /// The term and who leads in it, if that is known.
+    /// Returns the current term and its leader, if the leader is known.
     pub(super) fn term_and_leader(&self) -> Option<(u64, u64)> {
         let server = self.server.borrow_watched();
         let leader = server.current_leader?;
@@ -93,7 +95,7 @@ impl Core {
         Arc::clone(&self.server.borrow_watched().membership_config)
     }
 
-    /// The newest membership, and the newest that is committed.
+    /// Returns the latest membership and the latest committed membership.
     pub(super) fn memberships(&self) -> (Arc<StoredMembership>, Arc<StoredMembership>) {
         let server = self.server.borrow_watched();
         let committed = &server.committed_membership_config;
@@ -106,34 +108,35 @@ impl Core {
         }
     }
 
-    /// Whether this node has ever voted or been given an entry.
+    /// Whether this node has ever voted or received an entry.
     pub(super) async fn initialised(&self) -> Result<bool, Error> {
-        // An attempt to restore may have been interrupted when its vote was there and nothing else.
+        // An interrupted restore may have written its vote and nothing else.
         if self.restored().is_some() {
             return Ok(false);
         }
-        // Not `Raft::is_initialized`, which logs an error when whoever asked has gone meanwhile.
-        let (tell, told) = oneshot::channel();
-        let asked = self.raft.external_request(move |state| {
-            let begun = state.log_ids.last().is_some() || state.vote_ref().leader_id.term != 0;
-            tell.send(begun).ok();
+        // Avoid `Raft::is_initialized`, which logs an error if the caller has been cancelled.
+        let (sender, receiver) = oneshot::channel();
+        let request = self.raft.external_request(move |state| {
+            let is_initialised = state.log_ids.last().is_some() || state.vote_ref().leader_id.term != 0;
+            sender.send(is_initialised).ok();
         });
-        asked.await.map_err(stopped)?;
-        told.await.map_err(stopped)
+        request.await.map_err(stopped)?;
+        receiver.await.map_err(stopped)
     }
 
-    /// Durably makes this node one of `cluster`.
+    /// Durably records that this node belongs to `cluster`.
     pub(super) async fn adopt(&self, cluster: u128) -> Result<(), Error> {
         let data = Arc::clone(&self.data);
         offload(self.states.blocks(), move || data.adopt(cluster)).await??;
-        self.me.adopted(cluster);
+        self.me.set_cluster(cluster);
         Ok(())
     }
 
-    /// Refuses a message that is not for this node, or not of the one it names. An empty node is adopted by the
-    /// first that is: the sender has proven that it holds the cluster secret, and it knows this node's id.
-    pub(super) async fn admit(&self, head: &super::wire::Head, peer: Peer) -> Result<(), PeerError> {
-        if peer != Peer::Known(Identity::Metad(head.from)) {
+    /// Rejects a message that is not addressed to this node, or that does not come from the sender that it
+    /// names. An empty node joins the cluster of the first valid message, because the sender has proven that
+    /// it holds the cluster secret, and knows this node's id.
+    pub(super) async fn admit(&self, head: &super::wire::PeerHeader, peer: Peer) -> Result<(), PeerError> {
+        if peer != Peer::Authenticated(Identity::Metad(head.from)) {
             return Err(PeerError::OtherSender);
         }
         if head.to != self.me.node {
@@ -160,12 +163,12 @@ impl Core {
         }
     }
 
-    /// Who this node is and what it knows.
-    pub(super) async fn who(&self) -> Result<Who, Error> {
+    /// Returns this node's identity and its view of the cluster.
+    pub(super) async fn who(&self) -> Result<PeerInfo, Error> {
         let identity = self.me.identity();
         let nodes = self.membership();
         let (origin, founded) = self.origin().unwrap_or_default();
-        Ok(Who {
+        Ok(PeerInfo {
             node: identity.node,
             cluster: identity.cluster,
             group: identity.group,
@@ -177,22 +180,23 @@ impl Core {
         })
     }
 
-    /// The cluster by its name for ever, and when this life of it was founded, as this node's state has them.
+    /// Returns the permanent cluster id and the founding time of the current incarnation, according to this
+    /// node's state.
     pub(super) fn origin(&self) -> Option<(u128, u64)> {
         let state = self.states.current();
         let row = query::cluster(&**state).ok()??;
-        Some((row.cluster.0, query::life(&**state).ok()?.founded))
+        Some((row.cluster.0, query::incarnation(&**state).ok()?.founded))
     }
 
-    /// The last log index of `metrics`' node, and the one known to be on `node`.
+    /// Returns the last log id that is known to be replicated to `node`.
     pub(super) fn matched(metrics: &RaftMetrics<TypeConfig>, node: u64) -> Option<LogId> {
         metrics.replication.as_ref()?.get(&node).copied().flatten()
     }
 
-    /// Since when nothing was heard of `node`; `None` if that is not known here.
-    pub(super) fn silent(metrics: &RaftMetrics<TypeConfig>, node: u64) -> Option<Duration> {
-        let heard = metrics.heartbeat.as_ref()?.get(&node)?.as_ref()?;
-        Some(Instant::elapsed(&**heard))
+    /// Returns the time since `node` last responded, or `None` if this node does not know it.
+    pub(super) fn time_since_response(metrics: &RaftMetrics<TypeConfig>, node: u64) -> Option<Duration> {
+        let last_response = metrics.heartbeat.as_ref()?.get(&node)?.as_ref()?;
+        Some(Instant::elapsed(&**last_response))
     }
 }
 

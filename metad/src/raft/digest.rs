@@ -1,29 +1,30 @@
-//! A digest of everything that apply ever wrote: a chain over the changes of each entry. Replicas with the
-//! same digest at the same index hold the same state.
+//! A running digest of everything that the state machine has written: a hash chain over the changes of each
+//! entry. Replicas with the same digest at the same index hold the same state.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 use ullage_model::store::Change;
 
-/// Entries between two digests that are kept for comparison.
+/// The number of entries between two digests that are kept for comparison.
 pub const DIGEST_EVERY_ENTRIES: u64 = 4096;
-/// Digests that are kept.
-const KEPT: usize = 32;
+/// The number of digests that are kept.
+const DIGESTS_KEPT: usize = 32;
 
-/// What [`extend`] adds to the key and value of a change: four lengths, the column's name, a byte.
+/// The bytes that [`extend`] adds to the key and value of a change: four lengths, the column's name and a
+/// flag byte.
 const CHANGE_FRAMING_BYTES: usize = 4 * 8 + 16;
 
-/// BLAKE3 over the chain.
+/// A BLAKE3 hash of the chain.
 pub type Digest = [u8; 32];
 
-/// The digest after an entry: of the digest before it, its index and its changes.
+/// Returns the digest after an entry, computed from the previous digest, the entry's index and its changes.
 pub(super) fn extend(before: &Digest, index: u64, changes: &[Change]) -> Digest {
     let bytes = |change: &Change| change.key.len() + change.value.as_ref().map_or(0, |value| value.len());
     let bytes: usize = changes
         .iter()
         .map(|change| bytes(change) + CHANGE_FRAMING_BYTES)
         .sum();
-    // Hashed at once: a piece at a time costs as much again.
+    // Hash one buffer, because hashing piece by piece takes twice as long.
     let mut hashed = Vec::with_capacity(before.len() + 8 + bytes);
     hashed.extend_from_slice(before);
     hashed.extend_from_slice(&index.to_le_bytes());
@@ -45,7 +46,8 @@ pub(super) fn extend(before: &Digest, index: u64, changes: &[Change]) -> Digest 
     *blake3::hash(&hashed).as_bytes()
 }
 
-/// The last digests at indexes that are multiples of a number, [`DIGEST_EVERY_ENTRIES`] by default.
+/// The most recent digests at indexes that are multiples of an interval, which is [`DIGEST_EVERY_ENTRIES`] by
+/// default.
 #[derive(Debug)]
 pub struct DigestPoints {
     every: u64,
@@ -59,7 +61,7 @@ impl Default for DigestPoints {
 }
 
 impl DigestPoints {
-    /// Notes a digest every so many entries.
+    /// Records a digest every `entries` entries.
     #[must_use]
     pub fn every(entries: u64) -> Self {
         Self {
@@ -68,18 +70,18 @@ impl DigestPoints {
         }
     }
 
-    pub(super) fn note(&self, index: u64, digest: &Digest) {
+    pub(super) fn record(&self, index: u64, digest: &Digest) {
         if !index.is_multiple_of(self.every) {
             return;
         }
         let mut points = self.points.lock().unwrap_or_else(PoisonError::into_inner);
         points.push_back((index, *digest));
-        if points.len() > KEPT {
+        if points.len() > DIGESTS_KEPT {
             points.pop_front();
         }
     }
 
-    /// The kept (index, digest) pairs, oldest first.
+    /// Returns the kept (index, digest) pairs, oldest first.
     #[must_use]
     pub fn all(&self) -> Vec<(u64, Digest)> {
         self.points

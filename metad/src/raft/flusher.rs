@@ -1,7 +1,7 @@
-//! Group commit: one thread that syncs the log for all appends that wait, then completes them in order. Where syncs
-//! are simulated, a task does.
+//! Group commit: one thread syncs the log for all waiting appends, and then completes them in order. When
+//! syncs are simulated, a task replaces the thread.
 //!
-//! While a sync runs, further appends queue up; the next sync is for all of them together.
+//! Appends that arrive during a sync are queued, and the next sync covers all of them.
 
 use super::metrics::Metrics;
 use super::types::TypeConfig;
@@ -28,7 +28,7 @@ struct Shared {
     /// Wakes the thread.
     changed: Condvar,
     /// Wakes the task.
-    noticed: Notify,
+    notify: Notify,
 }
 
 impl Shared {
@@ -36,7 +36,8 @@ impl Shared {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for appends; all that wait, oldest first, or `None` once closed and empty.
+    /// Waits for appends and returns all that are queued, oldest first. Returns `None` once the queue is
+    /// closed and empty.
     fn take(&self) -> Option<Vec<Completion>> {
         let idle = |queue: &mut Queue| queue.waiting.is_empty() && !queue.closed;
         let mut queue = self
@@ -47,8 +48,8 @@ impl Shared {
         (!waiting.is_empty()).then_some(waiting)
     }
 
-    /// [`Shared::take`] for a task.
-    async fn taken(&self) -> Option<Vec<Completion>> {
+    /// The asynchronous version of [`Shared::take`].
+    async fn take_async(&self) -> Option<Vec<Completion>> {
         loop {
             {
                 let mut queue = self.queue();
@@ -59,17 +60,17 @@ impl Shared {
                     return None;
                 }
             }
-            self.noticed.notified().await;
+            self.notify.notified().await;
         }
     }
 
     fn changed(&self) {
         self.changed.notify_one();
-        self.noticed.notify_one();
+        self.notify.notify_one();
     }
 }
 
-/// The thread and its queue. Dropping it completes what waits, then ends the thread.
+/// The sync thread and its queue. Dropping it completes the queued appends and then stops the thread.
 pub(super) struct Flusher {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
@@ -78,13 +79,13 @@ pub(super) struct Flusher {
 impl Flusher {
     pub(super) fn start(log: Arc<LogDatabase>, metrics: Metrics) -> Result<Self, Error> {
         let shared = Arc::new(Shared::default());
-        let theirs = Arc::clone(&shared);
+        let worker_shared = Arc::clone(&shared);
         if log.sync_delay().is_some() {
-            tokio::spawn(flush_simulated(theirs, log, metrics));
+            tokio::spawn(flush_simulated(worker_shared, log, metrics));
             return Ok(Self { shared, thread: None });
         }
         let run = move || {
-            while let Some(waiting) = theirs.take() {
+            while let Some(waiting) = worker_shared.take() {
                 let started = Instant::now();
                 let synced = log.sync();
                 complete(&metrics, started.elapsed(), &synced, waiting);
@@ -102,8 +103,8 @@ impl Flusher {
         })
     }
 
-    /// Queues the completion of an append whose entries are written. Completions are called in the order of
-    /// these calls, each after a sync that began later than its call.
+    /// Queues the completion of an append whose entries have been written. Completions are called in the
+    /// order in which they were queued, each after a sync that started after it was queued.
     pub(super) fn push(&self, completion: Completion) {
         self.shared.queue().waiting.push(completion);
         self.shared.changed();
@@ -122,9 +123,10 @@ impl Drop for Flusher {
     }
 }
 
-/// Syncs take as long as the medium says, and make durable what was written when they began.
+/// Simulates syncs. Each takes the delay of the simulated medium, and makes durable the data that had been
+/// written when it started.
 async fn flush_simulated(shared: Arc<Shared>, log: Arc<LogDatabase>, metrics: Metrics) {
-    while let Some(waiting) = shared.taken().await {
+    while let Some(waiting) = shared.take_async().await {
         let (written, delay) = (log.written(), log.sync_delay().unwrap_or_default());
         tokio::time::sleep(delay).await;
         complete(&metrics, delay, &log.sync_written(written), waiting);
@@ -138,7 +140,7 @@ fn complete(metrics: &Metrics, took: Duration, synced: &Result<(), Error>, waiti
         .sync_appends
         .observe(f64::from(u32::try_from(waiting.len()).unwrap_or(u32::MAX)));
     if let Err(error) = synced {
-        tracing::error!(%error, "the Raft log cannot be synced: this node stops");
+        tracing::error!(%error, "cannot sync the Raft log; stopping this node");
     }
     for completion in waiting {
         let result = match synced {

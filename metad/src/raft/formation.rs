@@ -1,13 +1,20 @@
-//! How a node becomes part of a group. The first of the listed nodes, if all of them answer that they are empty,
-//! makes the cluster; the others are adopted by its first message. Whoever comes later asks to join, and whoever
-//! comes back at another address says so.
+//! Cluster formation: how a node becomes a member of a Raft group.
 //!
-//! That the others hold the same cluster secret needs no message: they could not be reached otherwise.
+//! If all listed peers report that they are empty, the first one bootstraps the cluster, and the others join
+//! it when they receive its first message. A node that starts later requests to join, and a member that
+//! returns at another address reports the new address to the leader.
+//!
+//! The main hazard is a second cluster. An empty node therefore never bootstraps while any peer is
+//! unreachable or already initialised. It also waits for the operator if a peer was adopted by a cluster
+//! whose founder has disappeared. A node that was removed from the cluster does not rejoin automatically.
+//!
+//! The nodes do not need to compare their cluster secrets, because they cannot connect to each other with
+//! different ones.
 
 use super::core::Core;
-use super::link::{Lane, Link};
+use super::link::{ConnectionKind, Link};
 use super::membership::MEMBERS;
-use super::wire::{JOIN, Join, Who};
+use super::wire::{JOIN, JoinAnnouncement, PeerInfo};
 use crate::error::Error;
 use crate::store::NO_CLUSTER;
 use futures::future::join_all;
@@ -18,175 +25,191 @@ use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::address;
 
-/// How often a node that is part of nothing yet looks around.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// How often a member without a leader says where it is.
-const LOST_AFTER: Duration = Duration::from_secs(2);
-/// How often the log says what is waited for.
-const REMIND_EVERY: Duration = Duration::from_secs(30);
-/// How long the leader may take to note where a node is.
-const JOIN_WITHIN: Duration = Duration::from_secs(5);
+/// How often a node that is not yet a member polls its peers.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How often a member without a leader announces its address.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
+/// How often the reason for waiting is logged as a warning.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+/// How long the leader may take to record a node's address.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What is missing before a node is part of a group.
-enum Waits {
-    /// For this, in words.
-    For(String),
-    /// For nothing.
-    Not,
+/// Whether a node still has to wait before it is part of a group.
+enum FormationStatus {
+    /// The node is waiting, for this reason.
+    Waiting(String),
+    Done,
 }
 
-/// Makes this node part of a group and keeps the group informed of its address.
+/// Makes this node a member of a group, and keeps the group informed of its address.
 pub(super) async fn run(core: Arc<Core>, first: Vec<String>) {
     let Some(link) = core.link.clone() else { return };
-    let mut reminded = Instant::now();
-    let mut led = Instant::now();
+    let mut warned = Instant::now();
+    let mut leader_seen = Instant::now();
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
-        let settled = core.leader().is_some() && !moved(&core);
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let settled = core.leader().is_some() && !has_moved(&core);
         if settled {
-            led = Instant::now();
-            reminded = led;
+            leader_seen = Instant::now();
+            warned = leader_seen;
             continue;
         }
-        let waits = match core.initialised().await {
+        let status = match core.initialised().await {
             Ok(false) => form(&core, &link, &first).await,
-            Ok(true) if led.elapsed() < LOST_AFTER && !moved(&core) => Ok(Waits::Not),
+            Ok(true) if leader_seen.elapsed() < ANNOUNCE_INTERVAL && !has_moved(&core) => {
+                Ok(FormationStatus::Done)
+            }
             Ok(true) => {
-                led = Instant::now();
-                tell(&core, &link, &first).await
+                leader_seen = Instant::now();
+                announce(&core, &link, &first).await
             }
             Err(_) => return,
         };
-        let words = match waits {
-            Ok(Waits::Not) => continue,
-            Ok(Waits::For(words)) => words,
+        let message = match status {
+            Ok(FormationStatus::Done) => continue,
+            Ok(FormationStatus::Waiting(message)) => message,
             Err(error) => error.to_string(),
         };
-        tracing::debug!(reason = words, "this node waits to be part of a group");
-        if reminded.elapsed() > REMIND_EVERY {
-            reminded = Instant::now();
-            tracing::warn!(reason = words, "this node still waits to be part of a group");
+        tracing::debug!(reason = message, "this node is not part of a Raft group yet");
+        if warned.elapsed() > WARNING_INTERVAL {
+            warned = Instant::now();
+            tracing::warn!(reason = message, "this node is still not part of a Raft group");
         }
     }
 }
 
-/// Whether the members believe this node to be elsewhere.
-fn moved(core: &Core) -> bool {
+/// Whether the membership lists this node under a different address.
+fn has_moved(core: &Core) -> bool {
     let membership = core.membership();
-    let known = membership.get_node(&core.me.node);
-    known.is_some_and(|node| node.addr != core.config.address)
+    let listed = membership.get_node(&core.me.node);
+    listed.is_some_and(|node| node.addr != core.config.address)
 }
 
-/// What an empty node does: found, join, or wait for the founder.
-async fn form(core: &Arc<Core>, link: &Link, first: &[String]) -> Result<Waits, Error> {
+/// Runs one step for an empty node: bootstraps a cluster, joins one, or waits for the founder.
+async fn form(core: &Arc<Core>, link: &Link, first: &[String]) -> Result<FormationStatus, Error> {
     let mine = &core.config.address;
-    if core.goes_on_alone() {
+    if core.is_recovering_alone() {
         let cluster = core.me.cluster().unwrap_or(core.data.fresh_cluster());
         core.adopt(cluster).await?;
-        tracing::warn!("this node goes on alone, with what it had of a lost group");
-        core.begin(BTreeMap::from([(core.me.node, BasicNode::new(mine))]))
+        tracing::warn!(
+            "recovering from a lost quorum: this node continues as the only member, with its own state"
+        );
+        core.bootstrap(BTreeMap::from([(core.me.node, BasicNode::new(mine))]))
             .await?;
-        return Ok(Waits::Not);
+        return Ok(FormationStatus::Done);
     }
-    let others: Vec<&String> = first.iter().filter(|other| !address::same(other, mine)).collect();
-    let answers = join_all(others.iter().map(|address| link.who(address))).await;
-    let asked: Vec<(&String, Result<Who, Error>)> = others.into_iter().zip(answers).collect();
-    // Above all no second cluster. Who knows a leader is asked first: a node that was removed knows none.
-    let there = asked.iter().filter_map(|(_, answer)| answer.as_ref().ok());
-    let of_a_cluster = there.filter(|who| who.initialised);
-    if let Some(who) = of_a_cluster.max_by_key(|who| who.leader.is_some()) {
-        return join(core, link, who).await;
+    let others: Vec<&String> = first
+        .iter()
+        .filter(|other| !address::is_same(other, mine))
+        .collect();
+    let responses = join_all(others.iter().map(|address| link.identify(address))).await;
+    let peers: Vec<(&String, Result<PeerInfo, Error>)> = others.into_iter().zip(responses).collect();
+    // Never create a second cluster. Prefer a peer that knows a leader, because a removed node knows none.
+    let reachable = peers.iter().filter_map(|(_, response)| response.as_ref().ok());
+    let initialised = reachable.filter(|peer| peer.initialised);
+    if let Some(peer) = initialised.max_by_key(|peer| peer.leader.is_some()) {
+        return join(core, link, peer).await;
     }
-    for (address, answer) in &asked {
-        let Ok(who) = answer else { continue };
-        if who.node == core.me.node {
-            let reason = format!("{address} is this very node: its own address is {mine}");
+    for (address, response) in &peers {
+        let Ok(peer) = response else { continue };
+        if peer.node == core.me.node {
+            let reason = format!("{address} is this node itself, but its advertised address is {mine}");
             return Err(Error::Setting { key: "peers", reason });
         }
-        if who.initialised {
-            return join(core, link, who).await;
+        if peer.initialised {
+            return join(core, link, peer).await;
         }
-        if who.cluster != NO_CLUSTER && core.me.cluster() != Some(who.cluster) {
-            // Its founder was lost before it had begun: only an operator can know that nothing else is.
-            let words = format!("{address}, which a cluster has adopted that is not here, to be emptied");
-            return Ok(Waits::For(words));
+        if peer.cluster != NO_CLUSTER && core.me.cluster() != Some(peer.cluster) {
+            // That cluster's founder was lost before it had initialised the group. Only an operator can know
+            // that nothing else remains of it.
+            let message = format!(
+                "{address} was adopted by a cluster that no peer is running; waiting for its data directory to be emptied"
+            );
+            return Ok(FormationStatus::Waiting(message));
         }
     }
-    if first.first().is_none_or(|founder| !address::same(founder, mine)) {
-        let founder = first.first().map_or("any founder", String::as_str);
-        let mut words = format!("{founder} makes the cluster, or somebody to join");
-        let unheard = asked.iter().find_map(|(_, answer)| answer.as_ref().err());
-        if let Some(error) = unheard {
-            words = format!("{words}; {error}");
+    if first
+        .first()
+        .is_none_or(|founder| !address::is_same(founder, mine))
+    {
+        let founder = first.first().map_or("the first peer", String::as_str);
+        let mut message =
+            format!("waiting for {founder} to bootstrap the cluster, or for an existing cluster to join");
+        let first_error = peers.iter().find_map(|(_, response)| response.as_ref().err());
+        if let Some(error) = first_error {
+            message = format!("{message}; {error}");
         }
-        return Ok(Waits::For(words));
+        return Ok(FormationStatus::Waiting(message));
     }
     let mut members = BTreeMap::from([(core.me.node, BasicNode::new(mine))]);
-    for (address, answer) in asked {
-        let who = match answer {
-            Ok(who) => who,
-            Err(error) => return Ok(Waits::For(error.to_string())),
+    for (address, response) in peers {
+        let peer = match response {
+            Ok(peer) => peer,
+            Err(error) => return Ok(FormationStatus::Waiting(error.to_string())),
         };
-        members.insert(who.node, BasicNode::new(address));
+        members.insert(peer.node, BasicNode::new(address));
     }
     let listed: BTreeSet<&String> = first.iter().collect();
     if members.len() != listed.len() {
-        let reason = "two of them are the same node".to_owned();
+        let reason = "two of the addresses belong to the same node".to_owned();
         return Err(Error::Setting { key: "peers", reason });
     }
     if let Some(backup) = &core.missing_backup {
-        return Ok(Waits::For(format!(
-            "the backup that restore_from names: {} is not there",
+        return Ok(FormationStatus::Waiting(format!(
+            "waiting for the backup in restore_from: {} does not exist",
             backup.display()
         )));
     }
-    // A node that was interrupted here goes on with the cluster it had minted.
+    // A node that was interrupted here reuses the cluster id that it had generated.
     let cluster = core.me.cluster().unwrap_or(core.data.fresh_cluster());
     core.adopt(cluster).await?;
     tracing::info!(
         target: MEMBERS,
         cluster = format!("{cluster:032x}"),
         members = members.len(),
-        "a new cluster begins"
+        "bootstrapping a new cluster"
     );
-    core.begin(members).await?;
-    Ok(Waits::Not)
+    core.bootstrap(members).await?;
+    Ok(FormationStatus::Done)
 }
 
-/// Asks the group that `who` knows to let this node in.
-async fn join(core: &Core, link: &Link, who: &Who) -> Result<Waits, Error> {
+/// Requests to join the group that `peer` belongs to.
+async fn join(core: &Core, link: &Link, peer: &PeerInfo) -> Result<FormationStatus, Error> {
     if let Some(cluster) = core.me.cluster()
-        && cluster != who.cluster
+        && cluster != peer.cluster
     {
         return Err(Error::OtherCluster {
             path: core.data.path().to_path_buf(),
             found: format!("{cluster:032x}"),
-            expected: format!("{:032x}", who.cluster),
+            expected: format!("{:032x}", peer.cluster),
         });
     }
-    // Without a leader there may be no cluster any more, but what is left of one.
-    if who.leader.is_some() && core.restored().take().is_some() {
-        tracing::warn!("there is a cluster: this node joins it, and restores nothing");
+    // Without a leader, the peer may be only a remnant of a lost cluster, so the restore is kept.
+    if peer.leader.is_some() && core.restored().take().is_some() {
+        tracing::warn!("a cluster already exists; joining it instead of restoring the backup");
     }
-    let known = who
+    let is_listed = peer
         .members
         .iter()
         .any(|(node, address)| *node == core.me.node && *address == core.config.address);
-    if known {
-        return Ok(Waits::For("the leader's first message".to_owned()));
+    if is_listed {
+        return Ok(FormationStatus::Waiting(
+            "waiting for the leader's first message".to_owned(),
+        ));
     }
-    let Some((leader, address)) = &who.leader else {
-        let words =
-            "the cluster to elect a leader. If most of its nodes are lost, empty what is left of it too";
-        return Ok(Waits::For(words.to_owned()));
+    let Some((leader, address)) = &peer.leader else {
+        let message = "waiting for the cluster to elect a leader. If a majority of its nodes is lost, empty the data directories of the remaining nodes too";
+        return Ok(FormationStatus::Waiting(message.to_owned()));
     };
-    say(core, link, who.cluster, *leader, address).await?;
-    Ok(Waits::For("the leader's first message".to_owned()))
+    send_address(core, link, peer.cluster, *leader, address).await?;
+    Ok(FormationStatus::Waiting(
+        "waiting for the leader's first message".to_owned(),
+    ))
 }
 
-/// What a member does that hears of no leader, or is believed to be elsewhere: it finds the leader and says where
-/// it is.
-async fn tell(core: &Core, link: &Link, first: &[String]) -> Result<Waits, Error> {
+/// Finds the leader and announces this node's address. Used by a member that has no leader, or that is listed
+/// under a different address.
+async fn announce(core: &Core, link: &Link, first: &[String]) -> Result<FormationStatus, Error> {
     let membership = core.membership();
     let mut addresses: BTreeSet<String> = first.iter().cloned().collect();
     addresses.extend(membership.nodes().map(|(_, node)| node.addr.clone()));
@@ -194,38 +217,45 @@ async fn tell(core: &Core, link: &Link, first: &[String]) -> Result<Waits, Error
     let cluster = core.me.cluster().unwrap_or(NO_CLUSTER);
     if core.leads() {
         core.join(core.me.node, core.config.address.clone()).await?;
-        return Ok(Waits::Not);
+        return Ok(FormationStatus::Done);
     }
-    let answers = join_all(addresses.iter().map(|address| link.who(address))).await;
-    let of_this = answers.iter().flatten().filter(|who| who.cluster == cluster);
-    let mut led = of_this.filter_map(|who| who.leader.clone().map(|leader| (who, leader)));
-    let Some((who, (leader, address))) = led.next() else {
-        return Ok(Waits::For("a leader".to_owned()));
+    let responses = join_all(addresses.iter().map(|address| link.identify(address))).await;
+    let same_cluster = responses.iter().flatten().filter(|peer| peer.cluster == cluster);
+    let mut with_leader = same_cluster.filter_map(|peer| peer.leader.clone().map(|leader| (peer, leader)));
+    let Some((peer, (leader, address))) = with_leader.next() else {
+        return Ok(FormationStatus::Waiting("waiting for a leader".to_owned()));
     };
-    if !who.members.iter().any(|(node, _)| *node == core.me.node) {
-        // Removed nodes do not come back by themselves.
+    if !peer.members.iter().any(|(node, _)| *node == core.me.node) {
+        // A removed node does not rejoin automatically.
         let mine = &core.config.address;
-        return Ok(Waits::For(format!(
-            "an operator, because it was removed from the cluster: `ullage admin metad add {mine}` takes it in again, and so does \
-             an empty data directory"
+        return Ok(FormationStatus::Waiting(format!(
+            "this node was removed from the cluster; to add it again, run `ullage admin metad add {mine}` or start it with an empty data directory"
         )));
     }
     if leader != core.me.node {
-        say(core, link, cluster, leader, &address).await?;
+        send_address(core, link, cluster, leader, &address).await?;
     }
-    Ok(Waits::For("the leader's messages".to_owned()))
+    Ok(FormationStatus::Waiting(
+        "waiting for messages from the leader".to_owned(),
+    ))
 }
 
-/// Tells the leader where this node is.
-async fn say(core: &Core, link: &Link, cluster: u128, leader: u64, address: &str) -> Result<(), Error> {
-    let target = link.target(leader, address, Lane::Other);
+/// Sends this node's address to the leader.
+async fn send_address(
+    core: &Core,
+    link: &Link,
+    cluster: u128,
+    leader: u64,
+    address: &str,
+) -> Result<(), Error> {
+    let target = link.target(leader, address, ConnectionKind::Other);
     let mut head = link.head(leader);
     head.cluster = cluster;
-    let body = Join {
+    let body = JoinAnnouncement {
         address: core.config.address.clone(),
     };
-    let told = link.send::<_, ()>(head, &target, JOIN, body, JOIN_WITHIN).await;
-    told.map_err(|error| Error::Peer {
+    let result = link.send::<_, ()>(head, &target, JOIN, body, JOIN_TIMEOUT).await;
+    result.map_err(|error| Error::Peer {
         action: "join",
         address: address.to_owned(),
         reason: error.to_string(),

@@ -1,9 +1,9 @@
-//! What Raft writes of its own, byte by byte: entries of the log, its marks, and the rows beside the state. Most of it is
-//! openraft's, whose next release may see it otherwise. Each sample must encode to the bytes in `tests/golden/`, and those
-//! bytes must decode to the sample for as long as there are disks that hold them: no file there is ever changed or
-//! deleted.
+//! Golden tests for the bytes that Raft itself writes: log entries, log markers, and the rows stored
+//! alongside the state. Most of these encodings come from openraft, whose next release could change them.
+//! Each sample must encode to the bytes in `tests/golden/`, and those bytes must decode to the sample for as
+//! long as any disk may hold them, so the files there are never changed or deleted.
 //!
-//! `ULLAGE_WRITE_GOLDEN=1` writes the files that are missing, and only those.
+//! `ULLAGE_WRITE_GOLDEN=1` writes only the files that are missing.
 
 use super::log_store::PurgeMark;
 use super::state_machine::Position;
@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::path::Path;
 
-/// Requires that the file has these bytes.
+/// Asserts that the sample's golden file contains these bytes.
 fn check(sample: &str, encoded: &[u8]) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/golden")
@@ -39,7 +39,7 @@ fn check_row<T: Serialize + DeserializeOwned + PartialEq + Debug>(sample: &str, 
     assert_eq!(&decode::<T>(&encoded).unwrap(), row, "{sample}");
 }
 
-/// Two sets of voters, as while members change, and one that learns.
+/// Returns a joint configuration with two voter sets and one learner.
 fn membership() -> Membership<u64, BasicNode> {
     let voters = vec![BTreeSet::from([1, 300]), BTreeSet::from([300])];
     let nodes = [1, 300, 1 << 50].map(|node| (node, BasicNode::new(format!("metad-{node}:9310"))));
@@ -47,7 +47,7 @@ fn membership() -> Membership<u64, BasicNode> {
 }
 
 #[test]
-fn entries_of_the_log() {
+fn log_entries_match_golden_files() {
     let payloads = [
         ("entry-1-blank", EntryPayload::Blank),
         (
@@ -68,7 +68,7 @@ fn entries_of_the_log() {
 }
 
 #[test]
-fn marks_of_the_log_and_rows_beside_the_state() {
+fn log_markers_and_state_rows_match_golden_files() {
     let at = log_id(3, 1 << 50, 300);
     check_row("vote-1-asked", &Vote::new(4, 300));
     check_row("vote-1-leads", &Vote::new_committed(4, 300));

@@ -1,11 +1,11 @@
-//! Whether this replica may go on: an error that means that its disk holds what was never written there, or a digest
-//! that is not the majority's, sets its data directory aside for good.
+//! Tracks whether this replica can still be trusted. On-disk corruption, or a digest that differs from the
+//! majority's, permanently quarantines its data directory.
 
 use crate::error::Error;
 use tokio::sync::watch;
 use ullage_model::store::StoreError;
 
-/// The first reason why this replica must not go on, if there is one.
+/// The first reason why this replica must stop, if any.
 #[derive(Clone, Debug)]
 pub(super) struct Health(watch::Sender<Option<String>>);
 
@@ -15,11 +15,11 @@ impl Default for Health {
     }
 }
 
-/// What RocksDB's errors begin with when a checksum or a structure is wrong.
+/// The prefix of RocksDB's error messages for a bad checksum or structure.
 const CORRUPTION: &str = "Corruption";
 
-/// Why `error` means that the data directory is not to be trusted, if it does. A full or failing disk, and a state
-/// machine that contradicts itself on every replica alike, mean no such thing.
+/// Returns the reason if `error` means that the data directory cannot be trusted. A full or failing disk does
+/// not count, and neither does a state machine inconsistency that affects every replica alike.
 pub(super) fn corruption(error: &Error) -> Option<String> {
     match error {
         Error::Corrupt { .. } => Some(error.to_string()),
@@ -32,31 +32,31 @@ pub(super) fn corruption(error: &Error) -> Option<String> {
 }
 
 impl Health {
-    /// Remembers `error` if it means corruption.
-    pub(super) fn note(&self, error: &Error) {
+    /// Records `error` if it indicates corruption.
+    pub(super) fn record_error(&self, error: &Error) {
         if let Some(reason) = corruption(error) {
-            self.condemn(reason);
+            self.mark_untrusted(reason);
         }
     }
 
-    /// This replica must not go on.
-    pub(super) fn condemn(&self, reason: String) {
-        self.0.send_if_modified(|condemned| {
-            let first = condemned.is_none();
+    /// Marks this replica as untrustworthy, so that it stops. Only the first reason is kept.
+    pub(super) fn mark_untrusted(&self, reason: String) {
+        self.0.send_if_modified(|current| {
+            let first = current.is_none();
             if first {
-                *condemned = Some(reason);
+                *current = Some(reason);
             }
             first
         });
     }
 
-    /// Why it must not go on.
+    /// Returns why this replica must stop, if it must.
     pub(super) fn reason(&self) -> Option<String> {
         self.0.borrow().clone()
     }
 
-    /// Waits until it must not go on.
-    pub(super) async fn condemned(&self) -> String {
+    /// Waits until this replica must stop, and returns the reason.
+    pub(super) async fn wait_untrusted(&self) -> String {
         let mut watch = self.0.subscribe();
         loop {
             if let Some(reason) = watch.borrow_and_update().clone() {

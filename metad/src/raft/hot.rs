@@ -1,22 +1,24 @@
-//! The rows that apply reads from memory, written through: those of the hot columns, which nearly every command reads,
-//! all of them, and of the others what was written lately. Of outcomes it is known which are not there.
+//! A write-through cache of the rows that are read while entries are applied. It holds all rows of the hot
+//! columns, which nearly every command reads, and recently written rows of the other columns. It also knows
+//! which outcome rows do not exist.
 
-use super::decided::Decided;
+use super::outcome_filter::OutcomeFilter;
 use super::recent::RecentRows;
 use bytes::Bytes;
 use std::ops::ControlFlow;
 use ullage_model::store::{Change, Column, Direction, KeyRange, Memory, Read, StoreError, Visit};
 
-/// All rows of the hot columns, and recent ones of the others.
+/// All rows of the hot columns, and recently written rows of the others.
 #[derive(Debug, Default)]
 pub(super) struct HotRows {
     rows: Memory,
     recent: RecentRows,
-    decided: Decided,
+    decided: OutcomeFilter,
 }
 
 impl HotRows {
-    /// Reads all hot columns of `state`, and will keep `recent_bytes` of the others.
+    /// Loads all hot columns of `state`. Up to `recent_bytes` of the other columns are cached later, as they
+    /// are written.
     pub(super) fn load(state: &impl Read, recent_bytes: usize) -> Result<Self, StoreError> {
         let mut rows = Memory::default();
         for column in Column::ALL.into_iter().filter(|column| column.is_hot()) {
@@ -29,24 +31,24 @@ impl HotRows {
         Ok(Self {
             rows,
             recent: RecentRows::new(recent_bytes),
-            decided: Decided::load(state)?,
+            decided: OutcomeFilter::load(state)?,
         })
     }
 
-    /// Follows what was written to the database.
-    pub(super) fn follow(&mut self, changes: impl IntoIterator<Item = Change>) {
+    /// Updates the cache with changes that were written to the database.
+    pub(super) fn write_through(&mut self, changes: impl IntoIterator<Item = Change>) {
         for change in changes {
-            self.decided.follow(&change);
+            self.decided.apply(&change);
             if change.column.is_hot() {
                 self.rows.apply([detached(change)]);
             } else {
-                self.recent.follow(change);
+                self.recent.write_through(change);
             }
         }
     }
 }
 
-/// A change that owns its bytes, instead of keeping alive whatever they were cut from.
+/// Copies a change's bytes, so that it does not keep alive the larger buffers that they were sliced from.
 fn detached(change: Change) -> Change {
     let copy = |bytes: Bytes| Bytes::copy_from_slice(&bytes);
     Change {
@@ -56,7 +58,8 @@ fn detached(change: Change) -> Change {
     }
 }
 
-/// The state as apply reads it: hot columns from memory, recent rows too, the others from `below`.
+/// The view of the state that entries are applied to. Hot columns and recent rows come from memory, and
+/// everything else from `below`.
 pub(super) struct HotRead<'a, R> {
     pub(super) hot: &'a HotRows,
     pub(super) below: &'a R,
@@ -104,14 +107,14 @@ mod tests {
     }
 
     #[test]
-    fn hot_rows_follow_and_cold_rows_pass_through_unless_they_were_just_written() {
+    fn serves_hot_and_recent_rows_from_cache_and_others_from_database() {
         let mut below = Memory::default();
         below.apply([
             row(Column::System, "a", Some("1")),
             row(Column::Live, "a", Some("2")),
         ]);
         let mut hot = HotRows::load(&below, 1 << 20).unwrap();
-        hot.follow([
+        hot.write_through([
             row(Column::System, "a", None),
             row(Column::Live, "a", None),
             row(Column::Live, "b", Some("3")),

@@ -1,7 +1,7 @@
-//! This node as it speaks to the others: who it is, where they are, and calls to them.
+//! The client side of peer communication: this node's identity, the members' addresses, and requests to them.
 
 use super::types::TypeConfig;
-use super::wire::{Addressed, Answer, Head, PeerError, WHO, Who, WhoRequest};
+use super::wire::{Addressed, IDENTIFY, IdentifyRequest, PeerError, PeerHeader, PeerInfo, PeerResponse};
 use crate::error::Error;
 use crate::store::{Identity, NO_CLUSTER};
 use openraft::alias::StoredMembershipOf;
@@ -14,32 +14,30 @@ use ullage_model::codec::Versioned;
 use ullage_transport::client::{CallError, Client, Target};
 use ullage_transport::identity::{self, Expect};
 
-/// How long a call to a node whose cluster or address may be wrong may take.
-const WHO_WITHIN: Duration = Duration::from_secs(3);
+/// Timeout for identifying a node whose cluster or address may be wrong.
+const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Which calls share a connection.
+/// Requests of the same kind share a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(super) enum Lane {
+pub(super) enum ConnectionKind {
     /// Votes and heartbeats.
     Urgent = 1,
-    /// Entries.
     Append = 2,
-    /// Snapshots.
     Snapshot = 3,
     /// Everything else.
     Other = 4,
 }
 
-/// Who this node is.
+/// This node's identity.
 #[derive(Debug)]
-pub(super) struct Me {
+pub(super) struct LocalNode {
     pub(super) node: u64,
     pub(super) group: u64,
     cluster: OnceLock<u128>,
 }
 
-impl Me {
+impl LocalNode {
     pub(super) fn new(identity: Identity) -> Self {
         let me = Self {
             node: identity.node,
@@ -47,7 +45,7 @@ impl Me {
             cluster: OnceLock::new(),
         };
         if identity.cluster != NO_CLUSTER {
-            me.adopted(identity.cluster);
+            me.set_cluster(identity.cluster);
         }
         me
     }
@@ -56,8 +54,8 @@ impl Me {
         self.cluster.get().copied()
     }
 
-    /// Notes the cluster that the data directory says it belongs to.
-    pub(super) fn adopted(&self, cluster: u128) {
+    /// Records the cluster that the data directory belongs to.
+    pub(super) fn set_cluster(&self, cluster: u128) {
         self.cluster.get_or_init(|| cluster);
     }
 
@@ -70,64 +68,63 @@ impl Me {
     }
 }
 
-/// Where the members are, according to the newest membership that this node has seen.
+/// The members' addresses, according to the newest membership that this node has seen.
 #[derive(Debug, Default)]
-pub(super) struct AddressBook(Mutex<BTreeMap<u64, Listed>>);
+pub(super) struct AddressBook(Mutex<BTreeMap<u64, AddressBookEntry>>);
 
-/// A member.
 #[derive(Clone, Debug)]
-struct Listed {
+struct AddressBookEntry {
     address: String,
-    /// Whether it votes, or the change that lets it in is committed.
-    settled: bool,
+    /// Whether the member is a voter, or the change that added it is committed.
+    confirmed: bool,
 }
 
 impl AddressBook {
-    /// See [`Link::follow`]. Answers the addresses at which nobody is any more.
-    fn follow(
+    /// See [`Link::update_membership`]. Returns the addresses that are left without a member.
+    fn update_membership(
         &self,
         newest: &StoredMembershipOf<TypeConfig>,
         committed: &StoredMembershipOf<TypeConfig>,
     ) -> Vec<String> {
         let voters: BTreeSet<u64> = newest.voter_ids().collect();
-        let listed = |id: &u64, address: &str| Listed {
+        let entry = |id: &u64, address: &str| AddressBookEntry {
             address: address.to_owned(),
-            settled: voters.contains(id) || committed.get_node(id).is_some(),
+            confirmed: voters.contains(id) || committed.get_node(id).is_some(),
         };
-        let nodes = newest.nodes().map(|(id, node)| (*id, listed(id, &node.addr)));
-        let nodes: BTreeMap<u64, Listed> = nodes.collect();
-        let before = std::mem::replace(&mut *self.listed(), nodes.clone());
-        let is_left = |listed: &Listed| !nodes.values().any(|node| node.address == listed.address);
-        let left = before.into_values().filter(is_left);
-        left.map(|listed| listed.address).collect()
+        let nodes = newest.nodes().map(|(id, node)| (*id, entry(id, &node.addr)));
+        let nodes: BTreeMap<u64, AddressBookEntry> = nodes.collect();
+        let before = std::mem::replace(&mut *self.entries(), nodes.clone());
+        let is_vacated = |entry: &AddressBookEntry| !nodes.values().any(|node| node.address == entry.address);
+        let vacated = before.into_values().filter(is_vacated);
+        vacated.map(|entry| entry.address).collect()
     }
 
     pub(super) fn address(&self, node: u64) -> Option<String> {
-        self.listed().get(&node).map(|listed| listed.address.clone())
+        self.entries().get(&node).map(|entry| entry.address.clone())
     }
 
-    /// Whether `node` may be given entries. A learner is left empty until it is a member for good: so whoever is not
-    /// empty and no member has been one, and was removed.
-    pub(super) fn is_settled(&self, node: u64) -> bool {
-        self.listed().get(&node).is_some_and(|listed| listed.settled)
+    /// Whether entries may be sent to `node`. A learner stays empty until its membership is committed. It
+    /// follows that a node that has data but is not a member was once a member and has been removed.
+    pub(super) fn is_confirmed_member(&self, node: u64) -> bool {
+        self.entries().get(&node).is_some_and(|entries| entries.confirmed)
     }
 
-    fn listed(&self) -> MutexGuard<'_, BTreeMap<u64, Listed>> {
+    fn entries(&self) -> MutexGuard<'_, BTreeMap<u64, AddressBookEntry>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Calls to the others.
+/// Sends requests to the other members.
 #[derive(Clone)]
 pub(super) struct Link {
     pub(super) client: Client,
-    pub(super) me: Arc<Me>,
+    pub(super) me: Arc<LocalNode>,
     pub(super) book: Arc<AddressBook>,
-    /// Silence after which a stream is given up.
+    /// A stream is aborted after it has been idle for this long.
     pub(super) idle: Duration,
-    /// Most requests to append that were under way at a time.
-    pub(super) in_flight_most: IntGauge,
-    /// How long heartbeats took, by the address of the member.
+    /// The peak number of concurrent append requests.
+    pub(super) in_flight_peak: IntGauge,
+    /// Heartbeat round-trip times, by member address.
     pub(super) peer_seconds: HistogramVec,
     /// Read-locked while this node syncs a vote and while it waits for the winner's first heartbeat. It sends no pre-votes then.
     pub(super) granting: Arc<tokio::sync::RwLock<()>>,
@@ -142,40 +139,40 @@ impl fmt::Debug for Link {
 }
 
 impl Link {
-    pub(super) fn target(&self, node: u64, known_address: &str, lane: Lane) -> Target {
+    pub(super) fn target(&self, node: u64, known_address: &str, kind: ConnectionKind) -> Target {
         Target {
             address: self
                 .book
                 .address(node)
                 .unwrap_or_else(|| known_address.to_owned()),
             expect: Expect::Exactly(identity::Identity::Metad(node)),
-            lane: lane as u8,
+            channel: kind as u8,
         }
     }
 
-    /// Notes how long `node` took to answer a heartbeat.
-    pub(super) fn answered(&self, node: u64, took: Duration) {
+    /// Records how long `node` took to respond to a heartbeat.
+    pub(super) fn record_heartbeat_latency(&self, node: u64, took: Duration) {
         if let Some(address) = self.book.address(node) {
             let member = self.peer_seconds.with_label_values(&[&address]);
             member.observe(took.as_secs_f64());
         }
     }
 
-    /// Takes over the `newest` membership, of which `committed` is what nobody can undo.
-    pub(super) fn follow(
+    /// Switches to the `newest` membership. `committed` is the latest one that cannot be rolled back.
+    pub(super) fn update_membership(
         &self,
         newest: &StoredMembershipOf<TypeConfig>,
         committed: &StoredMembershipOf<TypeConfig>,
     ) {
-        for address in self.book.follow(newest, committed) {
-            // Not there if it never answered this node.
+        for address in self.book.update_membership(newest, committed) {
+            // The series does not exist if the member never responded to this node.
             let _ = self.peer_seconds.remove_label_values(&[&address]);
         }
     }
 
-    /// The head of a message to `to`.
-    pub(super) fn head(&self, to: u64) -> Head {
-        Head {
+    /// Returns the header for a message to node `to`.
+    pub(super) fn head(&self, to: u64) -> PeerHeader {
+        PeerHeader {
             cluster: self.me.cluster().unwrap_or(NO_CLUSTER),
             group: self.me.group,
             from: self.me.node,
@@ -183,55 +180,55 @@ impl Link {
         }
     }
 
-    /// Sends `body` to the node that `target` names.
+    /// Sends `body` to the node at `target`.
     pub(super) async fn call<Req, Resp>(
         &self,
         to: u64,
         target: &Target,
         path: &'static str,
         body: Req,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<Resp, CallError<PeerError>>
     where
         Addressed<Req>: Versioned,
-        Answer<Resp>: Versioned,
+        PeerResponse<Resp>: Versioned,
     {
-        self.send(self.head(to), target, path, body, within).await
+        self.send(self.head(to), target, path, body, timeout).await
     }
 
-    /// [`Link::call`] with a head of the caller's.
+    /// Like [`Link::call`], but the caller supplies the header.
     pub(super) async fn send<Req, Resp>(
         &self,
-        head: Head,
+        head: PeerHeader,
         target: &Target,
         path: &'static str,
         body: Req,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<Resp, CallError<PeerError>>
     where
         Addressed<Req>: Versioned,
-        Answer<Resp>: Versioned,
+        PeerResponse<Resp>: Versioned,
     {
         let request = Addressed { head, body };
-        let Answer(answer) = self.client.call(target, path, &request, within).await?;
-        Ok(answer)
+        let PeerResponse(response) = self.client.call(target, path, &request, timeout).await?;
+        Ok(response)
     }
 
-    /// Asks who listens at `address`.
-    pub(super) async fn who(&self, address: &str) -> Result<Who, Error> {
+    /// Identifies the node that listens at `address`.
+    pub(super) async fn identify(&self, address: &str) -> Result<PeerInfo, Error> {
         let target = Target {
             address: address.to_owned(),
             expect: Expect::AnyMetad,
-            lane: Lane::Other as u8,
+            channel: ConnectionKind::Other as u8,
         };
-        let request = WhoRequest { group: self.me.group };
-        let answer = self
-            .client
-            .call::<_, Who, PeerError>(&target, WHO, &request, WHO_WITHIN);
-        let answer = answer.await;
-        // The next answer is that of whoever the name means then.
+        let request = IdentifyRequest { group: self.me.group };
+        let response =
+            self.client
+                .call::<_, PeerInfo, PeerError>(&target, IDENTIFY, &request, IDENTIFY_TIMEOUT);
+        let response = response.await;
+        // Drop the connection, so that the next request reaches whichever node the name resolves to by then.
         self.client.forget(&target);
-        answer.map_err(|error| Error::Peer {
+        response.map_err(|error| Error::Peer {
             action: "identify",
             address: address.to_owned(),
             reason: error.to_string(),

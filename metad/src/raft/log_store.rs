@@ -1,8 +1,8 @@
-//! openraft's log storage on the log database. Appends are written unsynced and completed by the flusher;
-//! votes, truncations and purges are synced before they return; the newest entries are also kept in memory,
-//! because apply reads each right after it was appended.
+//! openraft's log storage, implemented on the log database. Appends are written without a sync and completed
+//! by the flusher. Votes, truncations and purges are synced before they return. The newest entries are also
+//! cached in memory, because each is read for applying right after it was appended.
 //!
-//! openraft makes all writing calls from one task, one after another; readers are on other tasks.
+//! openraft makes all writes sequentially from one task. Readers run on other tasks.
 
 use super::flusher::Flusher;
 use super::group::OpenGuard;
@@ -28,38 +28,39 @@ use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-/// Bytes of the newest entries kept in memory.
+/// Maximum size of the in-memory cache of the newest entries.
 const RECENT_BYTES_MAX: u64 = 8 * 1024 * 1024;
-/// Bytes of entries read at once from disk.
+/// Maximum size of the entries that are read from disk at once.
 const READ_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Up to where the log was purged.
+/// The last purged entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PurgeMark {
     pub(super) log_id: LogId,
-    /// Length of the log up to and including that entry.
+    /// Cumulative length of the log up to and including that entry.
     pub(super) length: u64,
 }
 
-/// What is known of the log without reading it.
-struct Ends {
+/// Log metadata that is cached in memory.
+struct LogMetadata {
     vote: Option<Vote>,
     purged: Option<PurgeMark>,
-    /// Index of the first entry in the database, purged or not, if there is one. A group's log starts at 0, but
-    /// openraft does not promise it.
+    /// Index of the first entry in the database, purged or not, if any. A group's log starts at 0, but
+    /// openraft does not guarantee that.
     first: Option<u64>,
     last: Option<LogId>,
-    /// Length of the log up to and including the last entry, in bytes since its first.
+    /// Cumulative length of the log up to and including the last entry, in bytes since the very first entry.
     length: u64,
     /// The newest entries, consecutive up to `last`, each with its encoded length.
     recent: VecDeque<(Entry, u64)>,
     recent_bytes: u64,
-    /// The newest committed mark, if it is not written yet: it goes with the next append, or when the log is closed.
+    /// The newest commit marker, if it has not been written yet. It is written with the next append, or when
+    /// the log is closed.
     committed: Option<Option<LogId>>,
 }
 
-impl Ends {
-    fn remember(&mut self, entry: Entry, bytes: u64) {
+impl LogMetadata {
+    fn cache_entry(&mut self, entry: Entry, bytes: u64) {
         self.recent_bytes += bytes;
         self.recent.push_back((entry, bytes));
         while self.recent_bytes > RECENT_BYTES_MAX
@@ -69,7 +70,7 @@ impl Ends {
         }
     }
 
-    fn forget_from(&mut self, first: u64) {
+    fn evict_from(&mut self, first: u64) {
         while self
             .recent
             .back()
@@ -80,7 +81,7 @@ impl Ends {
         }
     }
 
-    fn forget_up_to(&mut self, last: u64) {
+    fn evict_up_to(&mut self, last: u64) {
         while self
             .recent
             .front()
@@ -92,18 +93,18 @@ impl Ends {
     }
 
     fn first_index(&self) -> u64 {
-        let behind_purged = self.purged.map_or(0, |mark| mark.log_id.index + 1);
-        self.first.map_or(behind_purged, |first| first.max(behind_purged))
+        let after_purged = self.purged.map_or(0, |mark| mark.log_id.index + 1);
+        self.first.map_or(after_purged, |first| first.max(after_purged))
     }
 
-    /// The part of `range` that the log contains.
+    /// Returns the part of `range` that the log contains.
     fn contained(&self, range: Range<u64>) -> Range<u64> {
         let end = self.last.map_or(0, |last| last.index + 1);
         range.start.max(self.first_index())..range.end.min(end)
     }
 
-    /// The entries of `range`, if all are in memory.
-    fn recall(&self, range: &Range<u64>, bytes_max: usize) -> Option<Vec<Entry>> {
+    /// Returns the entries of `range` if all of them are cached.
+    fn cached_entries(&self, range: &Range<u64>, bytes_max: usize) -> Option<Vec<Entry>> {
         let first = self.recent.front()?.0.index();
         let skip = usize::try_from(range.start.checked_sub(first)?).ok()?;
         let count = usize::try_from(range.end - range.start).ok()?;
@@ -124,10 +125,10 @@ impl Ends {
 }
 
 struct Shared {
-    // Dropped first: it completes what waits while the database is open.
+    // Dropped first, so that it completes pending appends while the database is still open.
     flusher: Flusher,
     log: Arc<LogDatabase>,
-    ends: Mutex<Ends>,
+    ends: Mutex<LogMetadata>,
     metrics: Metrics,
 }
 
@@ -143,7 +144,7 @@ impl Drop for Shared {
         if let Err(error) = written {
             tracing::debug!(
                 error,
-                "an older committed mark stays: the next start applies the rest later"
+                "cannot write the commit marker; the next start will apply the remaining entries later"
             );
         }
     }
@@ -154,7 +155,7 @@ impl Drop for Shared {
 pub struct LogStore {
     shared: Arc<Shared>,
     health: Health,
-    // Behind `shared`: gone when the log is closed.
+    // Declared after `shared`, so that it is dropped once the log is closed.
     _guard: Option<OpenGuard>,
 }
 
@@ -167,15 +168,15 @@ impl Debug for LogStore {
 }
 
 impl LogStore {
-    /// The database, which this does not keep open.
+    /// Returns a weak reference, which does not keep the database open.
     pub(super) fn database(&self) -> Weak<LogDatabase> {
         Arc::downgrade(&self.shared.log)
     }
 
-    /// Takes over `log` and starts its sync thread.
+    /// Takes ownership of `log` and starts its sync thread.
     ///
     /// # Errors
-    /// When the log cannot be read or holds what no log of this program holds.
+    /// Fails if the log cannot be read or is corrupt.
     pub fn new(log: LogDatabase, metrics: Metrics) -> Result<Self, Error> {
         let unreadable = |error: io::Error| Error::Corrupt {
             database: "log",
@@ -204,7 +205,7 @@ impl LogStore {
         let first = log
             .first()?
             .filter(|_| last.map(|last| last.index) > purged_index);
-        let ends = Ends {
+        let ends = LogMetadata {
             vote,
             purged,
             first,
@@ -227,22 +228,22 @@ impl LogStore {
             health: Health::default(),
             _guard: None,
         };
-        store.count_bytes();
+        store.update_size_metric();
         Ok(store)
     }
 
-    /// The same log, which tells `health` what it finds corrupt.
-    pub(super) fn watched(self, health: Health) -> Self {
+    /// Makes the log report corruption to `health`.
+    pub(super) fn with_health(self, health: Health) -> Self {
         Self { health, ..self }
     }
 
-    /// `error` for openraft, which stops; corruption is remembered.
+    /// Converts `error` for openraft, which then stops. Corruption is recorded.
     fn fatal(&self, error: Error) -> io::Error {
-        self.health.note(&error);
+        self.health.record_error(&error);
         fatal(error)
     }
 
-    /// An entry that is not what was written.
+    /// Returns the fatal error for a corrupt entry.
     fn damaged(&self, reason: String) -> io::Error {
         self.fatal(Error::Corrupt {
             database: "log",
@@ -250,19 +251,17 @@ impl LogStore {
         })
     }
 
-    /// The same log, which holds `guard` while it is open.
-    pub(super) fn guarded(self, guard: OpenGuard) -> Self {
+    /// Makes the log hold `guard` while it is open.
+    pub(super) fn with_guard(self, guard: OpenGuard) -> Self {
         Self {
             _guard: Some(guard),
             ..self
         }
     }
 
-    /// Bytes of log behind the entry `index`, or all that are kept if that is purged or `None`.
-    ///
-    /// # Errors
-    /// When the log cannot be read.
-    pub fn bytes_behind(&self, index: Option<u64>) -> Result<u64, Error> {
+    /// Returns the size of the log after entry `index`, or of the whole retained log if `index` is purged or
+    /// `None`.
+    pub fn bytes_after(&self, index: Option<u64>) -> Result<u64, Error> {
         let (purged, length) = {
             let ends = self.ends();
             (ends.purged, ends.length)
@@ -274,10 +273,8 @@ impl LogStore {
         Ok(length.saturating_sub(before.unwrap_or(purged_length)))
     }
 
-    /// The last index that can be purged so that at least `keep_bytes` of log remain, and none above `limit`.
-    ///
-    /// # Errors
-    /// When the log cannot be read.
+    /// Returns the highest index, not above `limit`, that can be purged while at least `keep_bytes` of log
+    /// remain.
     pub fn purge_target(&self, keep_bytes: u64, limit: u64) -> Result<Option<u64>, Error> {
         let (first, last, length) = {
             let ends = self.ends();
@@ -285,7 +282,7 @@ impl LogStore {
         };
         let Some(last) = last else { return Ok(None) };
         let (mut low, mut high) = (first, limit.min(last).saturating_add(1).max(first));
-        // Greatest prefix of entries behind each of which at least `keep_bytes` lie.
+        // Binary search for the longest prefix that is followed by at least `keep_bytes`.
         while low < high {
             let middle = low + (high - low) / 2;
             let before = self.length_at(middle)?.unwrap_or(0);
@@ -298,16 +295,13 @@ impl LogStore {
         Ok((low > first).then(|| low - 1))
     }
 
-    /// Gives table files of purged entries back to the file system.
-    ///
-    /// # Errors
-    /// When RocksDB cannot.
+    /// Deletes the SST files of purged entries to free disk space.
     pub fn reclaim(&self) -> Result<(), Error> {
         let purged = self.ends().purged;
         purged.map_or(Ok(()), |mark| self.shared.log.reclaim(mark.log_id.index))
     }
 
-    fn ends(&self) -> MutexGuard<'_, Ends> {
+    fn ends(&self) -> MutexGuard<'_, LogMetadata> {
         self.shared.ends.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -319,20 +313,24 @@ impl LogStore {
             database: "log",
             reason: error.to_string(),
         });
-        Ok(Some(header.inspect_err(|error| self.health.note(error))?.length))
+        Ok(Some(
+            header
+                .inspect_err(|error| self.health.record_error(error))?
+                .length,
+        ))
     }
 
-    fn count_bytes(&self) {
+    fn update_size_metric(&self) {
         let ends = self.ends();
-        let kept = ends.length - ends.purged.map_or(0, |mark| mark.length).min(ends.length);
+        let retained = ends.length - ends.purged.map_or(0, |mark| mark.length).min(ends.length);
         self.shared
             .metrics
             .log_bytes
-            .set(i64::try_from(kept).unwrap_or(i64::MAX));
+            .set(i64::try_from(retained).unwrap_or(i64::MAX));
     }
 
-    /// The entries of `range` that the log contains, in order and without a hole; at least one if it
-    /// contains one, and no more once they exceed `bytes_max` together.
+    /// Returns the entries of `range` that the log contains, in order and without gaps. Stops before their
+    /// total size exceeds `bytes_max`, but returns at least one entry if there is one.
     fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
         let contained = {
             let ends = self.ends();
@@ -340,7 +338,7 @@ impl LogStore {
             if contained.is_empty() {
                 return Ok(Vec::new());
             }
-            if let Some(found) = ends.recall(&contained, bytes_max) {
+            if let Some(found) = ends.cached_entries(&contained, bytes_max) {
                 return Ok(found);
             }
             contained
@@ -357,7 +355,7 @@ impl LogStore {
                 if purged_meanwhile() {
                     return self.read(contained, bytes_max);
                 }
-                return Err(self.damaged(format!("the log has no entry {expected}")));
+                return Err(self.damaged(format!("log entry {expected} is missing")));
             }
             let entry = decode_entry(*index, stored).map_err(|error| self.damaged(error.to_string()))?;
             found.push(entry);
@@ -367,13 +365,13 @@ impl LogStore {
             if purged_meanwhile() {
                 return self.read(contained, bytes_max);
             }
-            return Err(self.damaged(format!("the log has lost entries of {contained:?}")));
+            return Err(self.damaged(format!("log entries in the range {contained:?} are missing")));
         }
         Ok(found)
     }
 
-    /// The entries of `range` read piece by piece, as long as `allowed` holds before and after each piece.
-    fn pieces<E>(
+    /// Streams the entries of `range` in batches, checking `allowed` before and after each batch is read.
+    fn stream_batches<E>(
         &self,
         range: Range<u64>,
         allowed: impl Fn(&Self) -> Result<(), E> + Send,
@@ -433,7 +431,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     where
         RB: RangeBounds<u64> + Clone + Debug + Send,
     {
-        Box::pin(self.pieces(bounds(&range), |_: &Self| Ok::<(), io::Error>(())))
+        Box::pin(self.stream_batches(bounds(&range), |_: &Self| Ok::<(), io::Error>(())))
     }
 
     async fn leader_bounded_stream<RB>(
@@ -450,7 +448,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
                 leader, vote,
             ))),
         };
-        Box::pin(self.pieces(bounds(&range), leads))
+        Box::pin(self.stream_batches(bounds(&range), leads))
     }
 }
 
@@ -478,7 +476,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
-    /// Written with the next append: a write of its own would only be an older mark's after a power cut too.
+    /// The marker is written with the next append. A separate unsynced write would gain nothing: a power
+    /// failure would leave an older marker in either case.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.shared.log.check().map_err(|error| self.fatal(error))?;
         self.ends().committed = Some(committed);
@@ -486,15 +485,15 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        let waiting = self.ends().committed;
-        let committed = match waiting {
+        let unwritten = self.ends().committed;
+        let committed = match unwritten {
             Some(committed) => committed,
             None => {
                 let stored = self.shared.log.committed().map_err(|error| self.fatal(error))?;
                 stored.map_or(Ok(None), |stored| decode(&stored))?
             }
         };
-        // A power cut may have kept this mark and not the entries it speaks of.
+        // After a power failure, the marker may have survived while the entries that it refers to did not.
         Ok(committed.min(self.ends().last))
     }
 
@@ -533,10 +532,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             for (entry, encoded) in entries.into_iter().zip(&encoded) {
                 ends.first.get_or_insert(entry.index());
                 ends.last = Some(entry.log_id());
-                ends.remember(entry, encoded.len());
+                ends.cache_entry(entry, encoded.len());
             }
         }
-        self.count_bytes();
+        self.update_size_metric();
         self.shared.flusher.push(callback);
         Ok(())
     }
@@ -557,7 +556,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             (Some(last), _) => {
                 let length = self.length_at(last.index).map_err(|error| self.fatal(error))?;
                 let length =
-                    length.ok_or_else(|| io::Error::other(format!("the log has no entry {last}")))?;
+                    length.ok_or_else(|| io::Error::other(format!("log entry {last} is missing")))?;
                 (Some(last), length)
             }
         };
@@ -567,16 +566,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             .map_err(|error| self.fatal(error))?;
         {
             let mut ends = self.ends();
-            ends.forget_from(first);
+            ends.evict_from(first);
             ends.first = ends.first.filter(|existing| *existing < first);
             (ends.last, ends.length) = (last, length);
         }
-        self.count_bytes();
+        self.update_size_metric();
         Ok(())
     }
 
     async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
-        // Behind an installed snapshot the log may end before `log_id`.
+        // After a snapshot was installed, the log may end before `log_id`.
         let length = self
             .length_at(log_id.index)
             .map_err(|error| self.fatal(error))?
@@ -588,13 +587,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             .map_err(|error| self.fatal(error))?;
         {
             let mut ends = self.ends();
-            ends.forget_up_to(log_id.index);
+            ends.evict_up_to(log_id.index);
             ends.purged = Some(mark);
             let remains = ends.last > Some(log_id);
             ends.first = remains.then_some(log_id.index + 1);
             ends.last = ends.last.max(Some(log_id));
         }
-        self.count_bytes();
+        self.update_size_metric();
         Ok(())
     }
 }

@@ -1,5 +1,6 @@
-//! What the replicated log drives: a pure function from state and command to changes and reply. The service
-//! runs `model`'s [`decide`](ullage_model); tests and benchmarks may run something smaller.
+//! The interface between the replicated log and the state machine: a pure function from a state and a command
+//! to changes and a reply. The service runs `model`'s [`decide`](ullage_model). Tests and benchmarks may run
+//! something smaller.
 
 use bytes::Bytes;
 use std::any::Any;
@@ -10,47 +11,48 @@ use ullage_model::decide::{Decision, decide};
 use ullage_model::fat::query;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
-use ullage_model::step::At;
+use ullage_model::step::LogPosition;
 use ullage_model::store::{Change, Read, StoreError};
 
-/// What a command does.
+/// The result of applying a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Applied {
+pub struct ApplyOutput {
     /// Rows to write.
     pub changes: Vec<Change>,
-    /// The encoded reply. A refusal is a reply.
+    /// The encoded reply. A rejection is also a reply.
     pub reply: Bytes,
 }
 
-/// A deterministic state machine: the same state, index and command give the same changes and reply on every
-/// node and at every time.
+/// A deterministic state machine: the same state, index and command always produce the same changes and reply
+/// on every node.
 pub trait Machine: Send + Sync + 'static {
-    /// Applies the command at log `index` to what `state` shows.
+    /// Applies the command at log `index` to `state`.
     ///
     /// # Errors
-    /// Only when the state cannot be read or contradicts itself; that stops the replica for good.
-    fn apply(&self, state: &dyn Read, index: u64, command: &[u8]) -> Result<Applied, StoreError>;
+    /// Fails only if the state cannot be read or is inconsistent. An error stops the replica permanently.
+    fn apply(&self, state: &dyn Read, index: u64, command: &[u8]) -> Result<ApplyOutput, StoreError>;
 
-    /// Whether `command` is one, and one that every member of a cluster with this `state` knows. What comes encoded
-    /// from elsewhere is asked this before it is proposed, because an entry of the log stops every replica that
-    /// cannot read it.
-    fn understands(&self, state: &dyn Read, command: &[u8]) -> bool;
+    /// Whether `command` is a valid command that every member of a cluster with this `state` supports.
+    /// Commands that arrive already encoded are checked with this before they are proposed, because a log
+    /// entry stops every replica that cannot decode it.
+    fn supports(&self, state: &dyn Read, command: &[u8]) -> bool;
 }
 
-/// The service's own: `model`'s `decide` on commands in its codec.
+/// The production state machine: decodes commands and runs `model`'s `decide`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ModelMachine;
 
-/// What becomes of a command at which `decide` panics: it changes nothing and is refused, in the same words on every
-/// replica. The panic is as much a function of command and state as any decision is, so that the replicas agree; were
-/// one alone to panic, its digest would tell. Stopping instead would stop them all, at every start again.
-fn undecided(index: u64, panic: &(dyn Any + Send)) -> Decision {
+/// Returns the decision for a command that made `decide` panic: no changes, and a rejection with the same
+/// text on every replica. A panic is as deterministic as any other decision, so the replicas stay in
+/// agreement. If only one of them panicked, its digest would reveal that. Stopping instead would stop every
+/// replica, and again after every restart.
+fn reject_after_panic(index: u64, panic: &(dyn Any + Send)) -> Decision {
     let reason = panic.downcast_ref::<&str>().copied();
     let reason = reason.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     tracing::error!(
         index,
         reason,
-        "a command cannot be decided: this is a defect, please report it"
+        "the state machine panicked and the command was rejected; this is a bug, please report it"
     );
     Decision {
         changes: Vec::new(),
@@ -59,25 +61,26 @@ fn undecided(index: u64, panic: &(dyn Any + Send)) -> Decision {
 }
 
 impl Machine for ModelMachine {
-    fn apply(&self, state: &dyn Read, index: u64, command: &[u8]) -> Result<Applied, StoreError> {
+    fn apply(&self, state: &dyn Read, index: u64, command: &[u8]) -> Result<ApplyOutput, StoreError> {
         let command = decode::<Command>(command);
         let command = command.map_err(|source| StoreError::Decode {
             column: "the log",
             source,
         })?;
-        let at = At {
+        let at = LogPosition {
             index,
             cluster_time: query::cluster_time(&state)?,
         };
         let decided = catch_unwind(AssertUnwindSafe(|| decide(&state, at, &command)));
-        let Decision { changes, reply } = decided.unwrap_or_else(|panic| Ok(undecided(index, &*panic)))?;
-        Ok(Applied {
+        let Decision { changes, reply } =
+            decided.unwrap_or_else(|panic| Ok(reject_after_panic(index, &*panic)))?;
+        Ok(ApplyOutput {
             changes,
             reply: encode(&reply),
         })
     }
 
-    fn understands(&self, state: &dyn Read, command: &[u8]) -> bool {
+    fn supports(&self, state: &dyn Read, command: &[u8]) -> bool {
         let level = || {
             query::cluster(&state)
                 .ok()
@@ -93,20 +96,21 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::{
-        Applied, Change, Command, Machine, ModelMachine, Read, Rejection, Reply, StoreError, decode, encode,
+        ApplyOutput, Change, Command, Machine, ModelMachine, Read, Rejection, Reply, StoreError, decode,
+        encode,
     };
     use bytes::Bytes;
     use ullage_model::ids::SessionId;
     use ullage_model::store::{Column, Direction, KeyRange, Visit};
 
-    /// A state at which every transition panics.
-    struct Panics;
+    /// A state that makes every transition panic.
+    struct PanickingState;
 
-    impl Read for Panics {
+    impl Read for PanickingState {
         fn get(&self, column: Column, _key: &[u8]) -> Result<Option<Bytes>, StoreError> {
             match column {
                 Column::System => Ok(None),
-                other => panic!("{} is read", other.name()),
+                other => panic!("unexpected read of {}", other.name()),
             }
         }
 
@@ -117,15 +121,15 @@ mod tests {
             _direction: Direction,
             _visit: &mut Visit<'_>,
         ) -> Result<(), StoreError> {
-            panic!("{} is scanned", column.name())
+            panic!("unexpected scan of {}", column.name())
         }
     }
 
     #[test]
-    fn a_command_that_cannot_be_decided_is_refused_and_changes_nothing() {
+    fn panicking_command_is_rejected_and_changes_nothing() {
         let session = SessionId(1);
         let command = encode(&Command::EndSession { session });
-        let Applied { changes, reply } = ModelMachine.apply(&Panics, 7, &command).unwrap();
+        let ApplyOutput { changes, reply } = ModelMachine.apply(&PanickingState, 7, &command).unwrap();
         assert_eq!(changes, Vec::<Change>::new());
         assert!(matches!(
             decode::<Reply>(&reply).unwrap(),

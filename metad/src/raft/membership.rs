@@ -1,6 +1,13 @@
-//! Changes of the members. One at a time, on the leader, each guarded by the membership it was decided on; a change
-//! that a lost leader left half done is finished by the next one. What operators ask for is here; what the leader changes
-//! by itself, in [`super::seats`].
+//! Raft membership changes. This module handles operators' requests and joining nodes. The changes that the
+//! leader makes automatically are in [`super::auto_promotion`].
+//!
+//! The leader makes one change at a time, and each proposal is conditional on the membership that it was
+//! based on. A new node is first added as a learner, and becomes a voter only once it has caught up. A change
+//! of voters is rejected unless majorities of both the current and the resulting voters respond, because it
+//! would otherwise hang in joint consensus.
+//!
+//! If the leader fails in the middle of a change, the caller gets an unknown outcome and the next leader
+//! completes the change.
 
 use super::core::{Core, stopped};
 use super::types::{StoredMembership, TypeConfig};
@@ -15,17 +22,17 @@ use tokio::time::Instant;
 use ullage_model::limits::MEMBERS_MAX;
 use ullage_protocol::members::{MembersReply, MembersRequest};
 
-/// What changes of the members are logged under.
+/// The log target for membership changes.
 pub const MEMBERS: &str = "ullage_members";
 
-/// Entries that a node may be behind and still count as caught up.
+/// Maximum number of entries by which a node may lag and still count as caught up.
 pub(super) const LAG_MAX: u64 = 1000;
-/// How often a node that catches up is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// How often the progress of a node that is catching up is checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) type Change = ChangeMembers<u64, BasicNode>;
 
-pub(super) fn refused(reason: impl Into<String>) -> Error {
+pub(super) fn change_rejected(reason: impl Into<String>) -> Error {
     Error::Members {
         reason: reason.into(),
     }
@@ -36,50 +43,53 @@ impl Core {
     pub(super) async fn change_members(
         &self,
         request: MembersRequest,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<MembersReply, Error> {
         match request {
             MembersRequest::List => (),
-            MembersRequest::Add { address, replaces } => self.add(&address, replaces, patience).await?,
-            MembersRequest::Remove { node } => self.remove(node, patience).await?,
-            MembersRequest::Transfer { to } => self.hand_over(to, patience).await.map(drop)?,
+            MembersRequest::Add { address, replaces } => self.add(&address, replaces, timeout).await?,
+            MembersRequest::Remove { node } => self.remove(node, timeout).await?,
+            MembersRequest::Transfer { to } => self.hand_over(to, timeout).await.map(drop)?,
         }
         Ok(self.members())
     }
 
-    /// Makes the node at `address` a voter, in the place of `replaces` if that is named.
-    async fn add(&self, address: &str, replaces: Option<u64>, patience: Duration) -> Result<(), Error> {
-        let deadline = Instant::now() + patience;
+    /// Makes the node at `address` a voter. If `replaces` is given, that member is removed in the same
+    /// change.
+    async fn add(&self, address: &str, replaces: Option<u64>, timeout: Duration) -> Result<(), Error> {
+        let deadline = Instant::now() + timeout;
         if !self.leads() {
             return Err(self.not_leader());
         }
         let link = self.link.as_ref();
-        let link = link.ok_or_else(|| refused("this node was not started as a member of a group"))?;
-        let who = link.who(address).await?;
-        if who.group != self.me.group || (who.cluster != 0 && Some(who.cluster) != self.me.cluster()) {
-            return Err(refused(format!(
-                "the node at {address} is of another cluster or group"
+        let link = link.ok_or_else(|| change_rejected("this node was not started as a member of a group"))?;
+        let info = link.identify(address).await?;
+        if info.group != self.me.group || (info.cluster != 0 && Some(info.cluster) != self.me.cluster()) {
+            return Err(change_rejected(format!(
+                "the node at {address} belongs to another cluster or group"
             )));
         }
         {
-            let _turn = self.turn(deadline).await?;
+            let _guard = self.lock_membership(deadline).await?;
             let membership = self.membership();
-            let gone = |old: &u64| membership.get_node(old).is_none();
-            let votes = membership.voter_ids().any(|voter| voter == who.node);
-            if votes && replaces.as_ref().is_none_or(gone) {
+            let is_absent = |old: &u64| membership.get_node(old).is_none();
+            let is_voter = membership.voter_ids().any(|voter| voter == info.node);
+            if is_voter && replaces.as_ref().is_none_or(is_absent) {
                 return Ok(());
             }
-            if let Some(old) = replaces.filter(|old| *old == who.node || gone(old)) {
-                return Err(refused(format!("{old:016x} is no other member")));
+            if let Some(old) = replaces.filter(|old| *old == info.node || is_absent(old)) {
+                return Err(change_rejected(format!(
+                    "cannot replace node {old:016x}: it is not a member, or it is the node being added"
+                )));
             }
-            self.learn(who.node, address, deadline).await?;
+            self.ensure_learner(info.node, address, deadline).await?;
         }
-        // Others may change what they like meanwhile.
-        self.caught_up(who.node, deadline).await?;
-        let _turn = self.turn(deadline).await?;
+        // The lock is not held here, so other changes can proceed while the node catches up.
+        self.wait_until_caught_up(info.node, deadline).await?;
+        let _guard = self.lock_membership(deadline).await?;
         let mut wanted: BTreeSet<u64> = self.membership().voter_ids().collect();
-        wanted.insert(who.node);
-        let mut change = vec![Change::AddVoterIds(BTreeSet::from([who.node]))];
+        wanted.insert(info.node);
+        let mut change = vec![Change::AddVoterIds(BTreeSet::from([info.node]))];
         if let Some(old) = replaces {
             change.push(if wanted.remove(&old) {
                 Change::RemoveVoters(BTreeSet::from([old]))
@@ -87,106 +97,111 @@ impl Core {
                 Change::RemoveNodes(BTreeSet::from([old]))
             });
         }
-        self.majorities_live(&wanted).await?;
+        self.require_live_majorities(&wanted).await?;
         let reason = match replaces {
-            Some(old) => format!("an operator puts the node at {address} in the place of {old:016x}"),
-            None => format!("an operator adds the node at {address}"),
+            Some(old) => format!("an operator replaced node {old:016x} with the node at {address}"),
+            None => format!("an operator added the node at {address}"),
         };
         self.propose(Change::Batch(change), &reason, deadline).await
     }
 
-    /// Removes `node`.
-    async fn remove(&self, node: u64, patience: Duration) -> Result<(), Error> {
-        let deadline = Instant::now() + patience;
+    async fn remove(&self, node: u64, timeout: Duration) -> Result<(), Error> {
+        let deadline = Instant::now() + timeout;
         if !self.leads() {
             return Err(self.not_leader());
         }
-        let _turn = self.turn(deadline).await?;
+        let _guard = self.lock_membership(deadline).await?;
         let membership = self.membership();
         if membership.get_node(&node).is_none() {
-            return Err(refused(format!("{node:016x} is no member")));
+            return Err(change_rejected(format!("node {node:016x} is not a member")));
         }
         let mut voters: BTreeSet<u64> = membership.voter_ids().collect();
         let ids = BTreeSet::from([node]);
-        let reason = format!("an operator removes {node:016x}");
+        let reason = format!("an operator removed node {node:016x}");
         if !voters.remove(&node) {
             return self.propose(Change::RemoveNodes(ids), &reason, deadline).await;
         }
         if voters.is_empty() {
-            return Err(refused("it is the only voter"));
+            return Err(change_rejected("cannot remove the node: it is the only voter"));
         }
-        self.majorities_live(&voters).await?;
+        self.require_live_majorities(&voters).await?;
         self.propose(Change::RemoveVoters(ids), &reason, deadline).await
     }
 
-    /// A node says that it is at `address`: notes a member's new address, and makes an empty node a learner.
+    /// Handles a node's announcement that it is at `address`. Updates a member's address, or adds an empty
+    /// node as a learner.
     pub(super) async fn join(&self, node: u64, address: String) -> Result<(), Error> {
         if !self.leads() {
             return Err(self.not_leader());
         }
         let membership = self.membership();
         if node != self.me.node && membership.get_node(&node).is_none() {
-            self.may_join(node, &address).await?;
-            // What cannot be committed would stand in the way of every later change.
+            self.check_may_join(node, &address).await?;
+            // A change that cannot be committed would block every later change.
             let voters = membership.voter_ids().collect();
-            self.majorities_live(&voters).await?;
+            self.require_live_majorities(&voters).await?;
         }
         let deadline = Instant::now() + Duration::from_millis(4 * self.config.election_max_ms);
-        let _turn = self.turn(deadline).await?;
-        self.learn(node, &address, deadline).await
+        let _guard = self.lock_membership(deadline).await?;
+        self.ensure_learner(node, &address, deadline).await
     }
 
-    /// Refuses a node that is not at `address`, and one that has been a member: it was removed, and comes back only by an
-    /// operator's word.
-    async fn may_join(&self, node: u64, address: &str) -> Result<(), Error> {
+    /// Rejects a node that does not respond at `address`. Also rejects a former member: a removed node can
+    /// only be added back by an operator.
+    async fn check_may_join(&self, node: u64, address: &str) -> Result<(), Error> {
         let link = self.link.as_ref();
-        let link = link.ok_or_else(|| refused("this node was not started as a member of a group"))?;
-        let who = link.who(address).await?;
-        if who.node != node {
-            let there = who.node;
-            return Err(refused(format!(
-                "{there:016x} answers at {address}, and not {node:016x}, which says that it is there: see its `advertise`"
+        let link = link.ok_or_else(|| change_rejected("this node was not started as a member of a group"))?;
+        let info = link.identify(address).await?;
+        if info.node != node {
+            let responding = info.node;
+            return Err(change_rejected(format!(
+                "node {node:016x} advertises {address}, but node {responding:016x} responds at that address; check its `advertise` setting"
             )));
         }
-        if who.initialised {
-            return Err(refused(format!("{node:016x} was removed from the cluster")));
+        if info.initialised {
+            return Err(change_rejected(format!(
+                "{node:016x} was removed from the cluster"
+            )));
         }
         Ok(())
     }
 
-    /// Makes `node` at least a learner at `address`. Learners that were at that address before are gone.
-    async fn learn(&self, node: u64, address: &str, deadline: Instant) -> Result<(), Error> {
+    /// Ensures that `node` is a member at `address`, adding it as a learner if necessary. Other learners at
+    /// that address are removed.
+    async fn ensure_learner(&self, node: u64, address: &str, deadline: Instant) -> Result<(), Error> {
         let membership = self.membership();
         let known = membership.get_node(&node).map(|known| known.addr.as_str());
         if known == Some(address) {
             return Ok(());
         }
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
-        let gone = |(id, known): (&u64, &BasicNode)| {
+        let displaced = |(id, known): (&u64, &BasicNode)| {
             (known.addr == address && !voters.contains(id) && *id != node).then_some(*id)
         };
-        let gone: BTreeSet<u64> = membership.nodes().filter_map(gone).collect();
+        let displaced: BTreeSet<u64> = membership.nodes().filter_map(displaced).collect();
         let mut change = Vec::new();
-        if !gone.is_empty() {
-            change.push(Change::RemoveNodes(gone));
+        if !displaced.is_empty() {
+            change.push(Change::RemoveNodes(displaced));
         }
-        let there = BTreeMap::from([(node, BasicNode::new(address))]);
+        let nodes = BTreeMap::from([(node, BasicNode::new(address))]);
         let reason = if known.is_some() {
-            // The certificate at the address proves that it is the same node.
-            change.push(Change::SetNodes(there));
-            format!("{node:016x} has moved to {address}")
+            // The certificate presented at the new address proves that it is the same node.
+            change.push(Change::SetNodes(nodes));
+            format!("node {node:016x} moved to {address}")
         } else {
-            change.push(Change::AddNodes(there));
-            format!("{node:016x} has come, at {address}, and learns")
+            change.push(Change::AddNodes(nodes));
+            format!("node {node:016x} at {address} joined as a learner")
         };
         if known.is_none() && membership.nodes().count() >= MEMBERS_MAX {
-            return Err(refused(format!("there are {MEMBERS_MAX} members already")));
+            return Err(change_rejected(format!(
+                "the cluster already has the maximum of {MEMBERS_MAX} members"
+            )));
         }
         self.propose(Change::Batch(change), &reason, deadline).await
     }
 
-    /// Waits until `node` has nearly all of the log.
-    async fn caught_up(&self, node: u64, deadline: Instant) -> Result<(), Error> {
+    /// Waits until `node` has replicated nearly all of the log.
+    async fn wait_until_caught_up(&self, node: u64, deadline: Instant) -> Result<(), Error> {
         loop {
             if !self.leads() {
                 return Err(self.not_leader());
@@ -201,53 +216,60 @@ impl Core {
                 return Ok(());
             }
             if Instant::now() >= deadline {
-                return Err(refused(format!(
-                    "{node:016x} learns, but is still {lag} entries behind; ask again"
+                return Err(change_rejected(format!(
+                    "node {node:016x} is a learner and is still {lag} entries behind; retry the request"
                 )));
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Refuses a change to `wanted` voters unless a majority of them answers now, and one of today's, without which the
-    /// change would hang half done.
-    pub(super) async fn majorities_live(&self, wanted: &BTreeSet<u64>) -> Result<(), Error> {
+    /// Rejects a change to the `wanted` voters unless majorities of both the new and the current voters
+    /// respond right now. Without them, the change would hang in joint consensus.
+    pub(super) async fn require_live_majorities(&self, wanted: &BTreeSet<u64>) -> Result<(), Error> {
         let membership = self.membership();
-        let today: BTreeSet<u64> = membership.voter_ids().collect();
-        let answers = today.union(wanted).map(async |node| {
-            let lives = self.lives(*node, &membership).await;
-            lives.then_some(*node)
+        let current: BTreeSet<u64> = membership.voter_ids().collect();
+        let probes = current.union(wanted).map(async |node| {
+            let responds = self.is_responsive(*node, &membership).await;
+            responds.then_some(*node)
         });
-        let live: BTreeSet<u64> = join_all(answers).await.into_iter().flatten().collect();
-        for (voters, which) in [(&today, "voters"), (wanted, "voters that would be left")] {
-            let (there, all) = (voters.intersection(&live).count(), voters.len());
-            if there <= all / 2 {
-                return Err(refused(format!("only {there} of the {all} {which} are there")));
+        let live: BTreeSet<u64> = join_all(probes).await.into_iter().flatten().collect();
+        for (voters, which) in [(&current, "voters"), (wanted, "voters in the new membership")] {
+            let (online, all) = (voters.intersection(&live).count(), voters.len());
+            if online <= all / 2 {
+                return Err(change_rejected(format!(
+                    "only {online} of the {all} {which} are online"
+                )));
             }
         }
         Ok(())
     }
 
-    /// Whether `node` answers, and is who the membership says.
-    pub(super) async fn lives(&self, node: u64, membership: &StoredMembership) -> bool {
+    /// Whether `node` responds at its address with the expected id.
+    pub(super) async fn is_responsive(&self, node: u64, membership: &StoredMembership) -> bool {
         if node == self.me.node {
             return true;
         }
         let (Some(link), Some(member)) = (&self.link, membership.get_node(&node)) else {
             return false;
         };
-        let within = Duration::from_millis(2 * self.config.election_max_ms);
-        let asked = tokio::time::timeout(within, link.who(&member.addr)).await;
-        asked.is_ok_and(|who| who.is_ok_and(|who| who.node == node))
+        let timeout = Duration::from_millis(2 * self.config.election_max_ms);
+        let response = tokio::time::timeout(timeout, link.identify(&member.addr)).await;
+        response.is_ok_and(|info| info.is_ok_and(|info| info.node == node))
     }
 
-    /// A turn at changing the members: one change at a time is decided on what the last one left.
-    pub(super) async fn turn(&self, deadline: Instant) -> Result<tokio::sync::MutexGuard<'_, ()>, Error> {
-        let turn = tokio::time::timeout_at(deadline, self.changing.lock()).await;
-        turn.map_err(|_| refused("another change is under way"))
+    /// Takes the lock that serializes membership changes, so that each change is based on the result of the
+    /// previous one.
+    pub(super) async fn lock_membership(
+        &self,
+        deadline: Instant,
+    ) -> Result<tokio::sync::MutexGuard<'_, ()>, Error> {
+        let lock_membership = tokio::time::timeout_at(deadline, self.membership_lock.lock()).await;
+        lock_membership.map_err(|_| change_rejected("another membership change is in progress"))
     }
 
-    /// Proposes a change of the membership as it is now, and logs it with its `reason`. Removed members are forgotten.
+    /// Proposes a change to the current membership and logs it with `reason`. Removed members are not
+    /// retained as learners.
     pub(super) async fn propose(&self, change: Change, reason: &str, deadline: Instant) -> Result<(), Error> {
         let before = self.membership();
         let proposed = self.raft.change_membership_if(change, false, [guard(&before)]);
@@ -256,47 +278,51 @@ impl Core {
                 let members = self.membership();
                 let voters = members.voter_ids().count();
                 let learners = members.nodes().count() - voters;
-                tracing::info!(target: MEMBERS, reason, voters, learners, "the metadata nodes have changed");
+                tracing::info!(target: MEMBERS, reason, voters, learners, "Raft membership changed");
                 Ok(())
             }
             Ok(Err(RaftError::Fatal(error))) => Err(stopped(error)),
             Ok(Err(RaftError::APIError(error))) => {
-                let begun = self.membership().log_id() != before.log_id();
-                Err(unfinished(error, begun, || self.not_leader()))
+                let started = self.membership().log_id() != before.log_id();
+                Err(incomplete_change_error(error, started, || self.not_leader()))
             }
             Err(_) => Err(Error::OutcomeUnknown {
-                reason: "the change of the members was not confirmed in time".to_owned(),
+                reason: "timed out waiting for the membership change to commit".to_owned(),
             }),
         }
     }
 
-    /// Finishes a change that stands half done, if nobody here is at it.
+    /// Completes a change that was left in joint consensus, unless this node is already working on a change.
     pub(super) async fn finish_change(&self) -> Result<(), Error> {
-        let Ok(_turn) = self.changing.try_lock() else {
+        let Ok(_guard) = self.membership_lock.try_lock() else {
             return Ok(());
         };
         let membership = self.membership();
         if membership.get_joint_config().len() < 2 || !self.leads() {
             return Ok(());
         }
-        let reason = "a change that an earlier leader had left half done is finished";
+        let reason = "completed a membership change that a previous leader left unfinished";
         let deadline = Instant::now() + Duration::from_millis(8 * self.config.election_max_ms);
         self.propose(Change::AddVoterIds(BTreeSet::new()), reason, deadline)
             .await
     }
 }
 
-/// What a change came to that Raft did not finish; `begun` if the membership is another one than it was. A change has
-/// two steps: if the leadership is lost between them, nobody may take it for not done, and do it again.
-fn unfinished(error: ClientWriteError<TypeConfig>, begun: bool, not_leader: impl FnOnce() -> Error) -> Error {
+/// Returns the error for a change that Raft did not complete. `started` means that the membership differs
+/// from before. A change has two steps, and if leadership is lost between them, the caller must not assume
+/// that nothing happened and repeat the change.
+fn incomplete_change_error(
+    error: ClientWriteError<TypeConfig>,
+    started: bool,
+    not_leader: impl FnOnce() -> Error,
+) -> Error {
     match error {
-        ClientWriteError::ForwardToLeader(_) if !begun => not_leader(),
+        ClientWriteError::ForwardToLeader(_) if !started => not_leader(),
         ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_) => Error::OutcomeUnknown {
-            reason: "the leadership was lost in the middle of the change; the next leader finishes it, if it has \
-                     begun: look at the members"
+            reason: "leadership was lost during the membership change; if the change had started, the next leader will complete it. Check `ullage admin metad list`"
                 .to_owned(),
         },
-        error => refused(error.to_string()),
+        error => change_rejected(error.to_string()),
     }
 }
 
@@ -308,20 +334,23 @@ fn guard(membership: &StoredMembership) -> Precondition<TypeConfig> {
 
 #[cfg(test)]
 mod tests {
-    use super::{ClientWriteError, Error, TypeConfig, unfinished};
+    use super::{ClientWriteError, Error, TypeConfig, incomplete_change_error};
     use openraft::errors::ForwardToLeader;
 
     #[test]
-    fn a_change_is_not_done_for_sure_only_if_it_has_not_begun() {
+    fn interrupted_change_has_unknown_outcome_unless_it_never_started() {
         let not_leader = || Error::NotLeader { leader: None };
         let forward = || ForwardToLeader::<TypeConfig>::empty();
-        let refused = |begun| unfinished(ClientWriteError::ForwardToLeader(forward()), begun, not_leader);
-        assert!(matches!(refused(false), Error::NotLeader { .. }));
-        assert!(matches!(refused(true), Error::OutcomeUnknown { .. }));
-        let discarded = unfinished(ClientWriteError::LogEntryDiscarded(forward()), false, not_leader);
+        let error_for = |started| {
+            incomplete_change_error(ClientWriteError::ForwardToLeader(forward()), started, not_leader)
+        };
+        assert!(matches!(error_for(false), Error::NotLeader { .. }));
+        assert!(matches!(error_for(true), Error::OutcomeUnknown { .. }));
+        let discarded =
+            incomplete_change_error(ClientWriteError::LogEntryDiscarded(forward()), false, not_leader);
         assert!(
             matches!(discarded, Error::OutcomeUnknown { .. }),
-            "it may be done by the next leader"
+            "the next leader may still complete the change"
         );
     }
 }

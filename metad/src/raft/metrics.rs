@@ -1,88 +1,88 @@
-//! What the log, the state machine and the proposals count. Names start with `ullage_metad_`.
+//! Metrics of the log, the state machine and proposals. All names start with `ullage_metad_`.
 
 use crate::error::Error;
 use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, IntGauge, Registry, core::Collector};
 
-/// The counters of one replication group.
+/// The metrics of one replication group.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     /// Entries appended to the log.
     pub entries: IntCounter,
-    /// Bytes of each appended entry, its header included.
+    /// Size of each appended entry, including its header.
     pub entry_bytes: Histogram,
-    /// Syncs of the log's write-ahead file for entries.
+    /// Syncs of the log's WAL for appended entries.
     pub syncs: IntCounter,
-    /// Seconds each took.
     pub sync_seconds: Histogram,
-    /// Appends completed by one sync.
+    /// Appends completed per sync.
     pub sync_appends: Histogram,
-    /// Entries of one append.
     pub append_entries: Histogram,
-    /// Entries of one apply batch.
     pub apply_entries: Histogram,
-    /// Seconds that one apply batch took.
     pub apply_seconds: Histogram,
     /// Index of the last applied entry.
     pub applied_index: IntGauge,
-    /// Bytes of log that are kept.
+    /// Size of the retained log.
     pub log_bytes: IntGauge,
-    /// Snapshots built.
     pub snapshots: IntCounter,
-    /// Seconds that building each took.
     pub snapshot_seconds: Histogram,
-    /// Seconds from the offer of a snapshot by a leader until it was installed.
+    /// Time from a leader's snapshot offer until the snapshot was installed.
     pub snapshot_received_seconds: Histogram,
-    /// Proposals under way.
     pub proposals_in_flight: IntGauge,
-    /// Their bytes.
     pub proposal_bytes_in_flight: IntGauge,
-    /// Proposals refused because too many were under way.
+    /// Proposals rejected because too many were in flight.
     pub proposals_refused: IntCounter,
-    /// Proposals whose outcome stayed unknown to the caller.
+    /// Proposals whose outcome the caller never learned.
     pub proposals_unknown: IntCounter,
-    /// Rounds that confirmed leadership for waiting reads.
+    /// ReadIndex rounds that confirmed leadership for waiting reads.
     pub read_rounds: IntCounter,
-    /// Bytes of snapshots received.
     pub snapshot_bytes_received: IntCounter,
-    /// Bytes of snapshots that were there already, from an interrupted transfer.
+    /// Snapshot bytes that were reused from an interrupted transfer.
     pub snapshot_bytes_resumed: IntCounter,
-    /// Most requests to append that were under way to one member at a time.
+    /// Peak number of concurrent append requests to one member.
     pub appends_in_flight_most: IntGauge,
-    /// Times another leader than the one before was heard of.
+    /// Leader changes that this node has observed.
     pub leader_changes: IntCounter,
-    /// Seconds from a heartbeat of this node, which leads, until the answer of each `member`, by its address.
+    /// Heartbeat round-trip time from this node as the leader, by `member` address.
     pub peer_seconds: HistogramVec,
 }
 
 impl Metrics {
-    /// Registers the counters.
+    /// Registers the metrics.
     ///
     /// # Errors
-    /// When `registry` has counters of these names already.
+    /// Fails if `registry` already has metrics with these names.
     pub fn new(registry: &Registry) -> Result<Self, Error> {
-        let counts = doubling(1.0, 14);
-        let bytes = doubling(64.0, 16);
-        let seconds = doubling(0.000_05, 18);
+        let counts = power_of_two_buckets(1.0, 14);
+        let bytes = power_of_two_buckets(64.0, 16);
+        let seconds = power_of_two_buckets(0.000_05, 18);
         Ok(Self {
             entries: counter(
                 registry,
                 "raft_entries_total",
                 "Entries appended to the Raft log.",
             )?,
-            entry_bytes: histogram(registry, "raft_entry_bytes", "Bytes of a Raft entry.", &bytes)?,
-            syncs: counter(registry, "raft_syncs_total", "Syncs of the Raft log for entries.")?,
+            entry_bytes: histogram(
+                registry,
+                "raft_entry_bytes",
+                "Size of a Raft log entry in bytes.",
+                &bytes,
+            )?,
+            syncs: counter(
+                registry,
+                "raft_syncs_total",
+                "Syncs of the Raft log for appended entries.",
+            )?,
             sync_seconds: histogram(registry, "raft_sync_seconds", "Duration of a log sync.", &seconds)?,
             sync_appends: histogram(
                 registry,
                 "raft_sync_appends",
-                "Appends made durable by a sync.",
+                "Appends made durable per sync.",
                 &counts,
             )?,
-            append_entries: histogram(registry, "raft_append_entries", "Entries of one append.", &counts)?,
+            append_entries: histogram(registry, "raft_append_entries", "Entries per append.", &counts)?,
             apply_entries: histogram(
                 registry,
                 "raft_apply_entries",
-                "Entries of one apply batch.",
+                "Entries per apply batch.",
                 &counts,
             )?,
             apply_seconds: histogram(
@@ -92,7 +92,11 @@ impl Metrics {
                 &seconds,
             )?,
             applied_index: gauge(registry, "raft_applied_index", "Index of the last applied entry.")?,
-            log_bytes: gauge(registry, "raft_log_bytes", "Bytes of Raft log that are kept.")?,
+            log_bytes: gauge(
+                registry,
+                "raft_log_bytes",
+                "Size of the retained Raft log in bytes.",
+            )?,
             snapshots: counter(registry, "raft_snapshots_total", "Snapshots built.")?,
             snapshot_seconds: histogram(
                 registry,
@@ -106,48 +110,48 @@ impl Metrics {
                 "Time to receive and install a snapshot.",
                 &seconds,
             )?,
-            proposals_in_flight: gauge(registry, "proposals_in_flight", "Proposals under way.")?,
+            proposals_in_flight: gauge(registry, "proposals_in_flight", "Proposals in flight.")?,
             proposal_bytes_in_flight: gauge(
                 registry,
                 "proposal_bytes_in_flight",
-                "Bytes of proposals under way.",
+                "Total size of the proposals in flight, in bytes.",
             )?,
             proposals_refused: counter(
                 registry,
                 "proposals_refused_total",
-                "Proposals refused by overload.",
+                "Proposals rejected because of overload.",
             )?,
             proposals_unknown: counter(
                 registry,
                 "proposals_unknown_total",
-                "Proposals of unknown outcome.",
+                "Proposals whose outcome is unknown.",
             )?,
             snapshot_bytes_received: counter(
                 registry,
                 "raft_snapshot_received_bytes_total",
-                "Bytes of snapshots received.",
+                "Snapshot bytes received.",
             )?,
             snapshot_bytes_resumed: counter(
                 registry,
                 "raft_snapshot_resumed_bytes_total",
-                "Bytes of snapshots that an interrupted transfer had left there.",
+                "Snapshot bytes reused from an interrupted transfer.",
             )?,
             appends_in_flight_most: gauge(
                 registry,
                 "raft_appends_in_flight_most",
-                "Most requests to append under way to one member at a time.",
+                "Peak number of concurrent append requests to one member.",
             )?,
             leader_changes: counter(
                 registry,
                 "raft_leader_changes_total",
-                "Times this node heard of another leader, or of the same one elected again.",
+                "Leader changes observed by this node, including re-elections of the same leader.",
             )?,
             peer_seconds: register(
                 registry,
                 HistogramVec::new(
                     HistogramOpts::new(
-                        named("raft_peer_seconds"),
-                        "Time until a member answered a heartbeat of this node.",
+                        full_name("raft_peer_seconds"),
+                        "Round-trip time of heartbeats from this node to a member.",
                     )
                     .buckets(seconds.clone()),
                     &["member"],
@@ -156,25 +160,25 @@ impl Metrics {
             read_rounds: counter(
                 registry,
                 "raft_read_rounds_total",
-                "Rounds that confirmed leadership.",
+                "ReadIndex rounds that confirmed leadership for linearizable reads.",
             )?,
         })
     }
 }
 
-fn doubling(first: f64, count: i32) -> Vec<f64> {
+fn power_of_two_buckets(first: f64, count: i32) -> Vec<f64> {
     (0..count).map(|step| first * 2f64.powi(step)).collect()
 }
 
-fn named(name: &str) -> String {
+fn full_name(name: &str) -> String {
     format!("ullage_metad_{name}")
 }
 
 fn register<C: Collector + Clone + 'static>(
     registry: &Registry,
-    made: prometheus::Result<C>,
+    metric: prometheus::Result<C>,
 ) -> Result<C, Error> {
-    let registered = made.and_then(|made| registry.register(Box::new(made.clone())).map(|()| made));
+    let registered = metric.and_then(|metric| registry.register(Box::new(metric.clone())).map(|()| metric));
     registered.map_err(|error| Error::Setting {
         key: "metrics",
         reason: error.to_string(),
@@ -182,16 +186,16 @@ fn register<C: Collector + Clone + 'static>(
 }
 
 fn counter(registry: &Registry, name: &str, help: &str) -> Result<IntCounter, Error> {
-    register(registry, IntCounter::new(named(name), help))
+    register(registry, IntCounter::new(full_name(name), help))
 }
 
 fn gauge(registry: &Registry, name: &str, help: &str) -> Result<IntGauge, Error> {
-    register(registry, IntGauge::new(named(name), help))
+    register(registry, IntGauge::new(full_name(name), help))
 }
 
 fn histogram(registry: &Registry, name: &str, help: &str, buckets: &[f64]) -> Result<Histogram, Error> {
     register(
         registry,
-        Histogram::with_opts(HistogramOpts::new(named(name), help).buckets(buckets.to_vec())),
+        Histogram::with_opts(HistogramOpts::new(full_name(name), help).buckets(buckets.to_vec())),
     )
 }

@@ -1,13 +1,13 @@
-//! The replicated log and the state machine it drives: openraft on the databases of `store`. The only module
-//! that names openraft; the rest of the crate sees bytes proposed, bytes answered and states to read.
+//! The replicated log and the state machine that it drives: openraft on top of the databases in `store`. This
+//! is the only module that uses openraft. The rest of the crate only proposes bytes, receives reply bytes and
+//! reads states.
 
 mod append_stream;
+mod auto_promotion;
 mod comparison;
 mod config;
 mod core;
-mod decided;
 mod digest;
-mod duties;
 mod flusher;
 mod formation;
 mod group;
@@ -20,6 +20,7 @@ mod machine;
 mod membership;
 mod metrics;
 mod network;
+mod outcome_filter;
 mod peer_api;
 mod quorum;
 mod recent;
@@ -28,7 +29,6 @@ mod restore;
 mod retention;
 mod rounds;
 mod runtime;
-mod seats;
 mod snapshot;
 mod snapshot_receiver;
 mod snapshot_sender;
@@ -36,6 +36,7 @@ mod state_machine;
 mod status;
 mod succession;
 mod survivor;
+mod tasks;
 mod types;
 mod wire;
 
@@ -46,19 +47,19 @@ mod tests;
 
 pub use config::{GroupConfig, GroupParts, Peers};
 pub use digest::{DIGEST_EVERY_ENTRIES, Digest, DigestPoints};
-pub(crate) use group::{Answers, refused};
 pub use group::{Group, ReadIndex};
+pub(crate) use group::{ProposalReplies, proposal_error};
 pub use log_store::LogStore;
-pub use machine::{Applied, Machine, ModelMachine};
+pub use machine::{ApplyOutput, Machine, ModelMachine};
 pub use membership::MEMBERS;
 pub use metrics::Metrics;
 pub use peer_api::peer_api;
-pub use respond::Room;
+pub use respond::ProposalPermit;
 pub(crate) use restore::RECOVERED;
-pub use restore::{RestoreFrom, standing};
+pub use restore::{RestoreFrom, applied_position};
 pub use runtime::Runtime;
 pub use state_machine::{RAFT_ROWS, StateMachine};
 pub use status::{Leadership, Status};
-pub use survivor::{Remains, Survivor};
+pub use survivor::{Survivor, SurvivorSummary};
 pub use types::{CommandBytes, ReplyBytes, TypeConfig};
 pub use wire::ROUTES as PEER_ROUTES;

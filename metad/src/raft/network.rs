@@ -1,14 +1,15 @@
-//! openraft's calls to other members: votes and heartbeats one at a time on a connection of their own, entries
-//! pipelined on a stream ([`super::append_stream`]), snapshots file by file ([`super::snapshot_sender`]). No method
-//! is left to openraft's defaults, some of which pretend success. Every call ends by its deadline.
+//! The network layer for openraft's requests to other members. Votes and heartbeats are sent one at a time on
+//! a dedicated connection, entries are pipelined on a stream ([`super::append_stream`]), and snapshots are
+//! sent file by file ([`super::snapshot_sender`]). Every method is implemented explicitly, because some of
+//! openraft's defaults report success without doing anything. Every request has a deadline.
 
 use super::append_stream;
-use super::link::{Lane, Link};
+use super::link::{ConnectionKind, Link};
 use super::runtime::VOTE_TIMEOUT_FACTOR;
 use super::snapshot_sender;
 use super::types::{TypeConfig, Vote};
 use super::wire::{
-    Addressed, Answer, AppendBytes, HEARTBEAT, PRE_VOTE, PeerError, TRANSFER, VOTE, encode_append,
+    Addressed, AppendBytes, HEARTBEAT, PRE_VOTE, PeerError, PeerResponse, TRANSFER, VOTE, encode_append,
 };
 use crate::store::SnapshotDirectory;
 use futures::{Stream, StreamExt};
@@ -29,26 +30,26 @@ use tokio::time::Instant;
 use ullage_model::codec::Versioned;
 use ullage_transport::client::CallError;
 
-pub(super) type Failure = RPCError<TypeConfig>;
+pub(super) type RaftRpcError = RPCError<TypeConfig>;
 
-/// How long openraft waits before it tries a member again that was not reached.
+/// How long openraft waits before it retries an unreachable member.
 const BACKOFF: Duration = Duration::from_millis(250);
 
-/// Makes connections; in a group of one, to nobody.
+/// Creates connections to members. A single-node group has no link.
 #[derive(Clone, Debug)]
 pub(super) struct Network {
     link: Option<Link>,
-    /// By member: see [`Connection::check_no_vote_pending`].
+    /// Keyed by member. See [`Connection::check_no_vote_pending`].
     pending_votes: BTreeMap<u64, Arc<RwLock<()>>>,
 }
 
-/// Calls to one member.
+/// Sends requests to one member.
 #[derive(Clone, Debug)]
 pub struct Connection {
     link: Option<Link>,
     target: u64,
     address: String,
-    lane: Lane,
+    kind: ConnectionKind,
     /// Each vote request to this member holds a read lock until it ends.
     pending_votes: Arc<RwLock<()>>,
 }
@@ -61,12 +62,12 @@ impl Network {
         }
     }
 
-    fn connection(&mut self, target: u64, node: &BasicNode, lane: Lane) -> Connection {
+    fn connection(&mut self, target: u64, node: &BasicNode, kind: ConnectionKind) -> Connection {
         Connection {
             link: self.link.clone(),
             target,
             address: node.addr.clone(),
-            lane,
+            kind,
             pending_votes: Arc::clone(self.pending_votes.entry(target).or_default()),
         }
     }
@@ -75,21 +76,21 @@ impl Network {
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Connection;
 
-    /// For entries, votes and transfers.
+    /// Used for entries, votes and leadership transfers.
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Connection {
-        self.connection(target, node, Lane::Append)
+        self.connection(target, node, ConnectionKind::Append)
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &BasicNode) -> Connection {
-        self.connection(target, node, Lane::Urgent)
+        self.connection(target, node, ConnectionKind::Urgent)
     }
 
     async fn new_snapshot_client(&mut self, target: u64, node: &BasicNode) -> Connection {
-        self.connection(target, node, Lane::Snapshot)
+        self.connection(target, node, ConnectionKind::Snapshot)
     }
 }
 
-/// A call that failed: the member is let alone for a while before it is tried again.
+/// Returns the error that makes openraft back off before it retries the member.
 pub(super) fn unreachable(error: impl ToString) -> Unreachable<TypeConfig> {
     Unreachable::from_string(error)
 }
@@ -99,19 +100,21 @@ impl Connection {
         let Self { target, address, .. } = self;
         self.link.as_ref().ok_or_else(|| {
             unreachable(format!(
-                "node {target:016x} at {address:?} cannot be reached from here"
+                "node {target:016x} at {address:?} is unreachable from this node"
             ))
         })
     }
 
-    /// The way to a member that may be given something.
+    /// Returns the link if the target is a confirmed member, to which data may be sent.
     fn link_to_member(&self) -> Result<&Link, Unreachable<TypeConfig>> {
         let link = self.link()?;
-        if link.book.is_settled(self.target) {
+        if link.book.is_confirmed_member(self.target) {
             return Ok(link);
         }
         let node = self.target;
-        Err(unreachable(format!("node {node:016x} is no member for good yet")))
+        Err(unreachable(format!(
+            "the membership of node {node:016x} is not committed yet"
+        )))
     }
 
     /// Fails while this node waits for the member's vote, or for the winner of an election in which it voted.
@@ -129,38 +132,44 @@ impl Connection {
             .ok_or_else(|| unreachable("an election is still in progress"))
     }
 
-    /// A call of its own, apart from entries.
-    async fn call<Req, Resp>(&self, path: &'static str, body: Req, timeout: Duration) -> Result<Resp, Failure>
+    /// Sends a single request on the urgent connection, separately from entries.
+    async fn call<Req, Resp>(
+        &self,
+        path: &'static str,
+        body: Req,
+        timeout: Duration,
+    ) -> Result<Resp, RaftRpcError>
     where
         Addressed<Req>: Versioned,
-        Answer<Resp>: Versioned,
+        PeerResponse<Resp>: Versioned,
     {
         let link = self.link()?;
-        let target = link.target(self.target, &self.address, Lane::Urgent);
+        let target = link.target(self.target, &self.address, ConnectionKind::Urgent);
         let called = link.call(self.target, &target, path, body, timeout);
-        called.await.map_err(failure)
+        called.await.map_err(to_rpc_error)
     }
 
     async fn append_one(
         &self,
         request: AppendEntriesRequest<TypeConfig>,
         option: &RPCOption,
-    ) -> Result<StreamAppendResult<TypeConfig>, Failure> {
+    ) -> Result<StreamAppendResult<TypeConfig>, RaftRpcError> {
         let link = self.link_to_member()?;
         let bytes = encode_append(&request).map_err(|error| NetworkError::new(&error))?;
-        let began = Instant::now();
-        let answer = self.call(HEARTBEAT, AppendBytes(bytes), option.hard_ttl()).await;
-        let took = began.elapsed();
-        // One that was given up took at least as long; one that could not be sent says nothing.
-        if answer.is_ok() || took >= option.hard_ttl() {
-            link.answered(self.target, took);
+        let started = Instant::now();
+        let response = self.call(HEARTBEAT, AppendBytes(bytes), option.hard_ttl()).await;
+        let took = started.elapsed();
+        // A heartbeat that timed out took at least this long. One that could not be sent says nothing about
+        // latency.
+        if response.is_ok() || took >= option.hard_ttl() {
+            link.record_heartbeat_latency(self.target, took);
         }
-        answer
+        response
     }
 }
 
-/// What a failed call means to openraft: a connection that broke may be made again at once.
-pub(super) fn failure(error: CallError<PeerError>) -> Failure {
+/// Converts a failed request into an openraft error. A broken connection may be re-established immediately.
+pub(super) fn to_rpc_error(error: CallError<PeerError>) -> RaftRpcError {
     match error {
         CallError::Unknown { .. } => NetworkError::from_string(error.to_string()).into(),
         _ => unreachable(error).into(),
@@ -174,7 +183,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, Failure> {
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RaftRpcError> {
         self.append_one(request, &option)
             .await
             .map(AppendEntriesResponse::from)
@@ -184,21 +193,24 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, Failure>>, Failure>>
+    ) -> BoxFuture<
+        's,
+        Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RaftRpcError>>, RaftRpcError>,
+    >
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
-        if self.lane == Lane::Append {
+        if self.kind == ConnectionKind::Append {
             return Box::pin(async move {
                 let opened = async {
                     let link = self.link_to_member()?;
-                    let target = link.target(self.target, &self.address, Lane::Append);
+                    let target = link.target(self.target, &self.address, ConnectionKind::Append);
                     append_stream::open(link, self.target, target, input).await
                 };
                 let opened = opened.await;
                 if opened.is_err() {
-                    // openraft makes its pauses when it is asked for requests, which such an attempt never
-                    // does: without a pause here it would try again at once, over and over.
+                    // openraft backs off only when its request stream is polled, which never happens if
+                    // opening fails. Without this pause it would retry in a tight loop.
                     tokio::time::sleep(BACKOFF).await;
                 }
                 opened
@@ -206,12 +218,12 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         }
         let this = &*self;
         Box::pin(async move {
-            let answers = input.then(move |request| {
+            let responses = input.then(move |request| {
                 let option = option.clone();
                 async move { this.append_one(request, &option).await }
             });
-            let answers: BoxStream<'s, _> = Box::pin(answers);
-            Ok(answers)
+            let responses: BoxStream<'s, _> = Box::pin(responses);
+            Ok(responses)
         })
     }
 
@@ -219,7 +231,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         &mut self,
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<VoteResponse<TypeConfig>, Failure> {
+    ) -> Result<VoteResponse<TypeConfig>, RaftRpcError> {
         let _pending = self.pending_votes.read().await;
         self.call(VOTE, request, option.hard_ttl() * VOTE_TIMEOUT_FACTOR)
             .await
@@ -229,7 +241,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         &mut self,
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<VoteResponse<TypeConfig>, Failure> {
+    ) -> Result<VoteResponse<TypeConfig>, RaftRpcError> {
         self.check_no_vote_pending()?;
         let response: VoteResponse<TypeConfig> = self.call(PRE_VOTE, request, option.hard_ttl()).await?;
         // openraft can spawn both requests at the same instant, and this one may have started first.
@@ -245,12 +257,12 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let link = self.link_to_member()?;
-        let target = link.target(self.target, &self.address, Lane::Snapshot);
+        let target = link.target(self.target, &self.address, ConnectionKind::Snapshot);
         let sent = snapshot_sender::send(link, self.target, &target, vote, snapshot);
         tokio::select! {
             sent = tokio::time::timeout(option.hard_ttl(), sent) => match sent {
                 Ok(sent) => sent,
-                Err(_) => Err(unreachable("the snapshot has not passed in time").into()),
+                Err(_) => Err(unreachable("the snapshot transfer timed out").into()),
             },
             closed = cancel => Err(closed.into()),
         }
@@ -260,7 +272,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<TransferLeaderResponse<TypeConfig>, Failure> {
+    ) -> Result<TransferLeaderResponse<TypeConfig>, RaftRpcError> {
         self.call(TRANSFER, request, option.hard_ttl()).await
     }
 

@@ -1,17 +1,18 @@
-//! What a member answers to the others: [`ROUTES`] and their handlers. Callers are metadata nodes only, and each
-//! message is refused unless it names this cluster, this group, its true sender and this node.
+//! The server side of peer communication: [`ROUTES`] and their handlers. Only metadata nodes may call them. A
+//! message is rejected unless its header names this cluster, this group, its authenticated sender and this
+//! node.
 
 use super::core::Core;
 use super::group::Group;
-use super::rounds::Refused;
+use super::rounds::ReadIndexError;
 use super::runtime::VOTE_TIMEOUT_FACTOR;
-use super::snapshot_receiver::{self, Answers};
+use super::snapshot_receiver::{self, SnapshotResponder};
 use super::types::{TypeConfig, decode, encode};
 use super::wire::{
-    self, APPEND, APPEND_BYTES_MAX, Addressed, Answer, AppendBytes, Appended, DIGESTS, DigestsRequest,
-    HEARTBEAT, Head, JOIN, Join, ODD, OFFER_BYTES_MAX, Odd, PRE_VOTE, PeerError, READ_INDEX,
-    ReadIndexRequest, SNAPSHOT, SnapshotAnswer, SnapshotOffer, StreamHead, TRANSFER, VOTE, WHO, Who,
-    WhoRequest, decode_append,
+    self, APPEND, APPEND_BYTES_MAX, Addressed, AppendBytes, AppendStreamResult, DIGEST_MISMATCH, DIGESTS,
+    DigestMismatch, DigestsRequest, HEARTBEAT, IDENTIFY, IdentifyRequest, JOIN, JoinAnnouncement,
+    OFFER_BYTES_MAX, PRE_VOTE, PeerError, PeerHeader, PeerInfo, PeerResponse, READ_INDEX, ReadIndexRequest,
+    SNAPSHOT, SnapshotOffer, SnapshotReceiverMessage, StreamHead, TRANSFER, VOTE, decode_append,
 };
 use crate::error::Error;
 use bytes::Bytes;
@@ -31,27 +32,30 @@ use ullage_transport::api::{Api, StreamRequest, StreamResponse};
 use ullage_transport::frame::{framed, messages};
 use ullage_transport::identity::Peer;
 
-/// Bytes of entries of one stream that wait for their sync.
+/// Maximum size of one stream's entries that are waiting to be synced.
 const STREAM_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Longest that a follower's read is waited for.
-const READ_INDEX_WITHIN: Duration = Duration::from_secs(30);
-/// Answers to a snapshot's sender that wait for it.
-const SNAPSHOT_ANSWERS: usize = 4;
+/// Maximum timeout for a follower's ReadIndex request.
+const READ_INDEX_TIMEOUT_MAX: Duration = Duration::from_secs(30);
+/// Capacity of the queue of responses to a snapshot's sender.
+const SNAPSHOT_RESPONSE_QUEUE: usize = 4;
 
-const _: () = assert!(APPEND_BYTES_MAX <= STREAM_BYTES_MAX, "one request fits");
+const _: () = assert!(
+    APPEND_BYTES_MAX <= STREAM_BYTES_MAX,
+    "a single append request must fit within the stream limit"
+);
 
-/// Adds the routes between members to `api`; `group` finds the group in the state of the service.
+/// Adds the peer routes to `api`. `group` extracts the group from the service's state.
 #[must_use]
 pub fn peer_api<S>(api: Api<S>, group: impl Fn(&S) -> Arc<Group> + Clone + Send + Sync + 'static) -> Api<S>
 where
     S: Clone + Send + Sync + 'static,
 {
-    let who = group.clone();
+    let group_for_identify = group.clone();
     let api = api.call(
-        wire::route_of(WHO),
-        move |state, _peer, request: WhoRequest| -> BoxFuture<'static, Result<Who, PeerError>> {
-            let core = who(&state).core();
-            Box::pin(async move { answer_who(&core, request).await })
+        wire::route_of(IDENTIFY),
+        move |state, _peer, request: IdentifyRequest| -> BoxFuture<'static, Result<PeerInfo, PeerError>> {
+            let core = group_for_identify(&state).core();
+            Box::pin(async move { identify_self(&core, request).await })
         },
     );
     let api = addressed(api, VOTE, group.clone(), |core, _from, body| {
@@ -66,7 +70,7 @@ where
     let api = addressed(api, TRANSFER, group.clone(), |core, _from, body| {
         Box::pin(transfer(core, body))
     });
-    let api = addressed(api, JOIN, group.clone(), |core, from, body: Join| {
+    let api = addressed(api, JOIN, group.clone(), |core, from, body: JoinAnnouncement| {
         Box::pin(async move { core.join(from, body.address).await.map_err(PeerError::from) })
     });
     let api = addressed(api, READ_INDEX, group.clone(), |core, _from, body| {
@@ -78,15 +82,20 @@ where
         group.clone(),
         |core, _from, _body: DigestsRequest| Box::pin(async move { Ok(core.digests.all()) }),
     );
-    let api = addressed(api, ODD, group.clone(), |core, _from, body: Odd| {
-        Box::pin(async move {
-            core.judged(body.index, &body.digest);
-            Ok(())
-        })
-    });
-    let of_append = group.clone();
+    let api = addressed(
+        api,
+        DIGEST_MISMATCH,
+        group.clone(),
+        |core, _from, body: DigestMismatch| {
+            Box::pin(async move {
+                core.handle_verdict(body.index, &body.digest);
+                Ok(())
+            })
+        },
+    );
+    let group_for_append = group.clone();
     let api = api.stream(wire::route_of(APPEND), move |state, peer, request| {
-        let core = of_append(&state).core();
+        let core = group_for_append(&state).core();
         Box::pin(async move { append(core, peer, request) })
     });
     api.stream(wire::route_of(SNAPSHOT), move |state, peer, request| {
@@ -95,29 +104,34 @@ where
     })
 }
 
-type Handled<Resp> = BoxFuture<'static, Result<Resp, PeerError>>;
+type HandlerFuture<Resp> = BoxFuture<'static, Result<Resp, PeerError>>;
 
-/// A call whose message names its sender and addressee.
+/// Adds a route whose messages have a header that names the sender and the recipient.
 fn addressed<S, Req, Resp>(
     api: Api<S>,
     path: &'static str,
     group: impl Fn(&S) -> Arc<Group> + Clone + Send + Sync + 'static,
-    handler: fn(Arc<Core>, u64, Req) -> Handled<Resp>,
+    handler: fn(Arc<Core>, u64, Req) -> HandlerFuture<Resp>,
 ) -> Api<S>
 where
     S: Clone + Send + Sync + 'static,
     Addressed<Req>: Versioned + Send + 'static,
-    Answer<Resp>: Versioned + Send + 'static,
+    PeerResponse<Resp>: Versioned + Send + 'static,
     Req: Send + 'static,
     Resp: Send + 'static,
 {
     api.call(
         wire::route_of(path),
-        move |state, peer, request: Addressed<Req>| -> BoxFuture<'static, Result<Answer<Resp>, PeerError>> {
+        move |state,
+              peer,
+              request: Addressed<Req>|
+              -> BoxFuture<'static, Result<PeerResponse<Resp>, PeerError>> {
             let core = group(&state).core();
             Box::pin(async move {
                 core.admit(&request.head, peer).await?;
-                handler(core, request.head.from, request.body).await.map(Answer)
+                handler(core, request.head.from, request.body)
+                    .await
+                    .map(PeerResponse)
             })
         },
     )
@@ -127,7 +141,7 @@ impl From<Error> for PeerError {
     fn from(error: Error) -> Self {
         match error {
             Error::NotLeader { .. } | Error::LeaderNotReady | Error::ReadUnconfirmed { .. } => {
-                Self::Refused(Refused::from(error))
+                Self::Refused(ReadIndexError::from(error))
             }
             error => Self::Failed(error.to_string()),
         }
@@ -138,7 +152,7 @@ fn failed(error: impl std::fmt::Display) -> PeerError {
     PeerError::Failed(error.to_string())
 }
 
-async fn answer_who(core: &Core, request: WhoRequest) -> Result<Who, PeerError> {
+async fn identify_self(core: &Core, request: IdentifyRequest) -> Result<PeerInfo, PeerError> {
     if request.group != core.me.group {
         return Err(PeerError::OtherGroup(core.me.group));
     }
@@ -149,7 +163,7 @@ async fn vote(
     core: Arc<Core>,
     request: VoteRequest<TypeConfig>,
 ) -> Result<VoteResponse<TypeConfig>, PeerError> {
-    let began = Instant::now();
+    let started = Instant::now();
     let granting = match &core.link {
         Some(link) => Some(Arc::clone(&link.granting).read_owned().await),
         None => None,
@@ -158,7 +172,7 @@ async fn vote(
     if response.vote_granted {
         // The winner syncs once more before its first heartbeat, probably about as slowly as this node just did.
         let limit = Duration::from_millis(core.config.election_min_ms) * VOTE_TIMEOUT_FACTOR;
-        let pause = (2 * began.elapsed()).min(limit);
+        let pause = (2 * started.elapsed()).min(limit);
         tokio::spawn(async move {
             tokio::time::sleep(pause).await;
             drop(granting);
@@ -176,10 +190,10 @@ async fn pre_vote(
 
 async fn heartbeat(core: Arc<Core>, body: AppendBytes) -> Result<StreamAppendResult<TypeConfig>, PeerError> {
     let request = decode_append(body.0).map_err(failed)?;
-    let mut answers = Box::pin(core.raft.stream_append(stream::iter([request])));
-    let answer = answers.next().await;
-    answer
-        .ok_or_else(|| failed("the group has stopped"))?
+    let mut responses = Box::pin(core.raft.stream_append(stream::iter([request])));
+    let response = responses.next().await;
+    response
+        .ok_or_else(|| failed("the Raft group has stopped"))?
         .map_err(failed)
 }
 
@@ -195,20 +209,20 @@ async fn read_index(core: Arc<Core>, request: ReadIndexRequest) -> Result<u64, P
     if !core.leads() {
         return Err(core.not_leader().into());
     }
-    let patience = Duration::from_millis(request.patience_ms).min(READ_INDEX_WITHIN);
-    Ok(core.rounds.confirm(patience).await?)
+    let timeout = Duration::from_millis(request.patience_ms).min(READ_INDEX_TIMEOUT_MAX);
+    Ok(core.rounds.confirm(timeout).await?)
 }
 
-/// Entries that stream in, each with leave to be in memory until it is answered.
+/// Handles a stream of append requests. Each request holds a memory permit until its response is sent.
 fn append(core: Arc<Core>, peer: Peer, request: StreamRequest) -> StreamResponse {
     let incoming = messages(request.into_body(), APPEND_BYTES_MAX);
-    let answers = stream::once(async move { start_append(core, peer, incoming).await });
-    let answers = answers.flat_map(|started| match started {
-        Ok(answers) => answers,
+    let responses = stream::once(async move { start_append(core, peer, incoming).await });
+    let responses = responses.flat_map(|started| match started {
+        Ok(responses) => responses,
         Err(error) => stream::iter([Err(error)]).boxed(),
     });
-    ullage_transport::api::streamed(answers.map(|answer: Appended| {
-        let bytes = encode(&answer)?;
+    ullage_transport::api::streaming_response(responses.map(|response: AppendStreamResult| {
+        let bytes = encode(&response)?;
         Ok::<_, io::Error>(framed(&bytes))
     }))
 }
@@ -219,65 +233,66 @@ async fn start_append(
     core: Arc<Core>,
     peer: Peer,
     mut incoming: Messages,
-) -> Result<stream::BoxStream<'static, Appended>, PeerError> {
+) -> Result<stream::BoxStream<'static, AppendStreamResult>, PeerError> {
     let head = incoming
         .next()
         .await
-        .ok_or_else(|| failed("the stream is empty"))?;
+        .ok_or_else(|| failed("the append stream ended before its header"))?;
     let StreamHead(head): StreamHead = decode(&head.map_err(failed)?).map_err(failed)?;
     core.admit(&head, peer).await?;
-    let room = Room::default();
-    let leave = room.clone();
-    // A connection that breaks, or a request that cannot be read, ends the stream: the sender begins anew.
-    let requests = incoming.scan(leave, |room, message| {
-        let room = room.clone();
+    let budget = ProposalPermit::default();
+    let request_budget = budget.clone();
+    // A broken connection or an undecodable request ends the stream, and the sender opens a new one.
+    let requests = incoming.scan(request_budget, |budget, message| {
+        let budget = budget.clone();
         async move {
             let message = message.ok()?;
-            room.enter(message.len()).await;
+            budget.acquire(message.len()).await;
             let request = decode_append(message);
             request
-                .inspect_err(|error| tracing::warn!(%error, "a request to append cannot be read"))
+                .inspect_err(|error| tracing::warn!(%error, "cannot decode an append request"))
                 .ok()
         }
     });
-    let answers = core.raft.stream_append(requests);
-    let answers = answers.map(move |answer| {
-        room.leave();
-        answer.map_err(failed)
+    let responses = core.raft.stream_append(requests);
+    let responses = responses.map(move |response| {
+        budget.release_oldest();
+        response.map_err(failed)
     });
-    Ok(answers.boxed())
+    Ok(responses.boxed())
 }
 
-/// What requests of one stream hold in memory until they are answered, in their order.
+/// Limits the memory held by one stream's requests until their responses are sent. Permits are released in
+/// request order.
 #[derive(Clone)]
-struct Room {
+struct ProposalPermit {
     bytes: Arc<Semaphore>,
-    held: Arc<Mutex<VecDeque<Option<OwnedSemaphorePermit>>>>,
+    outstanding: Arc<Mutex<VecDeque<Option<OwnedSemaphorePermit>>>>,
 }
 
-impl Default for Room {
+impl Default for ProposalPermit {
     fn default() -> Self {
         Self {
             bytes: Arc::new(Semaphore::new(STREAM_BYTES_MAX)),
-            held: Arc::default(),
+            outstanding: Arc::default(),
         }
     }
 }
 
-impl Room {
-    async fn enter(&self, bytes: usize) {
+impl ProposalPermit {
+    async fn acquire(&self, bytes: usize) {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
-        // Never closed.
+        // The semaphore is never closed.
         let permit = Arc::clone(&self.bytes).acquire_many_owned(permits).await.ok();
-        self.held
+        self.outstanding
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .push_back(permit);
     }
 
-    fn leave(&self) {
+    fn release_oldest(&self) {
         drop(
-            self.held
+            self.outstanding
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
                 .pop_front(),
@@ -285,30 +300,33 @@ impl Room {
     }
 }
 
-/// A snapshot that streams in. What installs it is a task of its own: it goes on if the sender's connection breaks.
+/// Handles an incoming snapshot. It is installed by a separate task, which continues if the sender's
+/// connection breaks.
 fn snapshot(core: Arc<Core>, peer: Peer, request: StreamRequest) -> StreamResponse {
-    let pieces = request.into_body().into_data_stream();
-    let pieces = pieces.map(|piece| piece.map_err(failed)).boxed();
-    let (answers, mut outgoing) = mpsc::channel(SNAPSHOT_ANSWERS);
-    let answers = Answers(answers);
+    let body = request.into_body().into_data_stream();
+    let body = body.map(|bytes| bytes.map_err(failed)).boxed();
+    let (responses, mut outgoing) = mpsc::channel(SNAPSHOT_RESPONSE_QUEUE);
+    let responses = SnapshotResponder(responses);
     tokio::spawn(async move {
         let offer = async {
-            let (offer, rest) = snapshot_receiver::split(pieces, OFFER_BYTES_MAX).await?;
+            let (offer, rest) = snapshot_receiver::split(body, OFFER_BYTES_MAX).await?;
             let offer: SnapshotOffer = decode(&offer).map_err(failed)?;
-            let head: &Head = &offer.head;
+            let head: &PeerHeader = &offer.head;
             core.admit(head, peer).await?;
             Ok::<_, PeerError>((offer, rest))
         };
         match tokio::time::timeout(core.idle, offer).await {
-            Ok(Ok((offer, rest))) => snapshot_receiver::receive(core, offer, rest, answers).await,
-            Ok(Err(error)) => answers.say(&SnapshotAnswer::Failed(error)).await,
+            Ok(Ok((offer, rest))) => snapshot_receiver::receive(core, offer, rest, responses).await,
+            Ok(Err(error)) => responses.send(&SnapshotReceiverMessage::Failed(error)).await,
             Err(_) => {
-                answers
-                    .say(&SnapshotAnswer::Failed(failed("no offer came in time")))
+                responses
+                    .send(&SnapshotReceiverMessage::Failed(failed(
+                        "timed out waiting for the snapshot offer",
+                    )))
                     .await
             }
         }
     });
     let outgoing = stream::poll_fn(move |context| outgoing.poll_recv(context));
-    ullage_transport::api::streamed(outgoing.map(Ok::<Bytes, io::Error>))
+    ullage_transport::api::streaming_response(outgoing.map(Ok::<Bytes, io::Error>))
 }

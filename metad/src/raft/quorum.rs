@@ -1,12 +1,13 @@
-//! Whether a leader still leads: a majority says so, each voter in answer to a heartbeat that was sent after somebody
-//! wanted to know.
+//! Confirms that this node is still the leader before a linearizable read is served. A majority of voters
+//! must acknowledge a heartbeat that was sent after the read arrived.
 //!
-//! openraft keeps an account of its own of who has answered what was sent when, and reads can go by it. But there the
-//! answer to an entry counts for everything sent since that ends at the same entry, such as the word that it is
-//! committed: whoever was elected between the two would be overlooked, and an old value read.
+//! openraft tracks acknowledgements itself, and reads could rely on that. However, it counts the response to
+//! an entry as a response to every later message that ends at the same entry, such as the notification that
+//! the entry is committed. A leader that was elected between those two messages would go unnoticed, and a
+//! stale value would be read.
 
-use super::link::{Lane, Link};
-use super::rounds::Refused;
+use super::link::{ConnectionKind, Link};
+use super::rounds::ReadIndexError;
 use super::types::{LogId, StoredMembership, TypeConfig};
 use super::wire::{AppendBytes, HEARTBEAT, encode_append};
 use bytes::Bytes;
@@ -18,69 +19,72 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Pause before a voter is asked again that was not reached.
-const AGAIN_AFTER: Duration = Duration::from_millis(20);
+/// Delay before an unreachable voter is retried.
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// How long the voters of the last majority are asked alone: what one round loses when one of them fails.
+/// How long a round queries only the voters of the last majority. This is the latency that a round loses if
+/// one of them fails.
 const HEAD_START: Duration = Duration::from_millis(3);
-/// Of so many rounds one asks all at once, so that the quickest get the head start.
-const ASK_ALL_EVERY: u64 = 32;
+/// Every Nth round queries all voters at once, so that the fastest ones get the head start.
+const QUERY_ALL_EVERY_ROUNDS: u64 = 32;
 
-/// Whom a round asks first. Asking no more than are needed halves its cost; it counts answers the same either way.
+/// The voters that a round queries first. Querying only as many as needed halves the cost of a round.
+/// Responses are counted the same either way.
 #[derive(Default)]
-struct AskedFirst {
+struct PreferredVoters {
     last_majority: BTreeSet<u64>,
     rounds: u64,
 }
 
-impl AskedFirst {
-    /// Those of the round that begins; none means all, as after a round that noted no majority.
+impl PreferredVoters {
+    /// Returns the preferred voters for a new round. An empty set means all voters, as after a round that
+    /// reached no majority.
     fn take(&mut self) -> BTreeSet<u64> {
         self.rounds += 1;
-        if self.rounds.is_multiple_of(ASK_ALL_EVERY) {
+        if self.rounds.is_multiple_of(QUERY_ALL_EVERY_ROUNDS) {
             self.last_majority.clear();
         }
         std::mem::take(&mut self.last_majority)
     }
 }
 
-/// What a member knows of the leadership at an instant.
-pub(super) enum Known {
-    /// It leads.
-    Leads(Leading),
-    /// Another one does, at this address, or nobody that it knows of.
-    Follows(Option<(u64, String)>),
+/// A member's view of the leadership at one instant.
+pub(super) enum LeadershipView {
+    /// This node is the leader.
+    Leader(LeaderState),
+    /// This node is not the leader. Holds the leader's id and address, if known.
+    Follower(Option<(u64, String)>),
 }
 
-/// A leader at an instant.
-pub(super) struct Leading {
-    /// What a read that began before must have applied: everything committed, but at least an entry of this term,
-    /// behind which lies all that earlier leaders have acknowledged.
+/// The leader's state at one instant.
+pub(super) struct LeaderState {
+    /// The index that a read which started earlier must wait for. It covers everything committed and at least
+    /// one entry of this term, and therefore everything that earlier leaders acknowledged.
     pub(super) index: u64,
     heartbeat: AppendEntriesRequest<TypeConfig>,
     membership: Arc<StoredMembership>,
 }
 
-impl Known {
-    /// What `state` says, which is the state of `me`.
+impl LeadershipView {
+    /// Derives the view from `state`, the Raft state of node `me`.
     pub(super) fn of(state: &RaftState<TypeConfig>, me: u64) -> Self {
         let vote = *state.vote_ref();
         let leader = vote.leader_id;
         let membership = state.membership_state.effective();
-        let of_term = |log_id: &&LogId| {
+        let in_current_term = |log_id: &&LogId| {
             (log_id.leader_id.term, log_id.leader_id.node_id) == (leader.term, leader.node_id)
         };
-        let committed = state.local_committed().filter(of_term);
-        let last = committed.or_else(|| state.log_ids.last().filter(of_term));
+        let committed = state.local_committed().filter(in_current_term);
+        let last = committed.or_else(|| state.log_ids.last().filter(in_current_term));
         if state.server_state == ServerState::Leader
             && leader.node_id == me
             && let Some(last) = last
         {
-            return Self::Leads(Leading {
+            return Self::Leader(LeaderState {
                 index: last.index,
                 heartbeat: AppendEntriesRequest {
                     vote,
-                    // Fits behind any log: what the voter has is not the question.
+                    // Matches any log, because the voter's log position is irrelevant here.
                     prev_log_id: None,
                     leader_commit: state.cluster_committed().copied(),
                     entries: Vec::new(),
@@ -90,29 +94,31 @@ impl Known {
         }
         let other = vote.committed && leader.node_id != me;
         let node = membership.get_node(&leader.node_id).filter(|_| other);
-        Self::Follows(node.map(|node| (leader.node_id, node.addr.clone())))
+        Self::Follower(node.map(|node| (leader.node_id, node.addr.clone())))
     }
 }
 
-impl Leading {
-    /// Whether those in `following` are a majority, of both sets of voters if they are being changed.
+impl LeaderState {
+    /// Whether `following` is a majority of the voters. During joint consensus it must be a majority of both
+    /// sets.
     fn has_quorum(&self, following: &BTreeSet<u64>) -> bool {
         let majority = |voters: &BTreeSet<u64>| 2 * voters.intersection(following).count() > voters.len();
         self.membership.get_joint_config().iter().all(majority)
     }
 }
 
-/// Asks the voters.
+/// Confirms leadership with a quorum of voters.
 pub(super) struct Quorum {
-    /// This node.
+    /// This node's id.
     pub(super) me: u64,
-    /// The way to the others; `None` in a group of one.
+    /// `None` in a single-node group.
     pub(super) link: Option<Link>,
-    /// How long a majority is waited for: after that, others may lead.
+    /// How long to wait for a majority. After this time another node may have been elected.
     lease: Duration,
-    /// Held while a voter is asked: one question at a time to each, however many are slow or lost.
-    turns: Mutex<BTreeMap<u64, Arc<tokio::sync::Mutex<()>>>>,
-    asked_first: Mutex<AskedFirst>,
+    /// One lock per voter, held during a request. It limits each voter to one request at a time, however many
+    /// are slow or lost.
+    voter_locks: Mutex<BTreeMap<u64, Arc<tokio::sync::Mutex<()>>>>,
+    preferred_voters: Mutex<PreferredVoters>,
 }
 
 impl Quorum {
@@ -121,60 +127,68 @@ impl Quorum {
             me,
             link,
             lease,
-            turns: Mutex::default(),
-            asked_first: Mutex::default(),
+            voter_locks: Mutex::default(),
+            preferred_voters: Mutex::default(),
         }
     }
 
-    /// Waits until a majority has said, after this call, that it still follows `leading`.
+    /// Waits until a majority confirms, after this call began, that it still follows `leading`.
     ///
     /// # Errors
-    /// [`Refused::NotLeader`] when a voter no longer does, [`Refused::Unconfirmed`] when too few answer.
-    pub(super) async fn follows(&self, leading: &Leading, patience: Duration) -> Result<(), Refused> {
+    /// [`ReadIndexError::NotLeader`] if a voter does not follow this leader, [`ReadIndexError::Unconfirmed`]
+    /// if too few respond.
+    pub(super) async fn confirm_leadership(
+        &self,
+        leading: &LeaderState,
+        timeout: Duration,
+    ) -> Result<(), ReadIndexError> {
         let mut following = BTreeSet::from([self.me]);
         if leading.has_quorum(&following) {
             return Ok(());
         }
-        let unconfirmed = |reason: &str| Refused::Unconfirmed(reason.to_owned());
+        let unconfirmed = |reason: &str| ReadIndexError::Unconfirmed(reason.to_owned());
         let link = self.link.as_ref();
-        let link = link.ok_or_else(|| unconfirmed("the other members cannot be reached from here"))?;
+        let link = link.ok_or_else(|| unconfirmed("the other members are unreachable from this node"))?;
         let heartbeat = encode_append(&leading.heartbeat).map_err(|error| unconfirmed(&error.to_string()))?;
-        let deadline = Instant::now() + patience.min(self.lease);
+        let deadline = Instant::now() + timeout.min(self.lease);
         let others = leading.membership.voter_ids().filter(|voter| *voter != self.me);
         let address = |voter| leading.membership.get_node(&voter).map(|node| node.addr.as_str());
-        let first = self.asked_first().take();
+        let first = self.preferred_voters().take();
         let is_enough = leading.has_quorum(&first);
-        let mut answers: FuturesUnordered<_> = others
+        let mut responses: FuturesUnordered<_> = others
             .filter_map(|voter| Some((voter, address(voter)?)))
             .map(|(voter, address)| {
-                let waits = is_enough && !first.contains(&voter);
-                let asking = self.ask(link, voter, address, heartbeat.clone(), deadline);
+                let is_delayed = is_enough && !first.contains(&voter);
+                let request = self.query_voter(link, voter, address, heartbeat.clone(), deadline);
                 async move {
-                    if waits {
+                    if is_delayed {
                         tokio::time::sleep(HEAD_START).await;
                     }
-                    asking.await
+                    request.await
                 }
             })
             .collect();
         while !leading.has_quorum(&following) {
-            match tokio::time::timeout_at(deadline, answers.next()).await {
+            match tokio::time::timeout_at(deadline, responses.next()).await {
                 Ok(Some((voter, true))) => following.insert(voter),
-                // Somebody stands for election, or has won one.
-                Ok(Some((_, false))) => return Err(Refused::NotLeader(None)),
-                Ok(None) | Err(_) => return Err(unconfirmed("no quorum answered in time")),
+                // Another node is a candidate or has won an election.
+                Ok(Some((_, false))) => return Err(ReadIndexError::NotLeader(None)),
+                Ok(None) | Err(_) => return Err(unconfirmed("timed out waiting for a quorum")),
             };
         }
-        self.asked_first().last_majority = following;
+        self.preferred_voters().last_majority = following;
         Ok(())
     }
 
-    fn asked_first(&self) -> MutexGuard<'_, AskedFirst> {
-        self.asked_first.lock().unwrap_or_else(PoisonError::into_inner)
+    fn preferred_voters(&self) -> MutexGuard<'_, PreferredVoters> {
+        self.preferred_voters
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks `voter` until it says whether it follows.
-    async fn ask(
+    /// Sends heartbeats to `voter` until it responds. Returns its id and whether it still follows this
+    /// leader.
+    async fn query_voter(
         &self,
         link: &Link,
         voter: u64,
@@ -182,29 +196,30 @@ impl Quorum {
         heartbeat: Bytes,
         deadline: Instant,
     ) -> (u64, bool) {
-        let turn = self.turn(voter);
+        let lock = self.voter_lock(voter);
         loop {
-            let turn = Arc::clone(&turn).lock_owned().await;
-            let (link, target) = (link.clone(), link.target(voter, address, Lane::Urgent));
-            let (body, within) = (AppendBytes(heartbeat.clone()), deadline - Instant::now());
-            // A task, which goes on when others were a majority without this voter: a call that is given up resets
-            // its stream, and a connection with many of those is closed as an attack.
-            let asked = tokio::spawn(async move {
-                let answer = link.call(voter, &target, HEARTBEAT, body, within).await;
-                drop(turn);
-                answer
+            let lock = Arc::clone(&lock).lock_owned().await;
+            let (link, target) = (link.clone(), link.target(voter, address, ConnectionKind::Urgent));
+            let (body, timeout) = (AppendBytes(heartbeat.clone()), deadline - Instant::now());
+            // Spawned, so that the request completes even if the other voters form a majority first.
+            // Cancelling a request resets its stream, and a connection with many resets is treated as an
+            // attack and closed.
+            let request = tokio::spawn(async move {
+                let response = link.call(voter, &target, HEARTBEAT, body, timeout).await;
+                drop(lock);
+                response
             });
-            let answer: Option<StreamAppendResult<TypeConfig>> = asked.await.ok().and_then(Result::ok);
-            match answer {
+            let response: Option<StreamAppendResult<TypeConfig>> = request.await.ok().and_then(Result::ok);
+            match response {
                 Some(Err(StreamAppendError::HigherVote(_))) => return (voter, false),
                 Some(_) => return (voter, true),
-                None => tokio::time::sleep(AGAIN_AFTER).await,
+                None => tokio::time::sleep(RETRY_DELAY).await,
             }
         }
     }
 
-    fn turn(&self, voter: u64) -> Arc<tokio::sync::Mutex<()>> {
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(turns.entry(voter).or_default())
+    fn voter_lock(&self, voter: u64) -> Arc<tokio::sync::Mutex<()>> {
+        let mut voter_locks = self.voter_locks.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(voter_locks.entry(voter).or_default())
     }
 }

@@ -1,21 +1,21 @@
-//! How openraft answers a proposal: through a channel, giving back the proposal's room with the answer, so
-//! that what is in flight is bounded even when its callers have gone.
+//! Delivers openraft's reply to a proposal through a channel. The proposal's permit is released only with the
+//! reply, so the number and size of in-flight proposals stay bounded even if their callers have disconnected.
 
 use super::types::TypeConfig;
 use openraft::raft::responder::Responder;
 use prometheus::IntGauge;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-/// The room one proposal takes while it is in flight.
+/// One proposal's share of the in-flight limits on count and bytes.
 #[derive(Debug)]
-pub struct Room {
+pub struct ProposalPermit {
     pub(super) _count: OwnedSemaphorePermit,
     pub(super) bytes: OwnedSemaphorePermit,
     pub(super) in_flight: IntGauge,
     pub(super) bytes_in_flight: IntGauge,
 }
 
-impl Room {
+impl ProposalPermit {
     pub(crate) fn new(
         count: OwnedSemaphorePermit,
         bytes: OwnedSemaphorePermit,
@@ -33,7 +33,7 @@ impl Room {
     }
 }
 
-impl Drop for Room {
+impl Drop for ProposalPermit {
     fn drop(&mut self) {
         self.in_flight.dec();
         self.bytes_in_flight
@@ -41,23 +41,29 @@ impl Drop for Room {
     }
 }
 
-/// Sends the answer and frees the room.
+/// Sends the reply and releases the permit.
 #[derive(Debug)]
 pub struct PermitResponder<T> {
-    answer: oneshot::Sender<T>,
-    _room: Option<Room>,
+    sender: oneshot::Sender<T>,
+    _permit: Option<ProposalPermit>,
 }
 
 impl<T> PermitResponder<T> {
-    pub(super) fn new(room: Option<Room>) -> (Self, oneshot::Receiver<T>) {
-        let (answer, receiver) = oneshot::channel();
-        (Self { answer, _room: room }, receiver)
+    pub(super) fn new(permit: Option<ProposalPermit>) -> (Self, oneshot::Receiver<T>) {
+        let (sender, receiver) = oneshot::channel();
+        (
+            Self {
+                sender,
+                _permit: permit,
+            },
+            receiver,
+        )
     }
 }
 
 impl<T: Send + 'static> Responder<TypeConfig, T> for PermitResponder<T> {
     fn on_complete(self, result: T) {
-        // A caller that has stopped waiting does not want to know.
-        drop(self.answer.send(result));
+        // The caller may have stopped waiting.
+        drop(self.sender.send(result));
     }
 }

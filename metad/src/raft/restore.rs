@@ -1,7 +1,16 @@
-//! A group that begins with the state of one that was lost: from a backup, or from what was left of a group without a
-//! majority. The state arrives as a snapshot does that the lost group's leader would have sent; from there on all is as
-//! after any snapshot. Its log goes on behind that of the lost group, and its cluster's epoch is a new one, so that
-//! whatever is left of the lost group says nothing that counts.
+//! Bootstraps a group from the state of a lost one: either from a backup, or from the surviving node of a
+//! group that lost its majority.
+//!
+//! There are two steps. Before Raft starts, [`prepare`] loads the backup into a separate seed database and
+//! raises the cluster's epoch. Once the members are known, [`Core::bootstrap`] installs the seed as if it
+//! were a snapshot from the lost group's leader, and everything proceeds as after any other snapshot. The log
+//! continues after the lost group's last index. Because of the new epoch, messages from any remaining nodes
+//! of the lost group have no effect.
+//!
+//! `restore_from` is ignored on a node that already has data, and on every node except the first of `peers`.
+//! If the file is missing, a node with peers may join an existing cluster but never creates an empty one. A
+//! backup that was taken under another cluster secret is rejected, because the cluster could not reach its
+//! vendors.
 
 use super::config::{GroupConfig, Peers};
 use super::core::{Core, stopped};
@@ -9,7 +18,7 @@ use super::log_store::LogStore;
 use super::snapshot::SnapshotMeta;
 use super::state_machine::{APPLIED_ROW, MEMBERSHIP_ROW, Position};
 use super::types::{LogId, StoredMembership, TypeConfig, Vote, decode, encode, log_id};
-use crate::backup::{BackupError, Header, Reader, Standing};
+use crate::backup::{BackupError, BackupPosition, Header, Reader};
 use crate::clock::wall_ms;
 use crate::error::Error;
 use crate::store::{Budget, Seed, StateSnapshot, StateWrite, States, offload};
@@ -27,58 +36,61 @@ use ullage_model::address;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::epoch;
 
-/// The backup that a recovered node begins with, in its data directory. It goes when the node has begun.
+/// The backup file in the data directory that a recovered node starts from. It is deleted once the group is
+/// bootstrapped.
 pub(crate) const RECOVERED: &str = "recovered.ullage-backup";
-/// How often a long restore says how far it is.
-const SAY_EVERY: Duration = Duration::from_secs(10);
+/// How often a long restore logs its progress.
+const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What an empty group begins with instead of nothing.
+/// The backup from which an empty group is initialized.
 #[derive(Clone, Debug)]
 pub struct RestoreFrom {
-    /// The backup.
     pub path: PathBuf,
-    /// See [`Header::authority`]: a backup of other vendors is refused.
+    /// See [`Header::authority`]. A backup from a cluster with another CA, and therefore other vendors, is
+    /// rejected.
     pub authority: Option<String>,
 }
 
-/// A state that waits until it is known who the members are.
+/// A restored state that is installed once the members are known.
 #[derive(Debug)]
-pub(super) struct Restored {
+pub(super) struct RestoredState {
     seed: Seed,
     position: Position,
-    /// The file of a node that goes on alone: nobody else is waited for, and the file goes when the group has begun.
-    alone: Option<PathBuf>,
+    /// The recovery file, if this node is being recovered alone. The node then waits for no peers, and the
+    /// file is deleted once the group is bootstrapped.
+    recovery_file: Option<PathBuf>,
 }
 
-/// What an empty node found to begin with.
+/// The result of looking for a backup to start from.
 #[derive(Debug, Default)]
-pub(super) struct Prepared {
-    pub(super) restored: Option<Restored>,
-    /// The backup that the settings name is not there: no group may begin without it, but there may be one to join.
+pub(super) struct RestorePreparation {
+    pub(super) restored: Option<RestoredState>,
+    /// Set if the configured backup does not exist. The node must not bootstrap a group without it, but may
+    /// join an existing one.
     pub(super) missing: Option<PathBuf>,
 }
 
-impl Restored {
-    /// Whether the node goes on alone, and takes part in no other group that begins.
+impl RestoredState {
+    /// Whether the node is being recovered alone, and so takes no part in bootstrapping any other group.
     pub(super) fn is_alone(&self) -> bool {
-        self.alone.is_some()
+        self.recovery_file.is_some()
     }
 }
 
-/// Where `state` stands.
+/// Returns the log position and digest of `state`.
 ///
 /// # Errors
-/// When it cannot be read, or nothing was ever applied to it.
-pub fn standing(state: &StateSnapshot<'_>) -> Result<Standing, Error> {
+/// Fails if the state cannot be read or no entry was ever applied to it.
+pub fn applied_position(state: &StateSnapshot<'_>) -> Result<BackupPosition, Error> {
     let corrupt = |reason: String| Error::Corrupt {
         database: "state",
         reason,
     };
     let row = state.raft_row(APPLIED_ROW)?;
-    let row = row.ok_or_else(|| corrupt("nothing is applied to it".to_owned()))?;
+    let row = row.ok_or_else(|| corrupt("no log entry has been applied to it".to_owned()))?;
     let position: Position = decode(&row).map_err(|error| corrupt(error.to_string()))?;
     let leader = position.log_id.leader_id;
-    Ok(Standing {
+    Ok(BackupPosition {
         index: position.log_id.index,
         term: leader.term,
         leader: leader.node_id,
@@ -86,8 +98,9 @@ pub fn standing(state: &StateSnapshot<'_>) -> Result<Standing, Error> {
     })
 }
 
-/// Reads the backup that the settings name into an empty group's store. There is nothing to begin with if they name none,
-/// another node makes the group, or this one has data: then it goes on with that.
+/// Loads the configured backup into the store of an empty group. Nothing is restored if no backup is
+/// configured, if another node bootstraps the group, or if this node already has data, which it then keeps
+/// using.
 pub(super) async fn prepare(
     config: &GroupConfig,
     peers: Option<&Peers>,
@@ -95,51 +108,55 @@ pub(super) async fn prepare(
     log: &mut LogStore,
     states: &Arc<States>,
     budget: &Budget,
-) -> Result<Prepared, Error> {
+) -> Result<RestorePreparation, Error> {
     let recovered = data.join(RECOVERED);
-    let alone = recovered.exists().then(|| recovered.clone());
-    let from = match &alone {
+    let recovery_file = recovered.exists().then(|| recovered.clone());
+    let from = match &recovery_file {
         Some(path) => RestoreFrom {
             path: path.clone(),
             authority: None,
         },
         None => match &config.restore_from {
             Some(from) => from.clone(),
-            None => return Ok(Prepared::default()),
+            None => return Ok(RestorePreparation::default()),
         },
     };
     let log = log.get_log_state().await.map_err(stopped)?;
     if log.last_log_id.is_some() || states.current().raft_row(APPLIED_ROW)?.is_some() {
-        match alone {
-            // The group had begun when this node was interrupted.
+        match recovery_file {
+            // The node was interrupted after the group had been bootstrapped.
             Some(done) => remove(&done)?,
             None => tracing::info!(
                 backup = %from.path.display(),
-                "restore_from is ignored: this node has its own data"
+                "ignoring restore_from: this node already has data"
             ),
         }
-        return Ok(Prepared::default());
+        return Ok(RestorePreparation::default());
     }
     let founder = peers.and_then(|peers| peers.first.first());
-    if alone.is_none() && founder.is_some_and(|founder| !address::same(founder, &config.address)) {
-        tracing::info!(founder, "restore_from is ignored: the first of peers restores");
-        return Ok(Prepared::default());
+    if recovery_file.is_none() && founder.is_some_and(|founder| !address::is_same(founder, &config.address)) {
+        tracing::info!(
+            founder,
+            "ignoring restore_from: only the first node in peers restores the backup"
+        );
+        return Ok(RestorePreparation::default());
     }
     if from.path.starts_with("s3:") {
-        let reason = "only files are read: fetch it first, as by `aws s3 cp`".to_owned();
-        return Err(refused(&from.path, reason));
+        let reason =
+            "only files are supported; download the backup first, for example with `aws s3 cp`".to_owned();
+        return Err(restore_error(&from.path, reason));
     }
-    if alone.is_none() && peers.is_some() && !from.path.exists() {
+    if recovery_file.is_none() && peers.is_some() && !from.path.exists() {
         let backup = from.path.display();
-        tracing::warn!(%backup, "restore_from is not there: this node joins a cluster, if there is one, and begins none");
-        return Ok(Prepared {
+        tracing::warn!(%backup, "the restore_from file does not exist; this node will join an existing cluster but will not create one");
+        return Ok(RestorePreparation {
             missing: Some(from.path),
-            ..Prepared::default()
+            ..RestorePreparation::default()
         });
     }
     let (states, budget) = (Arc::clone(states), budget.clone());
-    let restored = offload(true, move || fill(&from, alone, &states, &budget)).await??;
-    Ok(Prepared {
+    let restored = offload(true, move || load_backup(&from, recovery_file, &states, &budget)).await??;
+    Ok(RestorePreparation {
         restored: Some(restored),
         missing: None,
     })
@@ -149,72 +166,73 @@ fn remove(recovered: &Path) -> Result<(), Error> {
     std::fs::remove_file(recovered).map_err(Error::io("remove", recovered))
 }
 
-fn fill(
+fn load_backup(
     from: &RestoreFrom,
-    alone: Option<PathBuf>,
+    recovery_file: Option<PathBuf>,
     states: &States,
     budget: &Budget,
-) -> Result<Restored, Error> {
+) -> Result<RestoredState, Error> {
     let file = File::open(&from.path).map_err(Error::io("open", &from.path))?;
     let metadata = file.metadata().map_err(Error::io("inspect", &from.path))?;
     if metadata.is_dir() {
-        let reason = "it is a directory: name one of the backups in it".to_owned();
-        return Err(refused(&from.path, reason));
+        let reason = "it is a directory; specify one of the backup files in it".to_owned();
+        return Err(restore_error(&from.path, reason));
     }
-    let whole = metadata.len();
-    let refused = |reason: BackupError| refused(&from.path, reason.to_string());
-    let mut reader = Reader::open(BufReader::new(file)).map_err(refused)?;
+    let total_bytes = metadata.len();
+    let backup_error = |reason: BackupError| restore_error(&from.path, reason.to_string());
+    let mut reader = Reader::open(BufReader::new(file)).map_err(backup_error)?;
     let header = reader.header().clone();
-    if alone.is_none() {
-        check_authority(from, &header)?;
+    if recovery_file.is_none() {
+        check_ca(from, &header)?;
     }
     tracing::info!(
         backup = %from.path.display(), cluster = header.cluster, release = header.release, log_index = header.log_index,
         "restoring the metadata"
     );
     let seed = states.seed(budget)?;
-    let mut said = Instant::now();
-    while let Some(changes) = reader.rows().map_err(refused)? {
+    let mut last_logged = Instant::now();
+    while let Some(changes) = reader.rows().map_err(backup_error)? {
         let raft = Vec::new();
         seed.rows().write(&StateWrite { changes, raft })?;
-        if said.elapsed() > SAY_EVERY {
-            said = Instant::now();
-            let percent = reader.read_so_far().bytes * 100 / whole.max(1);
+        if last_logged.elapsed() > PROGRESS_LOG_INTERVAL {
+            last_logged = Instant::now();
+            let percent = reader.read_so_far().bytes * 100 / total_bytes.max(1);
             tracing::info!(percent, "restoring the metadata");
         }
     }
-    let begun = epoch::begin(seed.rows(), header.log_index, WallTime(wall_ms()))?;
-    let (changes, raft) = (begun.changes, Vec::new());
+    let new_epoch = epoch::begin(seed.rows(), header.log_index, WallTime(wall_ms()))?;
+    let (changes, raft) = (new_epoch.changes, Vec::new());
     seed.rows().write(&StateWrite { changes, raft })?;
-    let position = position(&header, begun.index).map_err(|words| self::refused(&from.path, words))?;
+    let position =
+        position(&header, new_epoch.index).map_err(|message| self::restore_error(&from.path, message))?;
     tracing::info!(
-        rows = reader.read_so_far().rows, cluster = %begun.cluster, epoch = begun.epoch.0,
-        "the metadata is restored"
+        rows = reader.read_so_far().rows, cluster = %new_epoch.cluster, epoch = new_epoch.epoch.0,
+        "metadata restored"
     );
-    Ok(Restored {
+    Ok(RestoredState {
         seed,
         position,
-        alone,
+        recovery_file,
     })
 }
 
-fn refused(path: &Path, reason: String) -> Error {
+fn restore_error(path: &Path, reason: String) -> Error {
     Error::Backup {
         path: path.to_path_buf(),
         reason,
     }
 }
 
-fn check_authority(from: &RestoreFrom, header: &Header) -> Result<(), Error> {
-    let words = match (&from.authority, &header.authority) {
+fn check_ca(from: &RestoreFrom, header: &Header) -> Result<(), Error> {
+    let reason = match (&from.authority, &header.authority) {
         (ours, theirs) if ours == theirs => return Ok(()),
         (Some(_), Some(_)) => {
-            "it is of a cluster with another cluster secret, whose vendors this one cannot reach"
+            "it was taken from a cluster with another cluster secret, so this cluster could not reach its vendors"
         }
-        (None, Some(_)) => "it is of a cluster, and this is a standalone store",
-        (Some(_), None) | (None, None) => "it is of a standalone store, and this is a cluster",
+        (None, Some(_)) => "it was taken from a cluster, but this is a standalone store",
+        (Some(_), None) | (None, None) => "it was taken from a standalone store, but this is a cluster",
     };
-    Err(refused(&from.path, words.to_owned()))
+    Err(restore_error(&from.path, reason.to_owned()))
 }
 
 fn position(header: &Header, index: u64) -> Result<Position, String> {
@@ -229,13 +247,13 @@ fn position(header: &Header, index: u64) -> Result<Position, String> {
 }
 
 impl Core {
-    /// Begins the group of `members`: with the state that was restored, if one was, else with nothing.
-    pub(super) async fn begin(&self, members: BTreeMap<u64, BasicNode>) -> Result<(), Error> {
+    /// Bootstraps the group with `members`, from the restored state if there is one, and otherwise empty.
+    pub(super) async fn bootstrap(&self, members: BTreeMap<u64, BasicNode>) -> Result<(), Error> {
         let restored = self.restored().take();
-        let Some(Restored {
+        let Some(RestoredState {
             seed,
             position,
-            alone,
+            recovery_file: alone,
         }) = restored
         else {
             return self.raft.initialize(members).await.map_err(stopped);
@@ -249,7 +267,7 @@ impl Core {
             (MEMBERSHIP_ROW, encode(&membership).map_err(stopped)?),
         ];
         let states = Arc::clone(&self.states);
-        let snapshot = offload(states.blocks(), move || states.seeded(seed, rows)).await??;
+        let snapshot = offload(states.blocks(), move || states.seed_into_snapshot(seed, rows)).await??;
         let meta = SnapshotMeta {
             last_log_id: Some(last),
             last_membership: membership,
@@ -264,13 +282,13 @@ impl Core {
         }
     }
 
-    /// Whether this node goes on alone with what it had, and has not begun yet.
-    pub(super) fn goes_on_alone(&self) -> bool {
-        self.restored().as_ref().is_some_and(Restored::is_alone)
+    /// Whether this node is being recovered alone and has not bootstrapped its group yet.
+    pub(super) fn is_recovering_alone(&self) -> bool {
+        self.restored().as_ref().is_some_and(RestoredState::is_alone)
     }
 
-    /// The state to begin with, as long as the group has not begun.
-    pub(super) fn restored(&self) -> std::sync::MutexGuard<'_, Option<Restored>> {
+    /// The restored state, until the group is bootstrapped.
+    pub(super) fn restored(&self) -> std::sync::MutexGuard<'_, Option<RestoredState>> {
         self.restored
             .lock()
             .unwrap_or_else(std::sync::PoisonError::into_inner)

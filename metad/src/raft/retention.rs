@@ -1,6 +1,8 @@
-//! How much log is kept: bytes of log trigger snapshots, and what both lies in a snapshot and exceeds the
-//! retention is purged. A snapshot was flushed, so purging never outruns what the state has on disk; and whoever lacks
-//! what was purged can be given the snapshot. The same task keeps scans of the state fast after mass deletions.
+//! Raft log retention. A snapshot is triggered when enough bytes of log have accumulated. Entries are purged
+//! once they are both covered by a snapshot and beyond the retention size. Snapshots are flushed, so a purge
+//! never gets ahead of the state on disk, and a member that needs purged entries can be sent the snapshot.
+//!
+//! The same task flushes tombstones to keep scans of the state fast after mass deletions.
 
 use super::log_store::LogStore;
 use super::metrics::Metrics;
@@ -17,27 +19,28 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, MissedTickBehavior};
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// Least time between two flushes for the sake of scans: each writes a table for every column it touches.
-const TIDY_EVERY: Duration = Duration::from_secs(2);
-/// A snapshot that was asked for and did not come is asked for again after this long.
-const ASK_AGAIN_AFTER: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Minimum time between two tombstone flushes. Each one writes an SST file for every column that it touches.
+const TOMBSTONE_FLUSH_INTERVAL: Duration = Duration::from_secs(2);
+/// A snapshot that was requested but not built is requested again after this long.
+const SNAPSHOT_RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// How much log is kept and when it is condensed.
+/// When a snapshot is taken, and how much log is retained.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Retention {
     pub(super) snapshot_after_bytes: u64,
     pub(super) keep_bytes: u64,
 }
 
-/// Makes a snapshot if the last one does not reach as far as the log will be purged once Raft has started. To be called
-/// before that.
+/// Builds a snapshot if the latest one does not cover the entries that Raft will purge when it starts. Must
+/// be called before Raft starts.
 ///
-/// What a majority has synced is applied here, and may reach the disk with the state, before this node has synced it in
-/// its log. If the power fails then, the log ends before the state does, and Raft purges it up to there.
+/// An entry that a majority has synced can be applied here, and flushed with the state, before this node has
+/// synced it in its own log. After a power failure the log then ends before the state does, and Raft purges
+/// the log up to the applied index.
 ///
 /// # Errors
-/// When the log or the state cannot be read, or the snapshot not be made.
+/// Fails if the log or the state cannot be read, or the snapshot cannot be built.
 pub(super) async fn cover_purged(
     log: &mut LogStore,
     machine: &mut StateMachine,
@@ -57,13 +60,14 @@ pub(super) async fn cover_purged(
         }
         None => SnapshotMeta::default(),
     };
-    // A state behind what was purged is no remedy; Raft refuses to start with it.
+    // A snapshot does not help if the state is older than the purged entries. Raft refuses to start in that
+    // case.
     if purged <= covered.last_log_id || applied < purged {
         return Ok(());
     }
-    tracing::info!(?purged, covered = ?covered.last_log_id, "the snapshot lacks what is purged: making another");
-    let mut made = Builder::checkpoint(Arc::clone(states), metrics.clone()).await;
-    made.publish().await.map(drop)
+    tracing::info!(?purged, covered = ?covered.last_log_id, "the latest snapshot does not cover the purged log entries; building a new one");
+    let mut builder = Builder::checkpoint(Arc::clone(states), metrics.clone()).await;
+    builder.publish().await.map(drop)
 }
 
 pub(super) struct LogTrimmer {
@@ -74,16 +78,17 @@ pub(super) struct LogTrimmer {
 }
 
 impl LogTrimmer {
-    /// Runs until the group stops, or until `stop` is sent or dropped; never leaves work behind.
+    /// Runs until the group stops, or until `stop` is signalled or dropped. Work in progress is always
+    /// finished first.
     pub(super) async fn run(self, mut stop: oneshot::Receiver<()>) {
-        let mut look = tokio::time::interval(LOOK_EVERY);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut asked: Option<(Option<u64>, Instant)> = None;
+        let mut interval = tokio::time::interval(POLL_INTERVAL);
+        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut requested: Option<(Option<u64>, Instant)> = None;
         let mut purged = None;
-        let mut tidied = Instant::now();
+        let mut last_flush = Instant::now();
         loop {
             tokio::select! {
-                _ = look.tick() => (),
+                _ = interval.tick() => (),
                 _ = &mut stop => return,
             }
             let metrics = self.raft.metrics().borrow_watched().clone();
@@ -91,62 +96,63 @@ impl LogTrimmer {
                 return;
             }
             let snapshot = metrics.snapshot.map(|log_id| log_id.index);
-            let waits = |(before, since): (Option<u64>, Instant)| {
-                before == snapshot && since.elapsed() < ASK_AGAIN_AFTER
+            let is_pending = |(before, since): (Option<u64>, Instant)| {
+                before == snapshot && since.elapsed() < SNAPSHOT_RETRY_DELAY
             };
-            if !asked.is_some_and(waits) {
-                match self.condense(snapshot).await {
-                    Ok(true) => asked = Some((snapshot, Instant::now())),
-                    Ok(false) => asked = None,
-                    Err(error) => tracing::error!(%error, "cannot condense the Raft log"),
+            if !requested.is_some_and(is_pending) {
+                match self.snapshot_if_due(snapshot).await {
+                    Ok(true) => requested = Some((snapshot, Instant::now())),
+                    Ok(false) => requested = None,
+                    Err(error) => tracing::error!(%error, "cannot trigger a Raft snapshot"),
                 }
             }
             let now_purged = metrics.purged.map(|log_id| log_id.index);
             if let Err(error) = self.trim(snapshot, now_purged != purged).await {
-                tracing::error!(%error, "cannot trim the Raft log");
+                tracing::error!(%error, "cannot purge the Raft log");
             }
             purged = now_purged;
-            if tidied.elapsed() >= TIDY_EVERY {
-                match self.tidy().await {
-                    Ok(true) => tidied = Instant::now(),
+            if last_flush.elapsed() >= TOMBSTONE_FLUSH_INTERVAL {
+                match self.flush_tombstones().await {
+                    Ok(true) => last_flush = Instant::now(),
                     Ok(false) => (),
-                    Err(error) => tracing::error!(%error, "cannot tidy the state"),
+                    Err(error) => tracing::error!(%error, "cannot flush tombstones in the state database"),
                 }
             }
         }
     }
 
-    /// Asks for a snapshot if enough log lies behind the last one.
-    async fn condense(&self, snapshot: Option<u64>) -> Result<bool, Error> {
-        if self.log.bytes_behind(snapshot)? < self.retention.snapshot_after_bytes {
+    /// Triggers a snapshot if enough log has accumulated since the last one. Returns whether it did.
+    async fn snapshot_if_due(&self, snapshot: Option<u64>) -> Result<bool, Error> {
+        if self.log.bytes_after(snapshot)? < self.retention.snapshot_after_bytes {
             return Ok(false);
         }
-        // The checkpoint flushes while apply stands still: flush most of it before.
+        // The checkpoint flushes while apply is paused, so flush most of the data beforehand.
         let state = self.states.current();
         offload(self.states.blocks(), move || state.flush_once()).await??;
         self.raft.trigger().snapshot().await.map_err(stopped)?;
         Ok(true)
     }
 
-    async fn tidy(&self) -> Result<bool, Error> {
+    async fn flush_tombstones(&self) -> Result<bool, Error> {
         let state = self.states.current();
-        offload(self.states.blocks(), move || state.tidy()).await?
+        offload(self.states.blocks(), move || state.flush_tombstones_if_needed()).await?
     }
 
-    /// Purges what exceeds the retention, in steps worth a sync, and gives back files of earlier purges.
-    async fn trim(&self, snapshot: Option<u64>, moved: bool) -> Result<(), Error> {
+    /// Purges entries beyond the retention size, in steps large enough to justify a sync, and deletes the
+    /// files of earlier purges.
+    async fn trim(&self, snapshot: Option<u64>, purge_advanced: bool) -> Result<(), Error> {
         let (log, keep_bytes) = (self.log.clone(), self.retention.keep_bytes);
-        let look = move || {
-            if moved {
+        let find_target = move || {
+            if purge_advanced {
                 log.reclaim()?;
             }
             let Some(snapshot) = snapshot else { return Ok(None) };
-            if log.bytes_behind(None)? < keep_bytes + keep_bytes / 8 {
+            if log.bytes_after(None)? < keep_bytes + keep_bytes / 8 {
                 return Ok(None);
             }
             log.purge_target(keep_bytes, snapshot)
         };
-        if let Some(target) = offload(self.states.blocks(), look).await?? {
+        if let Some(target) = offload(self.states.blocks(), find_target).await?? {
             self.raft.trigger().purge_log(target).await.map_err(stopped)?;
         }
         Ok(())

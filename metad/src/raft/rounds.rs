@@ -1,9 +1,9 @@
-//! Linearizable reads by read index: reads that wait at the same time share one round. A leader's round goes to a
-//! quorum; a follower's goes to the leader, which shares its own round among all who ask.
+//! ReadIndex rounds for linearizable reads. Concurrent reads share one round. The leader confirms a round
+//! with a quorum. A follower sends its round to the leader, which shares its own round among all requesters.
 
-use super::link::{Lane, Link};
+use super::link::{ConnectionKind, Link};
 use super::metrics::Metrics;
-use super::quorum::{Known, Quorum};
+use super::quorum::{LeadershipView, Quorum};
 use super::state_machine::StateMachine;
 use super::types::TypeConfig;
 use super::wire::{PeerError, READ_INDEX, ReadIndexRequest};
@@ -15,18 +15,18 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use ullage_transport::client::CallError;
 
-/// Reads that may wait for a round.
-const WAITING_MAX: usize = 65_536;
+/// Maximum number of reads that may wait for a round.
+const PENDING_READS_MAX: usize = 65_536;
 
-/// How long a leader may take to answer a follower.
-const ASK_WITHIN: Duration = Duration::from_secs(2);
+/// Timeout for a follower's request to the leader.
+const LEADER_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-type Confirmed = Result<u64, Refused>;
+type ReadIndexResult = Result<u64, ReadIndexError>;
 
-/// Why a round confirmed nothing: cloned to all who waited.
+/// Why a round failed. It is cloned for every waiting read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub(super) enum Refused {
-    #[error("this node does not lead")]
+pub(super) enum ReadIndexError {
+    #[error("this node is not the leader")]
     NotLeader(Option<String>),
     #[error("the leader is not ready yet")]
     NotReady,
@@ -34,17 +34,17 @@ pub(super) enum Refused {
     Unconfirmed(String),
 }
 
-impl From<Refused> for Error {
-    fn from(refused: Refused) -> Self {
+impl From<ReadIndexError> for Error {
+    fn from(refused: ReadIndexError) -> Self {
         match refused {
-            Refused::NotLeader(leader) => Self::NotLeader { leader },
-            Refused::NotReady => Self::LeaderNotReady,
-            Refused::Unconfirmed(reason) => Self::ReadUnconfirmed { reason },
+            ReadIndexError::NotLeader(leader) => Self::NotLeader { leader },
+            ReadIndexError::NotReady => Self::LeaderNotReady,
+            ReadIndexError::Unconfirmed(reason) => Self::ReadUnconfirmed { reason },
         }
     }
 }
 
-impl From<Error> for Refused {
+impl From<Error> for ReadIndexError {
     fn from(error: Error) -> Self {
         match error {
             Error::NotLeader { leader } => Self::NotLeader(leader),
@@ -56,20 +56,20 @@ impl From<Error> for Refused {
 }
 
 #[derive(Default)]
-struct Waiting {
-    reads: Vec<oneshot::Sender<Confirmed>>,
+struct PendingReads {
+    reads: Vec<oneshot::Sender<ReadIndexResult>>,
     running: bool,
 }
 
-/// The rounds of one group.
-pub(super) struct Rounds {
+/// The ReadIndex rounds of one group.
+pub(super) struct ReadIndexRounds {
     raft: Raft<TypeConfig, StateMachine>,
     quorum: Quorum,
     metrics: Metrics,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<PendingReads>,
 }
 
-impl Rounds {
+impl ReadIndexRounds {
     pub(super) fn new(raft: Raft<TypeConfig, StateMachine>, quorum: Quorum, metrics: Metrics) -> Arc<Self> {
         Arc::new(Self {
             raft,
@@ -79,33 +79,34 @@ impl Rounds {
         })
     }
 
-    /// The index that a read arriving now must have applied, confirmed by a quorum after this call.
-    pub(super) async fn confirm(self: &Arc<Self>, patience: Duration) -> Result<u64, Error> {
-        let (tell, told) = oneshot::channel();
+    /// Returns the index that must be applied before a read that starts now is served. A quorum confirms it
+    /// after this call began.
+    pub(super) async fn confirm(self: &Arc<Self>, timeout: Duration) -> Result<u64, Error> {
+        let (sender, receiver) = oneshot::channel();
         let start = {
             let mut waiting = self.waiting();
-            if waiting.reads.len() >= WAITING_MAX {
+            if waiting.reads.len() >= PENDING_READS_MAX {
                 return Err(Error::Overloaded);
             }
-            waiting.reads.push(tell);
+            waiting.reads.push(sender);
             !std::mem::replace(&mut waiting.running, true)
         };
         if start {
             let this = Arc::clone(self);
-            tokio::spawn(async move { this.run(patience).await });
+            tokio::spawn(async move { this.run(timeout).await });
         }
-        match tokio::time::timeout(patience, told).await {
+        match tokio::time::timeout(timeout, receiver).await {
             Ok(Ok(confirmed)) => confirmed.map_err(Error::from),
             Ok(Err(_)) => Err(Error::Stopped {
-                reason: "the round was dropped".to_owned(),
+                reason: "the ReadIndex round was cancelled".to_owned(),
             }),
             Err(_) => Err(Error::ReadUnconfirmed {
-                reason: "no quorum answered in time".to_owned(),
+                reason: "timed out waiting for a quorum".to_owned(),
             }),
         }
     }
 
-    async fn run(&self, patience: Duration) {
+    async fn run(&self, timeout: Duration) {
         loop {
             let reads = {
                 let mut waiting = self.waiting();
@@ -116,62 +117,66 @@ impl Rounds {
                 std::mem::take(&mut waiting.reads)
             };
             self.metrics.read_rounds.inc();
-            let confirmed = self.round(patience).await;
+            let confirmed = self.round(timeout).await;
             for read in reads {
-                // A reader that has stopped waiting does not want to know.
+                // The reader may have stopped waiting.
                 drop(read.send(confirmed.clone()));
             }
         }
     }
 
-    async fn round(&self, patience: Duration) -> Confirmed {
-        match self.known(patience).await? {
-            Known::Leads(leading) => {
-                let confirmed = self.quorum.follows(&leading, patience).await;
-                if let Err(Refused::NotLeader(_)) = confirmed {
-                    // openraft hears of it by its own heartbeat, and steps down.
+    async fn round(&self, timeout: Duration) -> ReadIndexResult {
+        match self.leadership_view(timeout).await? {
+            LeadershipView::Leader(leading) => {
+                let confirmed = self.quorum.confirm_leadership(&leading, timeout).await;
+                if let Err(ReadIndexError::NotLeader(_)) = confirmed {
+                    // Trigger a heartbeat, so that openraft sees the higher vote and steps down.
                     drop(self.raft.trigger().heartbeat().await);
                 }
                 confirmed.map(|()| leading.index)
             }
-            Known::Follows(Some((leader, address))) => match &self.quorum.link {
-                // One that is lost must not use up the patience of all who wait behind.
-                Some(link) => ask(link, leader, &address, patience.min(ASK_WITHIN)).await,
-                None => Err(Refused::NotLeader(Some(address))),
+            LeadershipView::Follower(Some((leader, address))) => match &self.quorum.link {
+                // An unreachable leader must not use up the timeouts of all queued reads.
+                Some(link) => {
+                    request_read_index(link, leader, &address, timeout.min(LEADER_REQUEST_TIMEOUT)).await
+                }
+                None => Err(ReadIndexError::NotLeader(Some(address))),
             },
-            Known::Follows(None) => Err(Refused::NotLeader(None)),
+            LeadershipView::Follower(None) => Err(ReadIndexError::NotLeader(None)),
         }
     }
 
-    /// What this node knows of the leadership, as of after this call.
-    async fn known(&self, patience: Duration) -> Result<Known, Refused> {
-        let (tell, told) = oneshot::channel();
+    /// Returns this node's view of the leadership, taken after this call began.
+    async fn leadership_view(&self, timeout: Duration) -> Result<LeadershipView, ReadIndexError> {
+        let (sender, receiver) = oneshot::channel();
         let me = self.quorum.me;
-        let asked = async {
-            let asked = self
+        let request = async {
+            let request = self
                 .raft
-                .external_request(move |state| drop(tell.send(Known::of(state, me))));
-            asked.await.map_err(|error| error.to_string())?;
-            told.await.map_err(|_| "the group has stopped".to_owned())
+                .external_request(move |state| drop(sender.send(LeadershipView::of(state, me))));
+            request.await.map_err(|error| error.to_string())?;
+            receiver
+                .await
+                .map_err(|_| "the Raft group has stopped".to_owned())
         };
-        let known = tokio::time::timeout(patience, asked).await;
-        let known = known.unwrap_or_else(|_| Err("the group is busy".to_owned()));
-        known.map_err(Refused::Unconfirmed)
+        let view = tokio::time::timeout(timeout, request).await;
+        let view = view.unwrap_or_else(|_| Err("timed out waiting for the Raft task".to_owned()));
+        view.map_err(ReadIndexError::Unconfirmed)
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+    fn waiting(&self) -> MutexGuard<'_, PendingReads> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-async fn ask(link: &Link, leader: u64, address: &str, patience: Duration) -> Confirmed {
-    let target = link.target(leader, address, Lane::Other);
+async fn request_read_index(link: &Link, leader: u64, address: &str, timeout: Duration) -> ReadIndexResult {
+    let target = link.target(leader, address, ConnectionKind::Other);
     let request = ReadIndexRequest {
-        patience_ms: u64::try_from(patience.as_millis()).unwrap_or(u64::MAX),
+        patience_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
     };
-    let asked = link.call::<_, u64>(leader, &target, READ_INDEX, request, patience);
-    asked.await.map_err(|error| match error {
+    let response = link.call::<_, u64>(leader, &target, READ_INDEX, request, timeout);
+    response.await.map_err(|error| match error {
         CallError::Application(PeerError::Refused(refused)) => refused,
-        error => Refused::Unconfirmed(error.to_string()),
+        error => ReadIndexError::Unconfirmed(error.to_string()),
     })
 }

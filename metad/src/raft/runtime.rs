@@ -1,4 +1,5 @@
-//! The runtime openraft runs on: tokio's, with randomness that a simulator can seed and a longer timeout for votes.
+//! The async runtime for openraft: tokio, with a random number generator that the simulator can seed and a
+//! longer timeout for votes.
 
 use super::types::TypeConfig;
 use futures::FutureExt;
@@ -22,11 +23,11 @@ use std::time::Duration;
 pub(super) const VOTE_TIMEOUT_FACTOR: u32 = 4;
 
 tokio::task_local! {
-    /// Where a seeded task and all that it spawns take their seeds from.
+    /// The source of seeds for a seeded task and all tasks that it spawns.
     static SEEDS: RefCell<StdRng>;
 }
 
-/// Runs `future` so that all randomness of the tasks it spawns follows from `seed`, if there is one.
+/// Runs `future` so that all randomness in the tasks that it spawns derives from `seed`, if one is given.
 pub(super) async fn seeded<F: Future>(seed: Option<u64>, future: F) -> F::Output {
     match seed {
         Some(seed) => {
@@ -42,7 +43,7 @@ fn next_seed() -> Option<u64> {
     SEEDS.try_with(|seeds| seeds.borrow_mut().next_u64()).ok()
 }
 
-/// Tokio, seedable.
+/// The tokio runtime with seedable randomness.
 #[derive(Debug)]
 pub struct Runtime(TokioRuntime);
 
@@ -106,7 +107,7 @@ impl AsyncRuntime for Runtime {
         });
         match rng.now_or_never() {
             Some(rng) => rng,
-            None => unreachable!("nothing is awaited"),
+            None => unreachable!("the future has no await points"),
         }
     }
 

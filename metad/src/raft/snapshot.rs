@@ -1,5 +1,5 @@
-//! Building snapshots: a checkpoint made while apply stands still, made durable afterwards. What a snapshot
-//! covers is read from the checkpoint itself.
+//! Builds snapshots. A checkpoint is created while apply is paused, and made durable afterwards. A snapshot's
+//! metadata is read from the checkpoint itself.
 
 use super::metrics::Metrics;
 use super::state_machine::Position;
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 pub(super) type SnapshotMeta = SnapshotMetaOf<TypeConfig>;
 
-/// What `snapshot` covers, according to its own rows (see `RAFT_ROWS`).
+/// Returns the last log id and the membership of `snapshot`, from its own rows (see `RAFT_ROWS`).
 pub(super) fn meta_of(snapshot: &SnapshotDirectory) -> io::Result<SnapshotMeta> {
     let row = |at: usize| snapshot.raft_rows().get(at).and_then(Option::as_ref);
     let position = row(0).map(|row| decode::<Position>(row)).transpose()?;
@@ -25,42 +25,43 @@ pub(super) fn meta_of(snapshot: &SnapshotDirectory) -> io::Result<SnapshotMeta> 
     })
 }
 
-/// A checkpoint on its way to become the current snapshot.
+/// A checkpoint that is about to become the current snapshot.
 #[derive(Debug)]
 pub struct Builder {
     states: Arc<States>,
     checkpoint: Option<Result<Arc<SnapshotDirectory>, Error>>,
-    /// How long apply stood still for it.
+    /// How long apply was paused to create it.
     took: Duration,
     metrics: Metrics,
 }
 
 impl Builder {
     pub(super) async fn checkpoint(states: Arc<States>, metrics: Metrics) -> Self {
-        let (made, started) = (Arc::clone(&states), Instant::now());
-        let made = offload(states.blocks(), move || made.checkpoint()).await;
-        let made = made.and_then(|made| made);
+        let (created, started) = (Arc::clone(&states), Instant::now());
+        let created = offload(states.blocks(), move || created.checkpoint()).await;
+        let created = created.and_then(|created| created);
         Self {
             states,
-            checkpoint: Some(made),
+            checkpoint: Some(created),
             took: started.elapsed(),
             metrics,
         }
     }
 
-    /// Makes the checkpoint durable, and the current snapshot unless a newer one is there.
+    /// Makes the checkpoint durable, and makes it the current snapshot unless a newer one exists.
     pub(super) async fn publish(&mut self) -> Result<(SnapshotMeta, Arc<SnapshotDirectory>), Error> {
-        let (made, started) = (self.checkpoint.take(), Instant::now());
-        let made = made.unwrap_or_else(|| {
+        let (created, started) = (self.checkpoint.take(), Instant::now());
+        let created = created.unwrap_or_else(|| {
             Err(Error::Stopped {
-                reason: "it was built before".to_owned(),
+                reason: "the snapshot was already built".to_owned(),
             })
         })?;
-        let meta = meta_of(&made).map_err(|error| Error::damaged(made.path(), error.to_string()))?;
-        let (states, snapshot, mine) = (Arc::clone(&self.states), Arc::clone(&made), meta.last_log_id);
+        let meta = meta_of(&created).map_err(|error| Error::damaged(created.path(), error.to_string()))?;
+        let (states, snapshot, own_log_id) =
+            (Arc::clone(&self.states), Arc::clone(&created), meta.last_log_id);
         let publish = move || {
             states.publish(&snapshot, |current, _| {
-                meta_of(current).is_ok_and(|current| current.last_log_id > mine)
+                meta_of(current).is_ok_and(|current| current.last_log_id > own_log_id)
             })
         };
         if offload(self.states.blocks(), publish).await?? {
@@ -68,9 +69,9 @@ impl Builder {
             self.metrics.snapshot_seconds.observe(took.as_secs_f64());
             self.metrics.snapshots.inc();
         } else {
-            tracing::info!("a snapshot was overtaken by a newer one while it was built");
+            tracing::info!("a snapshot was superseded by a newer one while it was being built");
         }
-        Ok((meta, made))
+        Ok((meta, created))
     }
 }
 

@@ -1,11 +1,12 @@
-//! A snapshot on its way in: one at a time, into a directory of its own; verified, made durable and installed. A
-//! newer leader's transfer takes the place of an older one's; what has arrived stays for the next attempt.
+//! Receives snapshots from the leader, one at a time, into a dedicated directory. Each file is verified
+//! against its checksum, and the snapshot is made durable and then installed. A newer leader's transfer
+//! preempts an older one. Received data is kept, so that the next attempt can resume.
 
 use super::core::Core;
 use super::types::{TypeConfig, encode};
-use super::wire::{FileOffer, PeerError, SnapshotAnswer, SnapshotOffer};
+use super::wire::{FileOffer, PeerError, SnapshotOffer, SnapshotReceiverMessage};
 use crate::error::Error;
-use crate::store::{Incoming, SnapshotDirectory, offload};
+use crate::store::{IncomingSnapshot, SnapshotDirectory, offload};
 use bytes::{Buf, Bytes, BytesMut};
 use futures::stream::{BoxStream, StreamExt};
 use openraft::alias::SnapshotOf;
@@ -17,98 +18,105 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use ullage_transport::frame::framed;
 
-/// How often the sender hears that the receiver is at work.
-const ALIVE_EVERY: Duration = Duration::from_secs(1);
-/// Bytes read back at once to be verified.
+/// How often the receiver sends a keepalive to the sender.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Buffer size for reading files back to verify them.
 const VERIFY_BYTES: usize = 1024 * 1024;
-/// Files that a snapshot may have.
+/// Maximum number of files in a snapshot.
 const FILES_MAX: usize = 65_536;
 
-/// What streams in behind the offer.
-pub(super) type Pieces = BoxStream<'static, Result<Bytes, PeerError>>;
+/// The file data that follows the offer.
+pub(super) type SnapshotByteStream = BoxStream<'static, Result<Bytes, PeerError>>;
 
-/// The one transfer that is under way: telling it to end makes room for the next.
+/// Allows one transfer at a time. A new transfer cancels the current one.
 #[derive(Debug, Default)]
-pub(super) struct Receiving {
-    ends: Mutex<Option<oneshot::Sender<()>>>,
-    turn: tokio::sync::Mutex<()>,
+pub(super) struct SnapshotReceiveSlot {
+    cancel: Mutex<Option<oneshot::Sender<()>>>,
+    lock: tokio::sync::Mutex<()>,
 }
 
-impl Receiving {
-    /// A turn at receiving, whoever had it before; and what tells that somebody else wants it.
-    async fn turn(&self) -> (tokio::sync::MutexGuard<'_, ()>, oneshot::Receiver<()>) {
-        let (end, ended) = oneshot::channel();
+impl SnapshotReceiveSlot {
+    /// Cancels the current transfer and waits for it to end. Returns the lock, and a receiver that resolves
+    /// when a later transfer wants it.
+    async fn preempt(&self) -> (tokio::sync::MutexGuard<'_, ()>, oneshot::Receiver<()>) {
+        let (cancel, cancelled) = oneshot::channel();
         let before = self
-            .ends
+            .cancel
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
-            .replace(end);
+            .replace(cancel);
         drop(before);
-        (self.turn.lock().await, ended)
+        (self.lock.lock().await, cancelled)
     }
 }
 
-/// Answers to a transfer.
+/// Sends responses to the snapshot's sender.
 #[derive(Clone)]
-pub(super) struct Answers(pub(super) mpsc::Sender<Bytes>);
+pub(super) struct SnapshotResponder(pub(super) mpsc::Sender<Bytes>);
 
-impl Answers {
-    pub(super) async fn say(&self, answer: &SnapshotAnswer) {
-        match encode(answer) {
-            // A sender that has gone does not want to know.
+impl SnapshotResponder {
+    pub(super) async fn send(&self, response: &SnapshotReceiverMessage) {
+        match encode(response) {
+            // The sender may have disconnected.
             Ok(bytes) => drop(self.0.send(framed(&bytes)).await),
-            Err(error) => tracing::error!(%error, "cannot encode an answer to a snapshot"),
+            Err(error) => tracing::error!(%error, "cannot encode a snapshot response"),
         }
     }
 }
 
-/// Receives what `offer` announces, installs it, and says so.
-pub(super) async fn receive(core: Arc<Core>, offer: SnapshotOffer, pieces: Pieces, answers: Answers) {
-    let working = async {
-        let mut tick = tokio::time::interval(ALIVE_EVERY);
+/// Receives the snapshot that `offer` describes, installs it, and reports the result.
+pub(super) async fn receive(
+    core: Arc<Core>,
+    offer: SnapshotOffer,
+    pieces: SnapshotByteStream,
+    responder: SnapshotResponder,
+) {
+    let keepalive = async {
+        let mut tick = tokio::time::interval(KEEPALIVE_INTERVAL);
         loop {
             tick.tick().await;
-            answers.say(&SnapshotAnswer::Alive).await;
+            responder.send(&SnapshotReceiverMessage::Alive).await;
         }
     };
     let last = tokio::select! {
-        last = received(&core, offer, pieces, &answers) => last,
-        () = working => return,
+        last = receive_and_install(&core, offer, pieces, &responder) => last,
+        () = keepalive => return,
     };
     let last = last.unwrap_or_else(|error| {
-        core.health.note(&error);
-        tracing::warn!(%error, "a snapshot was not received");
-        SnapshotAnswer::Failed(PeerError::Failed(error.to_string()))
+        core.health.record_error(&error);
+        tracing::warn!(%error, "failed to receive a snapshot");
+        SnapshotReceiverMessage::Failed(PeerError::Failed(error.to_string()))
     });
-    answers.say(&last).await;
+    responder.send(&last).await;
 }
 
-async fn received(
+async fn receive_and_install(
     core: &Core,
     offer: SnapshotOffer,
-    pieces: Pieces,
-    answers: &Answers,
-) -> Result<SnapshotAnswer, Error> {
-    let mine = core.server.borrow_watched().vote;
-    if offer.vote < mine {
-        return Ok(SnapshotAnswer::Done(SnapshotResponse::new(mine)));
+    pieces: SnapshotByteStream,
+    responder: &SnapshotResponder,
+) -> Result<SnapshotReceiverMessage, Error> {
+    let own_vote = core.server.borrow_watched().vote;
+    if offer.vote < own_vote {
+        return Ok(SnapshotReceiverMessage::Done(SnapshotResponse::new(own_vote)));
     }
-    check(&offer.files)?;
+    check_file_list(&offer.files)?;
     let started = Instant::now();
-    let (turn, mut ended) = core.receiving.turn().await;
-    let snapshot = transfer(core, &offer, pieces, answers, &mut ended).await?;
-    // From here on it goes to its end: openraft refuses what is older than what it has.
+    let (guard, mut cancelled) = core.receiving.preempt().await;
+    let snapshot = transfer(core, &offer, pieces, responder, &mut cancelled).await?;
+    // The transfer cannot be cancelled from here on. This is safe because openraft rejects a snapshot that is
+    // older than its state.
     let snapshot = SnapshotOf::<TypeConfig, _> {
         meta: offer.meta,
         snapshot,
     };
     let installed = core.raft.install_full_snapshot(offer.vote, snapshot).await;
-    drop(turn);
+    drop(guard);
     match installed {
         Ok(response) => {
             let seconds = started.elapsed().as_secs_f64();
             core.metrics.snapshot_received_seconds.observe(seconds);
-            Ok(SnapshotAnswer::Done(response))
+            Ok(SnapshotReceiverMessage::Done(response))
         }
         Err(error) => Err(Error::Stopped {
             reason: error.to_string(),
@@ -116,23 +124,28 @@ async fn received(
     }
 }
 
-/// Refuses names that are no plain file names, and a snapshot that is no plausible one.
-fn check(files: &[FileOffer]) -> Result<(), Error> {
+/// Rejects an implausible file list, and names that are not plain file names.
+fn check_file_list(files: &[FileOffer]) -> Result<(), Error> {
     let plain = |name: &str| {
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         !name.is_empty() && name.len() <= 255 && !name.starts_with('.') && name.bytes().all(plain)
     };
     let names: BTreeSet<_> = files.iter().map(|file| &file.name).collect();
     if files.is_empty() || files.len() > FILES_MAX || names.len() < files.len() {
-        return Err(refused("its list of files is not one of a snapshot"));
+        return Err(receive_error(
+            "the file list is empty, too long or contains duplicates",
+        ));
     }
     match files.iter().find(|file| !plain(&file.name)) {
-        Some(file) => Err(refused(&format!("{:?} is no file of a snapshot", file.name))),
+        Some(file) => Err(receive_error(&format!(
+            "{:?} is not a valid snapshot file name",
+            file.name
+        ))),
         None => Ok(()),
     }
 }
 
-fn refused(reason: &str) -> Error {
+fn receive_error(reason: &str) -> Error {
     Error::Peer {
         action: "receive a snapshot from",
         address: "the leader".to_owned(),
@@ -143,9 +156,9 @@ fn refused(reason: &str) -> Error {
 async fn transfer(
     core: &Core,
     offer: &SnapshotOffer,
-    pieces: Pieces,
-    answers: &Answers,
-    ended: &mut oneshot::Receiver<()>,
+    pieces: SnapshotByteStream,
+    responder: &SnapshotResponder,
+    cancelled: &mut oneshot::Receiver<()>,
 ) -> Result<Arc<SnapshotDirectory>, Error> {
     let blocks = core.states.blocks();
     let (states, files) = (Arc::clone(&core.states), offer.files.clone());
@@ -155,7 +168,7 @@ async fn transfer(
         Ok::<_, Error>((incoming, wanted))
     })
     .await??;
-    let lacking: u64 = wanted
+    let missing_bytes: u64 = wanted
         .iter()
         .map(|(at, offset)| {
             let file = offer.files.get(*at as usize);
@@ -163,9 +176,11 @@ async fn transfer(
         })
         .sum();
     let all: u64 = offer.files.iter().map(|file| file.bytes).sum();
-    core.metrics.snapshot_bytes_resumed.inc_by(all - lacking);
-    answers.say(&SnapshotAnswer::Wanted(wanted.clone())).await;
-    let mut source = Source {
+    core.metrics.snapshot_bytes_resumed.inc_by(all - missing_bytes);
+    responder
+        .send(&SnapshotReceiverMessage::Wanted(wanted.clone()))
+        .await;
+    let mut source = SnapshotByteSource {
         pieces,
         rest: Bytes::new(),
         idle: core.idle,
@@ -175,10 +190,11 @@ async fn transfer(
             continue;
         };
         while offset < file.bytes {
-            // What is being written is finished: the next transfer finds files that nobody touches.
+            // Cancel only between writes, so that no write is still in progress when the next transfer
+            // inspects the files.
             let piece = tokio::select! {
                 piece = source.next(file.bytes - offset) => piece?,
-                _ = &mut *ended => return Err(refused("another transfer began")),
+                _ = &mut *cancelled => return Err(receive_error("a newer transfer preempted this one")),
             };
             let (name, length) = (file.name.clone(), piece.len() as u64);
             incoming = offload(blocks, move || {
@@ -192,7 +208,7 @@ async fn transfer(
         incoming = offload(blocks, move || {
             if checksum(&incoming, &file)? != file.blake3 {
                 incoming.remove(&file.name)?;
-                return Err(refused(&format!("{} arrived damaged", file.name)));
+                return Err(receive_error(&format!("checksum mismatch in {}", file.name)));
             }
             Ok(incoming)
         })
@@ -202,23 +218,24 @@ async fn transfer(
     offload(blocks, move || states.received(incoming)).await?
 }
 
-/// The parts of `files` that are not there; removes what is not part of them.
-fn missing(incoming: &Incoming, files: &[FileOffer]) -> Result<Vec<(u32, u64)>, Error> {
-    let there: Vec<(String, u64)> = incoming.files()?;
-    for (name, _) in &there {
+/// Returns the parts of `files` that have not been received, as (position, offset). Removes files that are
+/// not in the offer.
+fn missing(incoming: &IncomingSnapshot, files: &[FileOffer]) -> Result<Vec<(u32, u64)>, Error> {
+    let existing: Vec<(String, u64)> = incoming.files()?;
+    for (name, _) in &existing {
         if !files.iter().any(|file| file.name == *name) {
             incoming.remove(name)?;
         }
     }
     let mut wanted = Vec::new();
     for (at, file) in files.iter().enumerate() {
-        let at = u32::try_from(at).map_err(|_| refused("it has too many files"))?;
-        let length = there
+        let at = u32::try_from(at).map_err(|_| receive_error("the snapshot has too many files"))?;
+        let length = existing
             .iter()
             .find(|(name, _)| *name == file.name)
             .map(|(_, length)| *length);
         match length {
-            // An empty file has no bytes to bring it.
+            // An empty file must be created here, because no data will arrive for it.
             None if file.bytes == 0 => incoming.write(&file.name, 0, &[])?,
             None => wanted.push((at, 0)),
             Some(length) if length < file.bytes => wanted.push((at, length)),
@@ -232,7 +249,7 @@ fn missing(incoming: &Incoming, files: &[FileOffer]) -> Result<Vec<(u32, u64)>, 
     Ok(wanted)
 }
 
-fn checksum(incoming: &Incoming, file: &FileOffer) -> Result<[u8; 32], Error> {
+fn checksum(incoming: &IncomingSnapshot, file: &FileOffer) -> Result<[u8; 32], Error> {
     let mut hasher = blake3::Hasher::new();
     let mut offset = 0;
     while offset < file.bytes {
@@ -246,35 +263,39 @@ fn checksum(incoming: &Incoming, file: &FileOffer) -> Result<[u8; 32], Error> {
     Ok(*hasher.finalize().as_bytes())
 }
 
-/// The bytes behind the offer, cut as they are needed.
-struct Source {
-    pieces: Pieces,
+/// Splits the data that follows the offer at file boundaries.
+struct SnapshotByteSource {
+    pieces: SnapshotByteStream,
     rest: Bytes,
     idle: Duration,
 }
 
-impl Source {
-    /// At least one byte and at most `limit`.
+impl SnapshotByteSource {
+    /// Returns at least one byte and at most `limit` bytes.
     async fn next(&mut self, limit: u64) -> Result<Bytes, Error> {
         while self.rest.is_empty() {
             let piece = tokio::time::timeout(self.idle, self.pieces.next()).await;
-            let piece = piece.map_err(|_| refused("it is silent"))?;
-            let piece = piece.ok_or_else(|| refused("it ended early"))?;
-            self.rest = piece.map_err(|error| refused(&error.to_string()))?;
+            let piece = piece.map_err(|_| receive_error("timed out waiting for data"))?;
+            let piece =
+                piece.ok_or_else(|| receive_error("the stream ended before the snapshot was complete"))?;
+            self.rest = piece.map_err(|error| receive_error(&error.to_string()))?;
         }
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
         Ok(self.rest.split_to(limit.min(self.rest.len())))
     }
 }
 
-/// The first message of a transfer and the bytes behind it.
-pub(super) async fn split(mut body: Pieces, limit: usize) -> Result<(Bytes, Pieces), PeerError> {
+/// Splits a transfer into its first message and the data that follows.
+pub(super) async fn split(
+    mut body: SnapshotByteStream,
+    limit: usize,
+) -> Result<(Bytes, SnapshotByteStream), PeerError> {
     let mut head = BytesMut::new();
     loop {
         if let Some(length) = head.first_chunk::<4>() {
             let length = u32::from_be_bytes(*length) as usize;
             if length > limit {
-                return Err(PeerError::Failed("the offer is too long".to_owned()));
+                return Err(PeerError::Failed("the snapshot offer is too large".to_owned()));
             }
             if head.len() - 4 >= length {
                 head.advance(4);
@@ -286,7 +307,11 @@ pub(super) async fn split(mut body: Pieces, limit: usize) -> Result<(Bytes, Piec
         match body.next().await {
             Some(Ok(piece)) => head.extend_from_slice(&piece),
             Some(Err(error)) => return Err(error),
-            None => return Err(PeerError::Failed("the offer ended early".to_owned())),
+            None => {
+                return Err(PeerError::Failed(
+                    "the stream ended in the middle of the snapshot offer".to_owned(),
+                ));
+            }
         }
     }
 }

@@ -1,11 +1,12 @@
-//! A snapshot on its way to a follower: an offer with the checksum of each file, then the bytes that the follower
-//! says it lacks. A transfer that breaks goes on where it stopped, because what has arrived stays there.
+//! Sends a snapshot to a follower: first an offer with the checksum of each file, then the bytes that the
+//! follower reports as missing. An interrupted transfer resumes where it stopped, because the follower keeps
+//! what it has received.
 
 use super::append_stream::widened;
 use super::link::Link;
-use super::network::{failure, unreachable};
+use super::network::{to_rpc_error, unreachable};
 use super::types::{TypeConfig, Vote, decode, encode};
-use super::wire::{ANSWER_BYTES_MAX, FileOffer, SNAPSHOT, SnapshotAnswer, SnapshotOffer};
+use super::wire::{FileOffer, RESPONSE_BYTES_MAX, SNAPSHOT, SnapshotOffer, SnapshotReceiverMessage};
 use crate::error::Error;
 use crate::store::{SnapshotDirectory, offload};
 use bytes::Bytes;
@@ -22,15 +23,15 @@ use tokio::sync::mpsc;
 use ullage_transport::client::Target;
 use ullage_transport::frame::{FrameError, framed, messages};
 
-/// Bytes read and sent at once.
-const PIECE_BYTES: usize = 512 * 1024;
-/// Pieces read ahead of the connection.
-const PIECES_AHEAD: usize = 4;
+/// Number of bytes that are read and sent at once.
+const BLOCK_BYTES: usize = 512 * 1024;
+/// Number of blocks that are read ahead of the connection.
+const READAHEAD_BLOCKS: usize = 4;
 
-type Answers = BoxStream<'static, Result<Bytes, FrameError>>;
+type SnapshotResponseStream = BoxStream<'static, Result<Bytes, FrameError>>;
 type Body = mpsc::Sender<io::Result<Bytes>>;
 
-/// Sends `snapshot` to `to`; returns when it is installed there, or refused for a higher vote.
+/// Sends `snapshot` to node `to`. Returns once it is installed there, or rejected because of a higher vote.
 pub(super) async fn send(
     link: &Link,
     to: u64,
@@ -47,38 +48,43 @@ pub(super) async fn send(
         files,
     };
     let head = encode(&offer).map_err(unreachable)?;
-    let (body, mut outgoing) = mpsc::channel::<io::Result<Bytes>>(PIECES_AHEAD);
+    let (body, mut outgoing) = mpsc::channel::<io::Result<Bytes>>(READAHEAD_BLOCKS);
     body.try_send(Ok(framed(&head))).map_err(unreachable)?;
     let outgoing = futures::stream::poll_fn(move |context| outgoing.poll_recv(context));
     let outgoing = StreamBody::new(outgoing.map(|bytes| bytes.map(http_body::Frame::data))).boxed_unsync();
     let opened = link.client.open(target, SNAPSHOT, HeaderMap::new(), outgoing);
     let response = match tokio::time::timeout(link.idle, opened).await {
         Ok(Ok(response)) => response,
-        Ok(Err(error)) => return Err(failure(widened(error)).into()),
-        Err(_) => return Err(unreachable("the snapshot was not accepted in time").into()),
+        Ok(Err(error)) => return Err(to_rpc_error(widened(error)).into()),
+        Err(_) => return Err(unreachable("timed out opening the snapshot stream").into()),
     };
     if !response.status().is_success() {
-        return Err(unreachable(format!("{} answered {}", target.address, response.status())).into());
+        return Err(unreachable(format!(
+            "{} responded to the snapshot with HTTP status {}",
+            target.address,
+            response.status()
+        ))
+        .into());
     }
-    let mut answers = messages(response.into_body(), ANSWER_BYTES_MAX);
+    let mut responses = messages(response.into_body(), RESPONSE_BYTES_MAX);
     let wanted = loop {
-        match answer(&mut answers, link.idle).await? {
-            SnapshotAnswer::Alive => (),
-            SnapshotAnswer::Wanted(wanted) => break wanted,
-            last => return ended(last),
+        match next_response(&mut responses, link.idle).await? {
+            SnapshotReceiverMessage::Alive => (),
+            SnapshotReceiverMessage::Wanted(wanted) => break wanted,
+            last => return final_result(last),
         }
     };
     let sending = send_files(&directory, &offer.files, wanted, body, link.idle);
     let listening = async {
         loop {
-            match answer(&mut answers, link.idle).await? {
-                SnapshotAnswer::Alive | SnapshotAnswer::Wanted(_) => (),
-                last => return ended(last),
+            match next_response(&mut responses, link.idle).await? {
+                SnapshotReceiverMessage::Alive | SnapshotReceiverMessage::Wanted(_) => (),
+                last => return final_result(last),
             }
         }
     };
     tokio::pin!(listening);
-    // Whoever receives may have its reasons to end before everything is sent.
+    // The receiver may end the transfer before everything has been sent.
     tokio::select! {
         ended = &mut listening => ended,
         sent = sending => match sent {
@@ -88,25 +94,30 @@ pub(super) async fn send(
     }
 }
 
-async fn answer(answers: &mut Answers, idle: Duration) -> Result<SnapshotAnswer, StreamingError<TypeConfig>> {
-    let next = tokio::time::timeout(idle, answers.next()).await;
-    let next = next.map_err(|_| unreachable("the receiver of a snapshot is silent"))?;
-    let bytes = next.ok_or_else(|| unreachable("the receiver of a snapshot has gone"))?;
+async fn next_response(
+    responses: &mut SnapshotResponseStream,
+    idle: Duration,
+) -> Result<SnapshotReceiverMessage, StreamingError<TypeConfig>> {
+    let next = tokio::time::timeout(idle, responses.next()).await;
+    let next = next.map_err(|_| unreachable("timed out waiting for the snapshot receiver"))?;
+    let bytes = next.ok_or_else(|| unreachable("the snapshot receiver closed the stream"))?;
     let decoded = decode(&bytes.map_err(unreachable)?);
     Ok(decoded.map_err(unreachable)?)
 }
 
-fn ended(answer: SnapshotAnswer) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-    match answer {
-        SnapshotAnswer::Done(response) => Ok(response),
-        SnapshotAnswer::Failed(error) => Err(unreachable(error).into()),
-        SnapshotAnswer::Alive | SnapshotAnswer::Wanted(_) => {
-            Err(unreachable("the receiver of a snapshot speaks out of turn").into())
+fn final_result(
+    message: SnapshotReceiverMessage,
+) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+    match message {
+        SnapshotReceiverMessage::Done(response) => Ok(response),
+        SnapshotReceiverMessage::Failed(error) => Err(unreachable(error).into()),
+        SnapshotReceiverMessage::Alive | SnapshotReceiverMessage::Wanted(_) => {
+            Err(unreachable("the snapshot receiver sent an unexpected response").into())
         }
     }
 }
 
-/// The files of a snapshot with their checksums.
+/// Lists the files of a snapshot with their checksums.
 async fn offer(directory: &Arc<SnapshotDirectory>) -> Result<Vec<FileOffer>, Error> {
     let directory = Arc::clone(directory);
     offload(directory.blocks(), move || {
@@ -126,7 +137,7 @@ async fn send_files(
     body: Body,
     idle: Duration,
 ) -> Result<(), Error> {
-    let gone = |reason: &str| Error::Peer {
+    let send_error = |reason: &str| Error::Peer {
         action: "send a snapshot to",
         address: String::new(),
         reason: reason.to_owned(),
@@ -134,21 +145,25 @@ async fn send_files(
     for (at, mut offset) in wanted {
         let file = files
             .get(at as usize)
-            .ok_or_else(|| gone("it wants a file that there is not"))?;
+            .ok_or_else(|| send_error("the receiver requested a file that is not in the offer"))?;
         while offset < file.bytes {
             let (from, name) = (Arc::clone(directory), file.name.clone());
-            let piece = offload(directory.blocks(), move || from.read(&name, offset, PIECE_BYTES)).await??;
+            let piece = offload(directory.blocks(), move || from.read(&name, offset, BLOCK_BYTES)).await??;
             if piece.is_empty() {
                 return Err(Error::damaged(
                     directory.path(),
-                    format!("{} has become shorter", file.name),
+                    format!("{} was truncated during the transfer", file.name),
                 ));
             }
             offset += piece.len() as u64;
             match tokio::time::timeout(idle, body.send(Ok(piece))).await {
                 Ok(Ok(())) => (),
-                Ok(Err(_)) => return Err(gone("the connection is closed")),
-                Err(_) => return Err(gone("it takes nothing any more")),
+                Ok(Err(_)) => return Err(send_error("the connection is closed")),
+                Err(_) => {
+                    return Err(send_error(
+                        "timed out waiting for the receiver to accept more data",
+                    ));
+                }
             }
         }
     }

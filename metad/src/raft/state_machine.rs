@@ -1,7 +1,9 @@
-//! openraft's state machine on the state database: entries are applied in batches, each batch is one write of
-//! all its changes together with the position it reaches, and the answers go out after that write.
+//! openraft's state machine, implemented on the state database. Entries are applied in batches. Each batch is
+//! a single write of all its changes together with the new applied position, and replies are sent after that
+//! write.
 //!
-//! Nothing here refuses a command: that is the machine's reply. Every error of this module stops the node.
+//! This module never rejects a command: a rejection is a normal reply from the [`Machine`](super::Machine).
+//! Every error here stops the node.
 
 use super::digest::{self, Digest, DigestPoints};
 use super::group::OpenGuard;
@@ -25,19 +27,19 @@ use std::sync::Arc;
 use std::time::Instant;
 use ullage_model::store::Overlay;
 
-/// The row that says up to where the state is applied.
+/// The row that holds the last applied position.
 pub(super) const APPLIED_ROW: &str = "applied";
 /// The row that holds the last applied membership.
 pub(super) const MEMBERSHIP_ROW: &str = "membership";
-/// Raft's rows in every state and snapshot.
+/// The rows that Raft keeps in every state and snapshot.
 pub const RAFT_ROWS: &[&str] = &[APPLIED_ROW, MEMBERSHIP_ROW];
 
-/// Entries applied with one write, at most.
+/// Maximum number of entries applied in one write.
 const BATCH_ENTRIES_MAX: usize = 1024;
-/// Bytes of commands applied with one write, at most; the last one may exceed it.
+/// Maximum size of the commands applied in one write. The last command may exceed it.
 const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Up to where the state is applied, and the digest of all changes until there.
+/// The last applied log id, and the digest of all changes up to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Position {
     pub(super) log_id: LogId,
@@ -50,7 +52,7 @@ type Responder = Option<ApplyResponder<TypeConfig>>;
 pub struct StateMachine {
     states: Arc<States>,
     state: Arc<OpenState>,
-    // Boxed, so that what starts a group is not long.
+    // Boxed to keep the future that starts a group small.
     hot: Box<HotRows>,
     position: Option<Position>,
     membership: StoredMembership,
@@ -58,7 +60,7 @@ pub struct StateMachine {
     digests: Arc<DigestPoints>,
     metrics: Metrics,
     health: Health,
-    // Last: gone when the state is.
+    // Declared last, so that it is dropped after the state.
     guard: Option<OpenGuard>,
 }
 
@@ -71,10 +73,10 @@ impl std::fmt::Debug for StateMachine {
 }
 
 impl StateMachine {
-    /// The state machine on what `states` holds.
+    /// Creates the state machine on the current state in `states`.
     ///
     /// # Errors
-    /// When the state cannot be read.
+    /// Fails if the state cannot be read.
     pub fn new(
         states: Arc<States>,
         machine: Arc<dyn Machine>,
@@ -111,19 +113,19 @@ impl StateMachine {
         })
     }
 
-    /// The same state machine, which tells `health` what it finds corrupt.
-    pub(super) fn watched(self, health: Health) -> Self {
+    /// Makes the state machine report corruption to `health`.
+    pub(super) fn with_health(self, health: Health) -> Self {
         Self { health, ..self }
     }
 
-    /// `error` for openraft, which stops; corruption is remembered.
+    /// Converts `error` for openraft, which then stops. Corruption is recorded.
     fn fatal(&self, error: Error) -> io::Error {
-        self.health.note(&error);
+        self.health.record_error(&error);
         fatal(error)
     }
 
-    /// The same state machine, which holds `guard` while the state is open.
-    pub(super) fn guarded(self, guard: OpenGuard) -> Self {
+    /// Makes the state machine hold `guard` while the state is open.
+    pub(super) fn with_guard(self, guard: OpenGuard) -> Self {
         Self {
             guard: Some(guard),
             ..self
@@ -139,16 +141,17 @@ impl StateMachine {
         let mut overlay = Overlay::new(read);
         let mut position = self.position;
         let mut membership = None;
-        let mut answers = Vec::with_capacity(batch.len());
+        let mut replies = Vec::with_capacity(batch.len());
         let entries = batch.len();
         for (entry, responder) in batch {
             let log_id = entry.log_id();
-            // The log reader vouches that nothing is left out; applying an entry twice would be as bad.
+            // The log reader guarantees that there are no gaps. Applying an entry twice would be just as bad,
+            // so check for that here.
             if position.is_some_and(|position| log_id.index <= position.log_id.index) {
                 let reason = format!("entry {} is already applied", log_id.index);
                 return Err(Error::Database {
                     database: "state",
-                    action: "apply to",
+                    action: "apply entries to",
                     reason,
                 });
             }
@@ -168,30 +171,30 @@ impl StateMachine {
             };
             let before = position.map_or([0; 32], |position| position.digest);
             let digest = digest::extend(&before, log_id.index, &changes);
-            self.digests.note(log_id.index, &digest);
+            self.digests.record(log_id.index, &digest);
             position = Some(Position { log_id, digest });
             overlay.apply(changes);
-            answers.extend(responder.map(|responder| (responder, ReplyBytes(reply))));
+            replies.extend(responder.map(|responder| (responder, ReplyBytes(reply))));
         }
         let changes = overlay.into_changes();
         let raft = raft_rows(position.as_ref(), membership.as_ref())?;
         let write = StateWrite { changes, raft };
         self.state.write(&write)?;
-        self.hot.follow(write.changes);
+        self.hot.write_through(write.changes);
         self.position = position;
         self.membership = membership.unwrap_or_else(|| std::mem::take(&mut self.membership));
         self.metrics.apply_entries.observe(entries as f64);
         self.metrics
             .apply_seconds
             .observe(started.elapsed().as_secs_f64());
-        self.count_applied();
-        for (responder, reply) in answers {
+        self.update_applied_metric();
+        for (responder, reply) in replies {
             responder.send(reply);
         }
         Ok(())
     }
 
-    fn count_applied(&self) {
+    fn update_applied_metric(&self) {
         let index = self.position.map_or(0, |position| position.log_id.index);
         self.metrics
             .applied_index
@@ -201,7 +204,10 @@ impl StateMachine {
     async fn install(&mut self, meta: &SnapshotMeta, snapshot: Arc<SnapshotDirectory>) -> Result<(), Error> {
         let found = meta_of(&snapshot).map_err(|error| Error::damaged(snapshot.path(), error.to_string()))?;
         if found.last_log_id != meta.last_log_id {
-            let reason = format!("it reaches {:?}, not {:?}", found.last_log_id, meta.last_log_id);
+            let reason = format!(
+                "it ends at log id {:?}, but {:?} was expected",
+                found.last_log_id, meta.last_log_id
+            );
             return Err(Error::damaged(snapshot.path(), reason));
         }
         let states = Arc::clone(&self.states);
@@ -213,7 +219,7 @@ impl StateMachine {
             health: self.health.clone(),
             ..installed
         };
-        self.count_applied();
+        self.update_applied_metric();
         Ok(())
     }
 }
@@ -245,7 +251,7 @@ fn panicked(index: u64, panic: &(dyn std::any::Any + Send)) -> Error {
     let reason = format!("the state machine panicked at entry {index}: {text}");
     Error::Database {
         database: "state",
-        action: "apply to",
+        action: "apply entries to",
         reason,
     }
 }

@@ -1,4 +1,4 @@
-//! How the group does, for health pages, operators and whoever forwards to the leader.
+//! The group's status, for health endpoints, operators and request forwarding.
 
 use super::core::Core;
 use crate::store::Identity;
@@ -8,24 +8,22 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use ullage_protocol::members::{Member, MembersReply};
 
-/// A voter that has not answered its leader for so long counts as away: some thirty heartbeats.
-pub(super) const AWAY_AFTER: Duration = Duration::from_secs(5);
+/// A voter that has not responded to the leader for this long (about thirty heartbeats) counts as offline.
+pub(super) const OFFLINE_AFTER: Duration = Duration::from_secs(5);
 
-/// How the group does, for health and status pages.
+/// The group's status, for health and status endpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// Who this node is.
     pub identity: Identity,
-    /// Whether it leads.
+    /// Whether this node is the leader.
     pub leads: bool,
     /// The leader, if known.
     pub leader: Option<u64>,
-    /// Current term.
     pub term: u64,
     /// Last index in the log.
     pub last_index: Option<u64>,
-    /// Last applied index. Like the others here it may trail by a moment; what was applied for sure says
-    /// [`super::Group::applied_index`].
+    /// Last applied index. Like the other fields, it may lag briefly. [`super::Group::applied_index`] returns
+    /// an up-to-date value.
     pub applied_index: Option<u64>,
     /// Index of the current snapshot.
     pub snapshot_index: Option<u64>,
@@ -33,18 +31,17 @@ pub struct Status {
     pub purged_index: Option<u64>,
     /// Members by id, with their addresses.
     pub members: BTreeMap<u64, String>,
-    /// Why the group stopped for good, if it did.
+    /// Why the group stopped permanently, if it did.
     pub failure: Option<String>,
 }
 
-/// Who leads, as this node knows it.
+/// The current leader, as known to this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
-    /// Current term.
     pub term: u64,
-    /// The leader and where the others reach it.
+    /// The leader's id and advertised address.
     pub leader: Option<(u64, String)>,
-    /// Whether it is this node.
+    /// Whether this node is the leader.
     pub leads: bool,
 }
 
@@ -76,20 +73,20 @@ impl Core {
         }
     }
 
-    /// How many more voters may be lost before the rest is no majority any more. Only a leader knows who answers: `None`
-    /// at the others.
+    /// Returns how many more voters can fail before quorum is lost. Only the leader knows which voters
+    /// respond, so other nodes return `None`.
     pub(super) fn spare_voters(&self) -> Option<u64> {
         self.term_led()?;
         let metrics = self.raft_metrics();
-        let answers = |voter: &u64| {
-            let silent = Self::silent(&metrics, *voter);
-            *voter == self.me.node || silent.is_some_and(|silent| silent < AWAY_AFTER)
+        let is_online = |voter: &u64| {
+            let silent = Self::time_since_response(&metrics, *voter);
+            *voter == self.me.node || silent.is_some_and(|silent| silent < OFFLINE_AFTER)
         };
-        // Of both sets of voters, while they are being changed.
+        // During joint consensus, take the minimum over both voter sets.
         let sets = metrics.membership_config.membership().get_joint_config();
         let spare = sets.iter().map(|voters| {
-            let there = voters.iter().filter(|voter| answers(voter)).count();
-            there.saturating_sub(voters.len() / 2 + 1)
+            let online = voters.iter().filter(|voter| is_online(voter)).count();
+            online.saturating_sub(voters.len() / 2 + 1)
         });
         spare.min().map(|spare| spare as u64)
     }
@@ -98,10 +95,10 @@ impl Core {
         let metrics = self.raft_metrics();
         let membership = metrics.membership_config.membership();
         let voters: Vec<u64> = membership.voter_ids().collect();
-        let mine = metrics.last_log_index;
+        let own_last_index = metrics.last_log_index;
         let member = |(id, node): (&u64, &openraft::impls::BasicNode)| {
             let me = *id == self.me.node;
-            let silent = Self::silent(&metrics, *id);
+            let silent = Self::time_since_response(&metrics, *id);
             let silent_ms = silent.map(|silent| u64::try_from(silent.as_millis()).unwrap_or(u64::MAX));
             Member {
                 node: *id,
@@ -109,7 +106,7 @@ impl Core {
                 voter: voters.contains(id),
                 leads: metrics.current_leader == Some(*id),
                 matched_index: match me {
-                    true => mine,
+                    true => own_last_index,
                     false => Self::matched(&metrics, *id).map(|log_id| log_id.index),
                 },
                 silent_ms: if me { Some(0) } else { silent_ms },

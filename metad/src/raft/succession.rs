@@ -1,10 +1,14 @@
-//! What is left of a group that others have taken over from: its cluster was restored from a backup, or went on without
-//! most of its nodes. Whoever wakes up with the old data must not serve it beside the new. Messages between the two find
-//! no hearing, because each group has an id of its own; this task asks around and sets the older data aside.
+//! Detects that this node's group has been superseded, because the cluster was restored from a backup or
+//! recovered without a majority of its nodes.
+//!
+//! A node that starts with the old data must not serve it alongside the new cluster. The two groups reject
+//! each other's Raft messages because their ids differ, so the old node would never find out through Raft.
+//! This task therefore probes the configured peers and the known members. If one of them belongs to a later
+//! incarnation of the same cluster, the task quarantines this node's data directory.
 
 use super::core::Core;
 use super::link::Link;
-use super::wire::Who;
+use super::wire::PeerInfo;
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,42 +16,46 @@ use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::address;
 
-/// How often is asked at first, and as long as no leader is known …
-const ASK_EVERY: Duration = Duration::from_millis(500);
-/// … for how long after the start …
-const AT_FIRST: Duration = Duration::from_secs(30);
-/// … and from then on.
-const ASK_LATER: Duration = Duration::from_secs(30);
+/// The probe interval shortly after startup, and while no leader is known.
+const FAST_PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// How long after startup the short interval applies.
+const STARTUP_PERIOD: Duration = Duration::from_secs(30);
+/// The probe interval otherwise.
+const SLOW_PROBE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Runs until this node's data turns out to be of the past.
+/// Runs until this node's data turns out to be stale.
 pub(super) async fn run(core: Arc<Core>, first: Vec<String>) {
     let Some(link) = core.link.clone() else { return };
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
-        if let Some(successor) = successor(&core, &link, &first).await {
-            core.health.condemn(format!(
-                "its cluster was restored or recovered without it, and the nodes at {successor} have gone on since: what \
-                 lies here is the past"
+        if let Some(successor) = find_successor(&core, &link, &first).await {
+            core.health.mark_untrusted(format!(
+                "its data is stale: the cluster was restored or recovered without it, and the node at {successor} belongs to the new incarnation"
             ));
             return;
         }
-        let settled = core.leader().is_some() && began.elapsed() > AT_FIRST;
-        tokio::time::sleep(if settled { ASK_LATER } else { ASK_EVERY }).await;
+        let is_stable = core.leader().is_some() && started.elapsed() > STARTUP_PERIOD;
+        tokio::time::sleep(if is_stable {
+            SLOW_PROBE_INTERVAL
+        } else {
+            FAST_PROBE_INTERVAL
+        })
+        .await;
     }
 }
 
-/// A node of a later life of this cluster.
-async fn successor(core: &Core, link: &Link, first: &[String]) -> Option<String> {
+/// Returns the address of a node from a later incarnation of this cluster, if one responds.
+async fn find_successor(core: &Core, link: &Link, first: &[String]) -> Option<String> {
     let (cluster, founded) = core.origin()?;
-    let mine = &core.config.address;
+    let own_address = &core.config.address;
     let mut addresses: BTreeSet<String> = first.iter().cloned().collect();
     addresses.extend(core.membership().nodes().map(|(_, node)| node.addr.clone()));
     let others: Vec<String> = addresses
         .into_iter()
-        .filter(|other| !address::same(other, mine))
+        .filter(|other| !address::is_same(other, own_address))
         .collect();
-    let answers = join_all(others.iter().map(|address| link.who(address))).await;
-    let later = |who: &Who| who.origin == cluster && who.founded > founded;
-    let mut found = others.iter().zip(answers);
-    found.find_map(|(address, answer)| answer.ok().filter(later).map(|_| address.clone()))
+    let responses = join_all(others.iter().map(|address| link.identify(address))).await;
+    let later = |info: &PeerInfo| info.origin == cluster && info.founded > founded;
+    let mut found = others.iter().zip(responses);
+    found.find_map(|(address, response)| response.ok().filter(later).map(|_| address.clone()))
 }

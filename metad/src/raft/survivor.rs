@@ -1,8 +1,10 @@
-//! What a node that is left alone has: all that was ever acknowledged to it, as a backup.
+//! Reads the data of the last surviving node of a group, so that everything it ever acknowledged can be saved
+//! as a backup.
 //!
-//! The end of its log may not be known here to be committed. All of it is applied: whoever was told that a write is done
-//! was told so after a majority had it, and this node may be the one of them that is left. An entry that no majority had is
-//! applied with them; its sender was told nothing, and may find it done.
+//! This node may not know whether the tail of its log was committed, so all of it is applied. A write was
+//! only acknowledged to a client after a majority had stored it, and this node may be the only survivor of
+//! that majority. As a result, entries that never reached a majority are applied too. Their clients got no
+//! response, and may find that the write took effect.
 
 use super::digest::DigestPoints;
 use super::log_store::LogStore;
@@ -19,7 +21,7 @@ use std::io;
 use std::sync::Arc;
 use ullage_model::fat::query;
 
-/// The data of a node that does not run.
+/// The databases of a stopped node.
 pub struct Survivor {
     log: LogStore,
     machine: StateMachine,
@@ -32,16 +34,15 @@ impl std::fmt::Debug for Survivor {
     }
 }
 
-/// What it has, for the person who decides.
+/// A summary of the surviving data, for the operator who decides whether to recover.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Remains {
-    /// The cluster.
+pub struct SurvivorSummary {
     pub cluster: String,
-    /// Addresses of the members that this node knows, with whether each votes.
+    /// The addresses of the known members, and whether each is a voter.
     pub members: Vec<(String, bool)>,
-    /// The last entry of its log.
+    /// Index of the last log entry.
     pub last_index: u64,
-    /// How many entries at the end of the log are not known here to be committed.
+    /// Number of entries at the end of the log that this node does not know to be committed.
     pub uncommitted: u64,
 }
 
@@ -49,7 +50,7 @@ impl Survivor {
     /// Opens the databases in `data`.
     ///
     /// # Errors
-    /// When they cannot be read, or there is no cluster in them.
+    /// Fails if they cannot be read or contain no cluster.
     pub fn open(data: &DataDirectory, budget: &Budget) -> Result<Self, Error> {
         let metrics = Metrics::new(&Registry::new()).map_err(unreadable)?;
         let log = LogStore::new(data.open_log(budget, Steps::default())?, metrics.clone())?;
@@ -59,11 +60,11 @@ impl Survivor {
         Ok(Self { log, machine, states })
     }
 
-    /// What is there.
+    /// Summarizes the node's data.
     ///
     /// # Errors
-    /// When it cannot be read, or there is no cluster in it.
-    pub async fn remains(&mut self) -> Result<Remains, Error> {
+    /// Fails if it cannot be read or contains no cluster.
+    pub async fn summarize(&mut self) -> Result<SurvivorSummary, Error> {
         let committed = self.log.read_committed().await.map_err(unreadable)?;
         self.apply(committed.map_or(0, |committed| committed.index + 1))
             .await?;
@@ -73,7 +74,7 @@ impl Survivor {
         let last = self.log.get_log_state().await.map_err(unreadable)?.last_log_id;
         let last_index = last.max(applied).map_or(0, |last| last.index);
         let committed = committed.max(applied).map_or(0, |committed| committed.index);
-        Ok(Remains {
+        Ok(SurvivorSummary {
             cluster: row.cluster.to_string(),
             members: members(&membership),
             last_index,
@@ -81,10 +82,7 @@ impl Survivor {
         })
     }
 
-    /// Applies all that is in the log, and answers the state.
-    ///
-    /// # Errors
-    /// When the log cannot be read or applied.
+    /// Applies the whole log and returns the resulting state.
     pub async fn apply_all(&mut self) -> Result<Arc<OpenState>, Error> {
         let last = self.log.get_log_state().await.map_err(unreadable)?.last_log_id;
         self.apply(last.map_or(0, |last| last.index + 1)).await?;
@@ -102,7 +100,7 @@ impl Survivor {
             let entries = self.log.limited_get_log_entries(next, end).await;
             let entries = entries.map_err(unreadable)?;
             if entries.first().is_none_or(|first| first.index() != next) {
-                return Err(unreadable(format!("the log has no entry {next}")));
+                return Err(unreadable(format!("log entry {next} is missing")));
             }
             let entries = entries.into_iter().map(|entry| Ok::<_, io::Error>((entry, None)));
             let applying = self.machine.apply(futures::stream::iter(entries));

@@ -1,8 +1,9 @@
-//! The types openraft is instantiated with, and their encoding on disk.
+//! The types that openraft is instantiated with, and their on-disk encoding.
 //!
-//! A log entry is a header of [`HEADER_BYTES`] (layout version, kind, term, node, and the length of the log
-//! up to and including the entry, all big-endian) followed by its payload: a command's bytes as proposed, or
-//! a membership in postcard. The running length makes "how many bytes lie between two entries" two reads.
+//! A log entry is a header of [`HEADER_BYTES`] followed by a payload. The header holds the layout version,
+//! the kind, the term, the node, and the cumulative length of the log up to and including the entry, all
+//! big-endian. The payload is a command's bytes as proposed, or a membership in postcard. With the cumulative
+//! length, the number of bytes between two entries takes only two reads.
 
 use super::respond::PermitResponder;
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use openraft::{EntryPayload, Membership, RaftTypeConfig};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{fmt, io};
 
-/// A command as proposed: encoded once, never changed afterwards.
+/// A proposed command. It is encoded once and never changed.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommandBytes(pub Bytes);
 
@@ -30,11 +31,11 @@ impl fmt::Display for CommandBytes {
     }
 }
 
-/// What a command was answered; empty for entries that are no commands.
+/// The encoded reply to a command. Empty for entries that are not commands.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplyBytes(pub Bytes);
 
-/// openraft's types as this crate uses them.
+/// The openraft type configuration of this crate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TypeConfig {}
 
@@ -66,14 +67,14 @@ pub(super) type Vote = VoteOf<TypeConfig>;
 pub(super) type StoredMembership = StoredMembershipOf<TypeConfig>;
 pub(super) type CommittedLeaderId = openraft::alias::CommittedLeaderIdOf<TypeConfig>;
 
-/// Bytes before an entry's payload.
+/// Size of the header that precedes an entry's payload.
 pub(super) const HEADER_BYTES: usize = 26;
 const LAYOUT: u8 = 1;
 const BLANK: u8 = 0;
 const COMMAND: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 
-/// An entry as it is stored, but for the header's running length.
+/// An entry in its stored form.
 pub(super) struct EncodedEntry {
     pub(super) index: u64,
     pub(super) header: [u8; HEADER_BYTES],
@@ -86,7 +87,7 @@ impl EncodedEntry {
     }
 }
 
-/// Encodes `entry`; `before` is the length of the log up to the entry before it.
+/// Encodes `entry`. `before` is the cumulative length of the log up to and including the previous entry.
 pub(super) fn encode_entry(entry: &Entry, before: u64) -> io::Result<EncodedEntry> {
     let (kind, payload) = match &entry.payload {
         EntryPayload::Blank => (BLANK, Bytes::new()),
@@ -108,11 +109,11 @@ pub(super) fn encode_entry(entry: &Entry, before: u64) -> io::Result<EncodedEntr
     Ok(encoded)
 }
 
-/// The fixed part of a stored entry.
+/// The fixed-size part of a stored entry.
 pub(super) struct EntryHeader {
     kind: u8,
     pub(super) log_id: LogId,
-    /// Length of the log up to and including this entry, in bytes.
+    /// Cumulative length of the log up to and including this entry, in bytes.
     pub(super) length: u64,
 }
 
@@ -122,7 +123,7 @@ pub(super) fn decode_header(index: u64, stored: &[u8]) -> io::Result<EntryHeader
         .first_chunk::<HEADER_BYTES>()
         .ok_or_else(|| damaged("it is too short"))?;
     if header[0] != LAYOUT {
-        return Err(damaged("its layout is unknown"));
+        return Err(damaged("its layout version is unknown"));
     }
     let number = |at: usize| {
         let mut bytes = [0; 8];
@@ -145,7 +146,7 @@ pub(super) fn decode_entry(index: u64, stored: &Bytes) -> io::Result<Entry> {
         MEMBERSHIP => EntryPayload::Membership(decode::<Membership<u64, BasicNode>>(&payload)?),
         kind => {
             return Err(io::Error::other(format!(
-                "log entry {index} is damaged: its kind is {kind}"
+                "log entry {index} is damaged: unknown entry kind {kind}"
             )));
         }
     };
@@ -159,7 +160,7 @@ pub(super) fn log_id(term: u64, node_id: u64, index: u64) -> LogId {
     }
 }
 
-/// Encodes a mark or row of Raft's own: layout version, then postcard.
+/// Encodes one of Raft's markers or rows: the layout version, followed by postcard.
 pub(super) fn encode<T: Serialize>(value: &T) -> io::Result<Bytes> {
     postcard::to_extend(value, vec![LAYOUT])
         .map(Bytes::from)
@@ -171,12 +172,12 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     match bytes.split_first() {
         Some((&LAYOUT, rest)) => postcard::from_bytes(rest).map_err(io::Error::other),
         _ => Err(io::Error::other(
-            "a mark of the log or state has an unknown layout",
+            "a Raft marker in the log or state has an unknown layout version",
         )),
     }
 }
 
-/// Any error as the one openraft takes.
+/// Wraps any error in the type that openraft expects.
 pub(super) fn fatal(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
     io::Error::other(error)
 }

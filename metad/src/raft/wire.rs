@@ -1,11 +1,12 @@
-//! What members of a group say to each other, and the paths they say it on. Every message names cluster, group,
-//! sender and addressee, and is refused unless all four fit.
+//! The messages that members of a group exchange, and their routes. Every message names the cluster, group,
+//! sender and recipient, and is rejected unless all four match.
 //!
-//! Entries travel as the bytes they are stored in: a request to append is a `u32` length, that many bytes of
-//! head, and then for each entry a `u32` length and header and payload as in the log (all numbers big-endian).
+//! Entries are sent in their on-disk encoding. An append request is a `u32` length and a request header of
+//! that length, followed for each entry by a `u32` length and the entry's header and payload as in the log.
+//! All numbers are big-endian.
 
 use super::digest::Digest;
-use super::rounds::Refused;
+use super::rounds::ReadIndexError;
 use super::types::{
     Entry, HEADER_BYTES, LogId, TypeConfig, Vote, decode, decode_entry, encode, encode_entry,
 };
@@ -21,38 +22,40 @@ use ullage_model::limits::COMMAND_BYTES_MAX;
 use ullage_transport::api::Route;
 use ullage_transport::identity::Callers;
 
-/// `Addressed<VoteRequest>` → `Answer<VoteResponse>`.
+/// `Addressed<VoteRequest>` → `PeerResponse<VoteResponse>`.
 pub(super) const VOTE: &str = "/v1/raft/vote";
-/// The same, only asking.
+/// Like [`VOTE`], but only checks whether the vote would be granted.
 pub(super) const PRE_VOTE: &str = "/v1/raft/pre-vote";
-/// `Addressed<AppendBytes>` → `Answer<StreamAppendResult>`: heartbeats, one at a time.
+/// `Addressed<AppendBytes>` → `PeerResponse<StreamAppendResult>`: heartbeats, one at a time.
 pub(super) const HEARTBEAT: &str = "/v1/raft/heartbeat";
-/// A stream of requests to append; see [`Stream`] and [`Appended`].
+/// A stream of append requests; see [`StreamHead`] and [`AppendStreamResult`].
 pub(super) const APPEND: &str = "/v1/raft/append";
-/// A snapshot; see [`SnapshotOffer`] and [`SnapshotAnswer`].
+/// A snapshot transfer; see [`SnapshotOffer`] and [`SnapshotReceiverMessage`].
 pub(super) const SNAPSHOT: &str = "/v1/raft/snapshot";
-/// `Addressed<TransferLeaderRequest>` → `Answer<TransferLeaderResponse>`.
+/// `Addressed<TransferLeaderRequest>` → `PeerResponse<TransferLeaderResponse>`.
 pub(super) const TRANSFER: &str = "/v1/raft/transfer";
-/// `WhoRequest` → `Who`: the only question of a node that does not know whom it asks.
-pub(super) const WHO: &str = "/v1/raft/who";
-/// `Addressed<Join>` → `Answer<()>`: a node says where it is; the leader makes it a learner, or notes its new
-/// address.
+/// `IdentifyRequest` → `PeerInfo`: the only request that does not name its recipient.
+pub(super) const IDENTIFY: &str = "/v1/raft/who";
+/// `Addressed<JoinAnnouncement>` → `PeerResponse<()>`: a node announces its address, and the leader adds it
+/// as a learner or updates the address.
 pub(super) const JOIN: &str = "/v1/raft/join";
-/// `Addressed<ReadIndexRequest>` → `Answer<u64>`: the index that a read beginning now must have applied.
+/// `Addressed<ReadIndexRequest>` → `PeerResponse<u64>`: the index that must be applied before a read that
+/// starts now is served.
 pub(super) const READ_INDEX: &str = "/v1/raft/read-index";
-/// `Addressed<DigestsRequest>` → `Answer<Vec<(u64, Digest)>>`.
+/// `Addressed<DigestsRequest>` → `PeerResponse<Vec<(u64, Digest)>>`.
 pub(super) const DIGESTS: &str = "/v1/raft/digests";
-/// `Addressed<Odd>` → `Answer<()>`: the leader's word that this replica's digest is not the majority's.
-pub(super) const ODD: &str = "/v1/raft/odd";
+/// `Addressed<DigestMismatch>` → `PeerResponse<()>`: the leader notifies a replica that its digest differs
+/// from the majority's.
+pub(super) const DIGEST_MISMATCH: &str = "/v1/raft/odd";
 
-/// Bytes of a message without entries.
+/// Maximum size of a message without entries.
 const SMALL_BYTES_MAX: usize = 64 * 1024;
-/// Bytes of a request to append: what the log's reader gives at once, and one entry more.
+/// Maximum size of an append request: one batch from the log reader plus one more entry.
 pub(super) const APPEND_BYTES_MAX: usize = 4 * 1024 * 1024 + 2 * COMMAND_BYTES_MAX;
-/// Bytes of a snapshot's manifest.
+/// Maximum size of a snapshot offer.
 pub(super) const OFFER_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Bytes of an answer within a stream.
-pub(super) const ANSWER_BYTES_MAX: usize = OFFER_BYTES_MAX;
+/// Maximum size of a response within a stream.
+pub(super) const RESPONSE_BYTES_MAX: usize = OFFER_BYTES_MAX;
 
 /// The routes between members.
 pub const ROUTES: &[Route] = &[
@@ -62,11 +65,11 @@ pub const ROUTES: &[Route] = &[
     route(APPEND, 0),
     route(SNAPSHOT, 0),
     route(TRANSFER, SMALL_BYTES_MAX),
-    route(WHO, SMALL_BYTES_MAX),
+    route(IDENTIFY, SMALL_BYTES_MAX),
     route(JOIN, SMALL_BYTES_MAX),
     route(READ_INDEX, SMALL_BYTES_MAX),
     route(DIGESTS, SMALL_BYTES_MAX),
-    route(ODD, SMALL_BYTES_MAX),
+    route(DIGEST_MISMATCH, SMALL_BYTES_MAX),
 ];
 
 const fn route(path: &'static str, body_bytes: usize) -> Route {
@@ -77,70 +80,65 @@ const fn route(path: &'static str, body_bytes: usize) -> Route {
     }
 }
 
-/// The route of a path above.
+/// Returns the route for one of the paths above.
 pub(super) fn route_of(path: &'static str) -> Route {
     let found = ROUTES.iter().find(|route| route.path == path);
-    // Nobody may call what the table does not name.
-    let callers = Callers::NOBODY;
+    // A path that is not in the table accepts no callers.
+    let callers = Callers::NONE;
     found.copied().unwrap_or(Route {
         callers,
         ..route(path, 0)
     })
 }
 
-/// Whose message this is, and for whom.
+/// Identifies a message's sender and recipient.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Head {
+pub(super) struct PeerHeader {
     pub(super) cluster: u128,
     pub(super) group: u64,
     pub(super) from: u64,
     pub(super) to: u64,
 }
 
-/// A message with its head.
+/// A message with its header.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Addressed<T> {
-    pub(super) head: Head,
+    pub(super) head: PeerHeader,
     pub(super) body: T,
 }
 
-/// An answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Answer<T>(pub(super) T);
+pub(super) struct PeerResponse<T>(pub(super) T);
 
-/// Why a member does not answer.
+/// Why a member rejected or failed a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub(super) enum PeerError {
-    /// The message is for another cluster.
-    #[error("this node is of cluster {0:032x}")]
+    #[error("this node belongs to cluster {0:032x}")]
     OtherCluster(u128),
-    /// The message is for another group.
     #[error("this node serves group {0}")]
     OtherGroup(u64),
-    /// The message is for another node.
     #[error("this is node {0:016x}")]
     OtherNode(u64),
-    /// The sender is not who the message names.
-    #[error("the sender is not the node that the message names")]
+    /// The authenticated sender differs from the one in the header.
+    #[error("the sender's certificate does not match the node id in the message")]
     OtherSender,
-    /// What a read or a change was refused for.
+    /// A read or a membership change was rejected.
     #[error("{0}")]
-    Refused(Refused),
-    /// Anything else.
+    Refused(ReadIndexError),
     #[error("{0}")]
     Failed(String),
 }
 
-/// A question to whoever listens at an address.
+/// Identifies the node that listens at an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct WhoRequest {
-    /// The group that the asking node serves.
+pub(super) struct IdentifyRequest {
+    /// The group of the requesting node.
     pub(super) group: u64,
 }
 
-/// [`Who`] at format level 1.
+/// [`PeerInfo`] at format level 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Who1 {
+pub(super) struct PeerInfo1 {
     pub(super) node: u64,
     pub(super) cluster: u128,
     pub(super) group: u64,
@@ -149,62 +147,62 @@ pub(super) struct Who1 {
     pub(super) members: Vec<(u64, String)>,
 }
 
-extends!(Who1 { node, cluster, group, initialised, leader, members } by Who { origin: 0, founded: 0 });
-follows!(Who after Who1, level 4);
+extends!(PeerInfo1 { node, cluster, group, initialised, leader, members } by PeerInfo { origin: 0, founded: 0 });
+follows!(PeerInfo after PeerInfo1, level 4);
 
-/// Who listens there.
+/// A node's description of itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Who {
+pub(super) struct PeerInfo {
     pub(super) node: u64,
     /// 0 until a cluster has adopted the node.
     pub(super) cluster: u128,
     pub(super) group: u64,
-    /// Whether it has a vote, a log or a state: an empty node has none.
+    /// Whether it has a vote, a log or a state. An empty node has none of them.
     pub(super) initialised: bool,
-    /// The leader that it knows, with its address.
+    /// The id and address of the leader, if it knows one.
     pub(super) leader: Option<(u64, String)>,
-    /// The members that it knows, with their addresses.
+    /// The ids and addresses of the members that it knows.
     pub(super) members: Vec<(u64, String)>,
-    /// The cluster by its name for ever, which `cluster` is too until a restore or a recovery; 0 if it is not known.
+    /// The cluster's permanent id, or 0 if unknown. It equals `cluster` until the first restore or recovery.
     pub(super) origin: u128,
-    /// When it was last restored or recovered: see `ids::Life`.
+    /// When the cluster was last restored or recovered; see `ids::ClusterIncarnation`.
     pub(super) founded: u64,
 }
 
-/// Where the sender is.
+/// Announces the sender's address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Join {
+pub(super) struct JoinAnnouncement {
     pub(super) address: String,
 }
 
-/// Asks for a read index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ReadIndexRequest {
-    /// How long the asking node waits, in ms.
+    /// The requester's timeout, in milliseconds.
     pub(super) patience_ms: u64,
 }
 
-/// Asks for the digests a replica has kept.
+/// Requests the digests that a replica has retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DigestsRequest;
 
-/// At `index` the majority has `digest`.
+/// The majority has `digest` at `index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Odd {
+pub(super) struct DigestMismatch {
     pub(super) index: u64,
     pub(super) digest: Digest,
 }
 
-/// An [`AppendEntriesRequest`] in the layout above.
+/// An [`AppendEntriesRequest`] in the layout that the module comment describes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct AppendBytes(pub(super) Bytes);
 
 /// The first message of a stream.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct StreamHead(pub(super) Head);
+pub(super) struct StreamHead(pub(super) PeerHeader);
 
-/// What a stream of requests to append is answered, in their order. An error is the last answer.
-pub(super) type Appended = Result<StreamAppendResult<TypeConfig>, PeerError>;
+/// The response to one request in an append stream. Responses are in request order, and an error ends the
+/// stream.
+pub(super) type AppendStreamResult = Result<StreamAppendResult<TypeConfig>, PeerError>;
 
 /// One file of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -214,45 +212,45 @@ pub(super) struct FileOffer {
     pub(super) blake3: [u8; 32],
 }
 
-/// The first message of a snapshot's transfer.
+/// The first message of a snapshot transfer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct SnapshotOffer {
-    pub(super) head: Head,
+    pub(super) head: PeerHeader,
     pub(super) vote: Vote,
     pub(super) meta: super::snapshot::SnapshotMeta,
     pub(super) files: Vec<FileOffer>,
 }
 
-/// Answers to it, in this order.
+/// The receiver's responses to a [`SnapshotOffer`], in this order.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum SnapshotAnswer {
-    /// The files that are not there yet, by their place in the offer, each from an offset on. Their bytes are
-    /// to follow in this order.
+pub(super) enum SnapshotReceiverMessage {
+    /// The missing data, as (position of the file in the offer, offset to start from). The sender must send
+    /// it in this order.
     Wanted(Vec<(u32, u64)>),
-    /// The receiver is at work. Sent every second or so.
+    /// A keepalive, sent about once a second.
     Alive,
-    /// Installed, or refused for the vote in it.
+    /// The snapshot was installed, or rejected because of the higher vote in the response.
     Done(SnapshotResponse<TypeConfig>),
-    /// Not received, or not installed.
+    /// The snapshot could not be received or installed.
     Failed(PeerError),
 }
 
 versioned!(
     Addressed<VoteRequest<TypeConfig>> as "a vote request",
-    Answer<VoteResponse<TypeConfig>> as "a vote",
+    PeerResponse<VoteResponse<TypeConfig>> as "a vote",
     Addressed<AppendBytes> as "a heartbeat",
-    Answer<StreamAppendResult<TypeConfig>> as "a heartbeat's answer",
+    PeerResponse<StreamAppendResult<TypeConfig>> as "a heartbeat's answer",
     Addressed<TransferLeaderRequest<TypeConfig>> as "a transfer of leadership",
-    Answer<TransferLeaderResponse<TypeConfig>> as "a transfer's answer",
-    WhoRequest as "a question who listens",
-    Who1 as "who listens",
-    Addressed<Join> as "a request to join",
+    PeerResponse<TransferLeaderResponse<TypeConfig>> as "a transfer's answer",
+    IdentifyRequest as "a question who listens",
+    PeerInfo1 as "who listens",
+    Addressed<JoinAnnouncement> as "a request to join",
     Addressed<ReadIndexRequest> as "a request for a read index",
-    Answer<u64> as "a read index",
+    PeerResponse<u64> as "a read index",
     Addressed<DigestsRequest> as "a request for digests",
-    Answer<Vec<(u64, Digest)>> as "digests",
-    Addressed<Odd> as "a judgement on a digest",
-    Answer<()> as "an acknowledgement",
+    PeerResponse<Vec<(u64, Digest)>> as "digests",
+    Addressed<DigestMismatch> as "a judgement on a digest",
+    PeerResponse<()> as "an acknowledgement",
     PeerError as "a member's refusal",
 );
 
@@ -264,7 +262,7 @@ struct AppendHead {
     entries: u32,
 }
 
-/// A request to append as it travels.
+/// Encodes an append request for the wire.
 pub(super) fn encode_append(request: &AppendEntriesRequest<TypeConfig>) -> io::Result<Bytes> {
     let head = encode(&AppendHead {
         vote: request.vote,
@@ -306,7 +304,9 @@ pub(super) fn decode_append(mut bytes: Bytes) -> io::Result<AppendEntriesRequest
         next = next.saturating_add(1);
     }
     if !bytes.is_empty() {
-        return Err(io::Error::other("bytes are left over behind the entries"));
+        return Err(io::Error::other(
+            "the append request has trailing bytes after its entries",
+        ));
     }
     Ok(AppendEntriesRequest {
         vote: head.vote,
@@ -317,7 +317,7 @@ pub(super) fn decode_append(mut bytes: Bytes) -> io::Result<AppendEntriesRequest
 }
 
 fn part(bytes: &mut Bytes) -> io::Result<Bytes> {
-    let short = || io::Error::other("a request to append ends early");
+    let short = || io::Error::other("the append request is truncated");
     let (length, _) = bytes.split_first_chunk::<4>().ok_or_else(short)?;
     let length = u32::from_be_bytes(*length) as usize;
     if bytes.len() - 4 < length {
@@ -337,7 +337,7 @@ mod tests {
     use openraft::raft::AppendEntriesRequest;
 
     #[test]
-    fn entries_arrive_as_they_were_sent() {
+    fn append_request_round_trips_and_rejects_wrong_length() {
         let entry = |index, payload| super::Entry::new(log_id(3, 7, index), payload);
         let request = AppendEntriesRequest {
             vote: super::Vote::new_committed(3, 7),
@@ -356,7 +356,7 @@ mod tests {
         assert_eq!(got.leader_commit, request.leader_commit);
         assert_eq!(got.entries, request.entries);
         for cut in 0..sent.len() {
-            assert!(decode_append(sent.slice(..cut)).is_err(), "cut at {cut}");
+            assert!(decode_append(sent.slice(..cut)).is_err(), "truncated at {cut}");
         }
         let longer = Bytes::from([&sent[..], &[0]].concat());
         assert!(decode_append(longer).is_err());

@@ -1,15 +1,22 @@
-//! Choosing whose room a provisional FAT locks. The choice is `model`'s; this adds what vendors reported, and
-//! recalls leases before it answers "full".
+//! Allocates leases (provisional FATs) for gateways' writes.
+//!
+//! `model` chooses the vendors, and this module supplies the load and free space that they reported. Choices
+//! are made one at a time, because two choices on the same state could lock the same bytes. A request whose
+//! sequence was already decided returns the stored lease.
+//!
+//! A shortage of space is not reported right away. Space may be tied up in leases that sessions are not
+//! using, so the leader recalls those if that would help, and retries for a short time. A new leader also
+//! retries while healthy vendors have not reported their free space yet.
 
 use super::unavailable;
-use crate::grants::Grantee;
+use crate::access_tokens::TokenScope;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use std::time::Duration;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::choice::{Choice, ChosenRows, choose_rows, recalling_helps};
-use ullage_model::fat::chunks::UPKEEP_LEVEL;
+use ullage_model::fat::choice::{ChosenRows, SpaceRequest, choose_rows, recalling_helps};
+use ullage_model::fat::chunks::REPAIR_LEVEL;
 use ullage_model::fat::rows::{LeaseRow, LeaseState, LeaseVendorRow, VendorRow, VendorState};
 use ullage_model::fat::shortage::Shortage;
 use ullage_model::fat::{query, reservation};
@@ -19,63 +26,63 @@ use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::session;
 use ullage_model::store::StoreError;
-use ullage_protocol::chunk::GrantAction;
+use ullage_protocol::chunk::TokenAction;
 use ullage_protocol::metad::{
     AllocateRequest, AllocateReservedRequest, MetadError, ProvisionalFat, ProvisionalRow,
 };
 
-/// How long a recalled lease has to come back before "full" is answered.
-const RECALL_PATIENCE: Duration = Duration::from_millis(2_500);
-/// How often the room is looked at again while leases come back.
+/// How long to wait for a recalled lease before reporting that there is no space.
+const RECALL_TIMEOUT: Duration = Duration::from_millis(2_500);
+/// How often the allocation is retried while leases are being recalled.
 const RECALL_POLL: Duration = Duration::from_millis(50);
 
-/// Room that is asked for, and whose it is.
+/// A request for space, and the reservation that it draws from.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Asked<'a> {
-    pub(super) room: &'a AllocateRequest,
-    /// The reservation that keeps it, and for whom is stored; `None` for what anybody may have.
+pub(super) struct LeaseRequest<'a> {
+    pub(super) request: &'a AllocateRequest,
+    /// The reservation and the user that the data is stored for, or `None` for unreserved space.
     pub(super) reserved: Option<(ReservationId, UserId)>,
 }
 
-/// What one who waits for room has done for it.
+/// The progress of lease recalls for one waiting request.
 #[derive(Debug, Default)]
-pub(super) struct Recalled {
-    /// When all leases that were recalled have had their time to come back.
-    back_by: Option<Duration>,
+pub(super) struct RecallProgress {
+    /// The time by which all recalled leases should have been returned.
+    deadline: Option<Duration>,
 }
 
 impl Metad {
-    /// Locks room for a session. A sequence that was decided before answers the same lease again.
+    /// Leases space to a session. A sequence that was already decided returns the same lease.
     ///
     /// # Errors
-    /// `Refused(LeaseClosed)` when that lease has been closed meanwhile;
-    /// [`MetadError::NoRoom`] when leases were recalled and there is still none; [`MetadError::VendorsAway`] when there
-    /// would be some if all vendors were there.
+    /// `Refused(LeaseClosed)` if that lease has since been closed. [`MetadError::NoRoom`] if there is still
+    /// no space after leases were recalled. [`MetadError::VendorsAway`] if there would be space with all
+    /// vendors online.
     pub async fn allocate(&self, request: AllocateRequest) -> Result<ProvisionalFat, MetadError> {
-        let asked = Asked {
-            room: &request,
+        let space_request = LeaseRequest {
+            request: &request,
             reserved: None,
         };
-        self.provisional_fat(asked).await
+        self.provisional_fat(space_request).await
     }
 
-    /// The same of room that a reservation keeps.
+    /// Like [`Metad::allocate`], but leases space from a reservation.
     ///
     /// # Errors
-    /// As [`Metad::allocate`]; refused when the reservation cannot be used, or is used up.
+    /// As [`Metad::allocate`]. Also rejects a reservation that is unusable or used up.
     pub async fn allocate_reserved(
         &self,
         request: AllocateReservedRequest,
     ) -> Result<ProvisionalFat, MetadError> {
-        let asked = Asked {
-            room: &request.room,
+        let space_request = LeaseRequest {
+            request: &request.room,
             reserved: Some((request.reservation, request.user)),
         };
-        self.provisional_fat(asked).await
+        self.provisional_fat(space_request).await
     }
 
-    async fn provisional_fat(&self, asked: Asked<'_>) -> Result<ProvisionalFat, MetadError> {
-        let request = asked.room;
+    async fn provisional_fat(&self, space_request: LeaseRequest<'_>) -> Result<ProvisionalFat, MetadError> {
+        let request = space_request.request;
         self.admit_data()?;
         let leadership = self.leading().await?;
         if query::class(&**self.stale(), &request.class)
@@ -85,13 +92,14 @@ impl Metad {
             return Err(MetadError::Refused(Rejection::NoSuchClass(request.class.clone())));
         }
         let (session, sequence) = (request.session, request.sequence);
-        let decided = session::decided(&**self.stale(), session, sequence).map_err(unavailable)?;
+        let decided = session::stored_reply(&**self.stale(), session, sequence).map_err(unavailable)?;
         let (lease, deadline) = match decided {
-            // There may be no room any more for what was locked when this was asked first.
+            // Do not choose again: the space that the first attempt locked may have been the last.
             Some(Reply::Lease { lease, deadline }) => (lease, deadline),
-            _ => self.lock_room(&leadership, asked).await?,
+            _ => self.lock_space(&leadership, space_request).await?,
         };
-        // What is stored, not what was chosen: a repeated sequence answers an earlier choice.
+        // Return the stored lease, not the one just chosen, because a repeated sequence returns an earlier
+        // choice.
         let state = self.stale();
         let rows = state.snapshot();
         let now = query::cluster_time(&rows).map_err(unavailable)?;
@@ -106,7 +114,7 @@ impl Metad {
         let locked = query::lease_rows(&rows, lease).map_err(unavailable)?;
         let cluster = self.cluster();
         let row = |(vendor, row)| {
-            let to = Grantee {
+            let to = TokenScope {
                 cluster,
                 session,
                 vendor,
@@ -122,87 +130,90 @@ impl Metad {
         })
     }
 
-    fn provisional_row(&self, to: Grantee, lease: LeaseId, row: LeaseVendorRow) -> ProvisionalRow {
+    fn provisional_row(&self, to: TokenScope, lease: LeaseId, row: LeaseVendorRow) -> ProvisionalRow {
         let (device_class, bytes) = (row.device_class, row.locked);
-        let action = GrantAction::Write {
+        let action = TokenAction::Write {
             lease,
             bytes,
             device_class: device_class.clone(),
         };
-        let grant = self.grants().sign(to, action);
+        let token = self.token_signer().sign(to, action);
         ProvisionalRow {
             vendor: to.vendor,
             device_class,
             bytes,
-            grant,
+            grant: token,
         }
     }
 
-    /// Chooses and locks; while there is no room, recalls leases and looks again.
-    async fn lock_room(
+    /// Chooses vendors and locks space. While there is none, recalls leases and retries.
+    async fn lock_space(
         &self,
         leadership: &Leadership,
-        asked: Asked<'_>,
+        space_request: LeaseRequest<'_>,
     ) -> Result<(LeaseId, ClusterTime), MetadError> {
-        let mut recalled = Recalled::default();
+        let mut recalled = RecallProgress::default();
         loop {
-            let shortage = match self.choose_and_lock(leadership, asked).await? {
+            let shortage = match self.choose_and_lock(leadership, space_request).await? {
                 Ok(locked) => return Ok(locked),
                 Err(shortage) => shortage,
             };
-            let recallable = || match asked.reserved {
-                Some((id, _)) => self.leases_of_reserved(leadership, asked.room, id),
-                None => self.leases_of_anybody(leadership, asked.room),
+            let recallable = || match space_request.reserved {
+                Some((id, _)) => self.recallable_reserved_leases(leadership, space_request.request, id),
+                None => self.recallable_unreserved_leases(leadership, space_request.request),
             };
-            if !self.may_come_back(leadership, &mut recalled, recallable).await? {
-                return Err(match asked.reserved {
-                    Some((id, _)) => self.none_of_reserved(leadership, asked.room, id, &shortage)?,
-                    None => self.none_made(&shortage),
+            if !self.wait_for_space(leadership, &mut recalled, recallable).await? {
+                return Err(match space_request.reserved {
+                    Some((id, _)) => {
+                        self.reservation_shortage_error(leadership, space_request.request, id, &shortage)?
+                    }
+                    None => self.shortage_error(&shortage),
                 });
             }
         }
     }
 
-    /// Why no provisional FAT was made, as a gateway is told. Those of a release before know one reason only.
-    fn none_made(&self, shortage: &Shortage) -> MetadError {
+    /// Returns the error for a gateway that got no lease. Gateways of earlier releases know only
+    /// [`MetadError::NoRoom`].
+    fn shortage_error(&self, shortage: &Shortage) -> MetadError {
         let level = query::cluster(&**self.stale())
             .ok()
             .flatten()
             .map_or(0, |row| row.format_level);
-        match shortage.is_of_absence() && level >= UPKEEP_LEVEL {
+        match shortage.is_caused_by_offline_vendors() && level >= REPAIR_LEVEL {
             true => MetadError::VendorsAway(shortage.to_string()),
             false => MetadError::NoRoom(shortage.to_string()),
         }
     }
 
-    /// Whether this node has led for so short a time that not every vendor has told it what it has free: then
-    /// there may be more room than it knows.
-    fn may_be_news(&self, leadership: &Leadership) -> Result<bool, StoreError> {
-        let patience = Duration::from_millis(self.config().stale_ms);
-        if self.clock().now() >= leadership.since + patience {
+    /// Whether this node became the leader so recently that some vendors have not reported their free space.
+    /// If so, there may be more space than it knows of.
+    fn awaits_vendor_reports(&self, leadership: &Leadership) -> Result<bool, StoreError> {
+        let timeout = Duration::from_millis(self.config().stale_ms);
+        if self.clock().now() >= leadership.since + timeout {
             return Ok(false);
         }
-        let unheard = |row: &VendorRow| {
+        let has_not_reported = |row: &VendorRow| {
             row.state == VendorState::Healthy && leadership.soft.vendor(row.vendor).is_none()
         };
-        Ok(query::vendor_rows(&**self.stale())?.iter().any(unheard))
+        Ok(query::vendor_rows(&**self.stale())?.iter().any(has_not_reported))
     }
 
     async fn choose_and_lock(
         &self,
         leadership: &Leadership,
-        asked: Asked<'_>,
+        space_request: LeaseRequest<'_>,
     ) -> Result<Result<(LeaseId, ClusterTime), Shortage>, MetadError> {
-        let request = asked.room;
-        // One choice at a time: two made on the same state could lock the same bytes, and the second would
-        // be refused.
-        let _turn = self.allocation_turn().await?;
-        let rows = match self.choose_now(leadership, asked)? {
+        let request = space_request.request;
+        // Serialize choices: two choices on the same state could lock the same bytes, and the second would be
+        // rejected.
+        let _guard = self.lock_allocation().await?;
+        let rows = match self.choose_now(leadership, space_request)? {
             Ok(rows) => rows,
             Err(shortage) => return Ok(Err(shortage)),
         };
         let (class, duration_ms) = (request.class.clone(), LEASE_MS);
-        let command = match asked.reserved {
+        let command = match space_request.reserved {
             Some((reservation, user)) => SessionCommand::AllocateReserved {
                 reservation,
                 user,
@@ -226,7 +237,7 @@ impl Metad {
             Reply::Lease { lease, deadline } => Ok(Ok((lease, deadline))),
             Reply::Refused(rejection) => Err(MetadError::Refused(rejection)),
             other => Err(MetadError::Unavailable(format!(
-                "an allocation was answered with {other:?}"
+                "unexpected reply to an allocation: {other:?}"
             ))),
         }
     }
@@ -234,29 +245,29 @@ impl Metad {
     fn choose_now(
         &self,
         leadership: &Leadership,
-        asked: Asked<'_>,
+        space_request: LeaseRequest<'_>,
     ) -> Result<Result<ChosenRows, Shortage>, MetadError> {
-        if let Some(reserved) = asked.reserved {
-            return self.choose_reserved(leadership, asked.room, reserved);
+        if let Some(reserved) = space_request.reserved {
+            return self.choose_reserved(leadership, space_request.request, reserved);
         }
         let state = self.stale();
         let load = |vendor| leadership.load_of(vendor);
-        choose_rows(&**state, &choice(asked.room), &load).map_err(unavailable)
+        choose_rows(&**state, &choice(space_request.request), &load).map_err(unavailable)
     }
 
-    /// Whether there may be room in a moment that there is not now: waits a little then. Has leases recalled the first time,
-    /// `recallable` ones: those that could make the room.
-    pub(super) async fn may_come_back(
+    /// Returns whether space may become available shortly, and waits briefly if so. The first call recalls
+    /// the `recallable` leases, which are those that could free enough space.
+    pub(super) async fn wait_for_space(
         &self,
         leadership: &Leadership,
-        recalled: &mut Recalled,
+        recalled: &mut RecallProgress,
         recallable: impl FnOnce() -> Result<Vec<(LeaseId, bool)>, MetadError>,
     ) -> Result<bool, MetadError> {
-        if !self.may_be_news(leadership).map_err(unavailable)? {
-            let until = match recalled.back_by {
+        if !self.awaits_vendor_reports(leadership).map_err(unavailable)? {
+            let until = match recalled.deadline {
                 Some(until) => until,
                 None => match self.recall(leadership, recallable()?).await? {
-                    Some(last) => *recalled.back_by.insert(last + RECALL_PATIENCE),
+                    Some(last) => *recalled.deadline.insert(last + RECALL_TIMEOUT),
                     None => return Ok(false),
                 },
             };
@@ -264,13 +275,13 @@ impl Metad {
                 return Ok(false);
             }
         }
-        // Nobody else waits for this: those who ask for what there is must be served meanwhile.
+        // The allocation lock is not held here, so that requests that do fit are served in the meantime.
         tokio::time::sleep(RECALL_POLL).await;
         Ok(true)
     }
 
-    /// Asks sessions to give back what they have not granted of these leases. Answers when the last of them was recalled;
-    /// `None` if there are none.
+    /// Requests that sessions return the parts of these leases for which they have issued no access tokens.
+    /// Returns the time of the latest recall, or `None` if there are no leases.
     async fn recall(
         &self,
         leadership: &Leadership,
@@ -286,8 +297,8 @@ impl Metad {
         Ok((!leases.is_empty()).then_some(last))
     }
 
-    /// The leases whose room anybody could have if it came back, if that could make the room asked for.
-    fn leases_of_anybody(
+    /// Returns the leases of unreserved space, if recalling them could satisfy `request`.
+    fn recallable_unreserved_leases(
         &self,
         leadership: &Leadership,
         request: &AllocateRequest,
@@ -302,11 +313,11 @@ impl Metad {
     }
 }
 
-pub(super) fn choice(request: &AllocateRequest) -> Choice<'_> {
-    Choice {
+pub(super) fn choice(request: &AllocateRequest) -> SpaceRequest<'_> {
+    SpaceRequest {
         class: &request.class,
         bytes: request.bytes,
-        least_bytes: request.least_bytes,
+        min_bytes: request.least_bytes,
         avoid: &request.avoid,
         for_moves: false,
     }

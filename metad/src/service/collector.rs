@@ -1,7 +1,7 @@
-//! Figures that are read from the state when somebody asks for the metrics: room, vendors, leases, sessions,
-//! backlogs. What is counted row by row is counted up to a bound.
+//! Metrics that are read from the state on each scrape: space, vendors, leases, sessions and backlogs. Counts
+//! that require a scan of rows are capped.
 
-use super::{account_metrics, lifecycle_metrics, reserved_room, upkeep, usable_room};
+use super::{ledger_metrics, lifecycle_metrics, repair_status, reserved_space, usable_space};
 use crate::error::Error;
 use crate::node::Metad;
 use prometheus::core::{Collector, Desc};
@@ -10,14 +10,14 @@ use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{SystemTime, UNIX_EPOCH};
-use ullage_model::fat::query::{self, VendorWithRooms};
+use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::fat::rows::{LeaseState, SessionState, VendorRow, VendorState};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::{BACKLOG_COUNTED_MAX, BUCKETS_COUNTED_MAX};
 use ullage_model::namespace::{bucket, tenant_limits};
 use ullage_model::store::{Read, StoreError};
 
-/// The states of vendors, as labels have them.
+/// The label value for each vendor state.
 const VENDOR_STATES: [(&str, VendorState); 4] = [
     ("healthy", VendorState::Healthy),
     ("stale", VendorState::Stale),
@@ -25,7 +25,7 @@ const VENDOR_STATES: [(&str, VendorState); 4] = [
     ("revoked", VendorState::Revoked),
 ];
 
-/// Reads a node's state on each scrape. It keeps no node alive.
+/// Reads a node's state on each scrape, without keeping the node alive.
 struct StateCollector {
     metad: Weak<Metad>,
     gauges: Mutex<Gauges>,
@@ -34,12 +34,12 @@ struct StateCollector {
 
 struct Gauges {
     capacity: IntGaugeVec,
-    room: IntGaugeVec,
+    space: IntGaugeVec,
     vendors: IntGaugeVec,
     leases: IntGaugeVec,
     sessions: IntGaugeVec,
-    erase_backlog: IntGauge,
-    release_backlog: IntGauge,
+    deletion_backlog: IntGauge,
+    garbage_backlog: IntGauge,
     inline: IntGauge,
     buckets: IntGaugeVec,
     accounts_near_quota: IntGauge,
@@ -50,200 +50,202 @@ struct Gauges {
     leads: IntGauge,
     members: IntGaugeVec,
     chunks: IntGaugeVec,
-    oldest_short: IntGauge,
+    oldest_under_replicated: IntGauge,
     moves: IntGaugeVec,
     scrubbed: IntGaugeVec,
     audits: IntGaugeVec,
     distrusted: IntGaugeVec,
-    duty_steps: IntGaugeVec,
-    duty_busy: IntGaugeVec,
+    task_steps: IntGaugeVec,
+    task_busy: IntGaugeVec,
     disk_capacity: IntGauge,
     has_leader: IntGauge,
     spare_voters: IntGaugeVec,
     lag: IntGaugeVec,
     vendor_info: IntGaugeVec,
     vendor_state: IntGaugeVec,
-    vendor_heard: IntGaugeVec,
+    vendor_last_seen: IntGaugeVec,
     class_free: IntGaugeVec,
-    repair_room: IntGauge,
+    repair_headroom: IntGauge,
     reservations: IntGaugeVec,
     backup: IntGaugeVec,
 }
 
-/// Registers the figures of `metad`.
+/// Registers the state metrics of `metad`.
 pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> Result<(), Error> {
-    let refused = |error: prometheus::Error| Error::Setting {
+    let registration_error = |error: prometheus::Error| Error::Setting {
         key: "metrics",
         reason: error.to_string(),
     };
-    let gauges = Gauges::new().map_err(refused)?;
+    let gauges = Gauges::new().map_err(registration_error)?;
     let collector = StateCollector {
         metad: Arc::downgrade(metad),
         descriptions: gauges.descriptions(),
         gauges: Mutex::new(gauges),
     };
-    registry.register(Box::new(collector)).map_err(refused)?;
-    lifecycle_metrics::register(metad, registry).map_err(refused)?;
-    super::traffic_metrics::register(metad, registry).map_err(refused)?;
-    account_metrics::register(metad, registry).map_err(refused)
+    registry
+        .register(Box::new(collector))
+        .map_err(registration_error)?;
+    lifecycle_metrics::register(metad, registry).map_err(registration_error)?;
+    super::traffic_metrics::register(metad, registry).map_err(registration_error)?;
+    ledger_metrics::register(metad, registry).map_err(registration_error)
 }
 
-fn many(name: &str, help: &str, labels: &[&str]) -> prometheus::Result<IntGaugeVec> {
+fn gauge_vec(name: &str, help: &str, labels: &[&str]) -> prometheus::Result<IntGaugeVec> {
     IntGaugeVec::new(Opts::new(format!("ullage_metad_{name}"), help), labels)
 }
 
-fn one(name: &str, help: &str) -> prometheus::Result<IntGauge> {
+fn single_gauge(name: &str, help: &str) -> prometheus::Result<IntGauge> {
     IntGauge::new(format!("ullage_metad_{name}"), help)
 }
 
-fn number(value: u64) -> i64 {
+fn to_i64(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
 
 impl Gauges {
     fn new() -> prometheus::Result<Self> {
         Ok(Self {
-            capacity: many(
+            capacity: gauge_vec(
                 "capacity_bytes",
-                "Bytes that a vendor's devices offer.",
+                "Capacity of a vendor's devices in bytes.",
                 &["vendor", "device_class"],
             )?,
-            room: many(
+            space: gauge_vec(
                 "room_bytes",
-                "Bytes of a vendor's room by what holds them.",
+                "A vendor's space in bytes, by state: free, reserved, leased, used or erasing (being deleted).",
                 &["vendor", "device_class", "state"],
             )?,
-            vendors: many("vendors", "Vendors by state.", &["state"])?,
-            leases: many("leases", "Provisional FATs by state.", &["state"])?,
-            sessions: many("sessions", "Sessions of gateways by state.", &["state"])?,
-            erase_backlog: one(
+            vendors: gauge_vec("vendors", "Vendors by state.", &["state"])?,
+            leases: gauge_vec("leases", "Leases (provisional FATs) by state.", &["state"])?,
+            sessions: gauge_vec("sessions", "Gateway sessions by state.", &["state"])?,
+            deletion_backlog: single_gauge(
                 "erase_backlog_copies",
-                "Erase orders not acknowledged, counted up to 10000.",
+                "Deletion orders that vendors have not acknowledged, capped at 10000.",
             )?,
-            release_backlog: one(
+            garbage_backlog: single_gauge(
                 "release_backlog_items",
-                "Releases not drained, counted up to 10000.",
+                "Items waiting in the garbage collection queue, capped at 10000.",
             )?,
-            inline: one("inline_bytes", "Bytes of objects kept in the FAT itself.")?,
-            buckets: many(
+            inline: single_gauge("inline_bytes", "Bytes of objects stored inline in the FAT.")?,
+            buckets: gauge_vec(
                 "buckets",
-                "Buckets by what is used of their quotas, counted up to 10000.",
+                "Buckets by quota usage. At most 10000 buckets are counted.",
                 &["quota"],
             )?,
-            accounts_near_quota: one(
+            accounts_near_quota: single_gauge(
                 "accounts_near_quota",
-                "Accounts that store nine tenths of their quota or more.",
+                "Accounts that use at least 90% of their storage quota.",
             )?,
-            bucket_items: many(
+            bucket_items: gauge_vec(
                 "bucket_items",
-                "Objects, versions of them, delete markers and open uploads of those buckets.",
+                "Objects, versions, delete markers and open multipart uploads in the counted buckets.",
                 &["kind"],
             )?,
-            object_bytes: many(
+            object_bytes: gauge_vec(
                 "object_bytes",
-                "Plaintext bytes of versions and of parts in those buckets.",
+                "Plaintext bytes of object versions and upload parts in the counted buckets.",
                 &["of"],
             )?,
-            disk_free: one(
+            disk_free: single_gauge(
                 "disk_free_bytes",
-                "Bytes free on the file system of the data directory.",
+                "Free bytes on the file system of the data directory.",
             )?,
-            disk_low: one(
+            disk_low: single_gauge(
                 "disk_low",
-                "1 while writes are refused because the disk is nearly full.",
+                "1 while writes are rejected because the disk is nearly full.",
             )?,
-            leads: one("leads", "1 while this node leads, as far as it knows.")?,
-            members: many(
+            leads: single_gauge("leads", "1 while this node believes that it is the Raft leader.")?,
+            members: gauge_vec(
                 "members",
-                "Metadata nodes by role, as this node knows them.",
+                "Metadata nodes by role, as known to this node.",
                 &["role"],
             )?,
-            chunks: many(
+            chunks: gauge_vec(
                 "chunks",
-                "Chunks by how their copies do: full, misplaced, degraded (a copy short), last (one left), lost.",
+                "Chunks by replication health: full, misplaced, degraded (under-replicated), last (one copy left), lost.",
                 &["copies"],
             )?,
-            oldest_short: one(
+            oldest_under_replicated: single_gauge(
                 "oldest_short_chunk_seconds",
-                "For how long a chunk has lacked a copy, at most; 0 if none does.",
+                "Longest time that a chunk has been under-replicated, in seconds; 0 if none is.",
             )?,
-            moves: many(
+            moves: gauge_vec(
                 "moves",
-                "Copies that this leadership has had made or moved, by reason and state: done, failed, in_flight.",
+                "Copies re-replicated or moved in this leader's term, by reason and state: done, failed, in_flight.",
                 &["reason", "state"],
             )?,
-            scrubbed: many(
+            scrubbed: gauge_vec(
                 "scrub_age_seconds",
-                "Seconds since a vendor had read and verified all its copies, as it told this leader.",
+                "Seconds since a vendor last completed a scrub of all its copies, as reported to this leader.",
                 &["vendor"],
             )?,
-            audits: many(
+            audits: gauge_vec(
                 "audits",
                 "Audits of a vendor's copies since it joined, by outcome.",
                 &["vendor", "outcome"],
             )?,
-            distrusted: many(
+            distrusted: gauge_vec(
                 "vendor_distrusted",
-                "1 while a vendor is to end up empty because it has failed its audits.",
+                "1 while a vendor is being drained because it failed its audits.",
                 &["vendor"],
             )?,
-            duty_steps: many(
+            task_steps: gauge_vec(
                 "duty_steps",
-                "Commands that a duty of the leader has had proposed since this node started.",
+                "Commands proposed by a background task (duty) of the leader since this node started.",
                 &["duty"],
             )?,
-            duty_busy: many(
+            task_busy: gauge_vec(
                 "duty_busy",
-                "1 while a duty of the leader has more to do than fits a turn.",
+                "1 while a background task (duty) of the leader has more work than fits in one iteration.",
                 &["duty"],
             )?,
-            disk_capacity: one(
+            disk_capacity: single_gauge(
                 "disk_capacity_bytes",
-                "Bytes of the file system of the data directory.",
+                "Size of the file system of the data directory in bytes.",
             )?,
-            has_leader: one("raft_has_leader", "1 while this node knows who leads.")?,
-            spare_voters: many(
+            has_leader: single_gauge("raft_has_leader", "1 while this node knows a Raft leader.")?,
+            spare_voters: gauge_vec(
                 "raft_spare_voters",
-                "How many more voters may be lost before writes stop, as the leader sees it.",
+                "Number of additional voters that can fail before writes stop, as seen by the leader.",
                 &[],
             )?,
-            lag: many(
+            lag: gauge_vec(
                 "raft_lag_entries",
-                "Entries of the log that a member has yet to store, as the leader sees it.",
+                "Log entries that a member has not stored yet, as seen by the leader.",
                 &["member"],
             )?,
-            vendor_info: many(
+            vendor_info: gauge_vec(
                 "vendor_info",
-                "1; the labels say where a vendor is, whose, and of which release.",
+                "Always 1; the labels give a vendor's location, owner and software version.",
                 &["vendor", "zone", "region", "owner", "version"],
             )?,
-            vendor_state: many(
+            vendor_state: gauge_vec(
                 "vendor_state",
-                "1 for the state that a vendor is in, 0 for the others.",
+                "1 for a vendor's current state, 0 for the other states.",
                 &["vendor", "state"],
             )?,
-            vendor_heard: many(
+            vendor_last_seen: gauge_vec(
                 "vendor_heard_timestamp_seconds",
-                "When this leader last heard a vendor, in seconds since 1970.",
+                "Unix time in seconds at which this leader last saw a vendor.",
                 &["vendor"],
             )?,
-            class_free: many(
+            class_free: gauge_vec(
                 "class_free_bytes",
-                "Plaintext bytes that still fit into a storage class with all copies it asks for.",
+                "Plaintext bytes that can still be stored in a storage class at its full replication factor.",
                 &["class"],
             )?,
-            repair_room: one(
+            repair_headroom: single_gauge(
                 "repair_room_bytes",
-                "Bytes free once the fullest vendor is lost and its copies are made again; below 0 if they do not fit.",
+                "Free space in bytes after losing the fullest vendor and re-replicating its copies; negative if they would not fit.",
             )?,
-            reservations: many(
+            reservations: gauge_vec(
                 "reservation_bytes",
-                "Plaintext bytes of all reservations: used, left, or short because no vendor has room for them.",
+                "Plaintext bytes of all reservations by state: used, left, or short (no vendor has space for them).",
                 &["state"],
             )?,
-            backup: many(
+            backup: gauge_vec(
                 "backup_timestamp_seconds",
-                "When the last backup of the metadata was made, in seconds since 1970; absent if none ever was.",
+                "Unix time in seconds of the last metadata backup; absent if there has been none.",
                 &[],
             )?,
         })
@@ -252,12 +254,12 @@ impl Gauges {
     fn all(&self) -> [&dyn Collector; 35] {
         [
             &self.capacity,
-            &self.room,
+            &self.space,
             &self.vendors,
             &self.leases,
             &self.sessions,
-            &self.erase_backlog,
-            &self.release_backlog,
+            &self.deletion_backlog,
+            &self.garbage_backlog,
             &self.inline,
             &self.buckets,
             &self.accounts_near_quota,
@@ -268,22 +270,22 @@ impl Gauges {
             &self.leads,
             &self.members,
             &self.chunks,
-            &self.oldest_short,
+            &self.oldest_under_replicated,
             &self.moves,
             &self.scrubbed,
             &self.audits,
             &self.distrusted,
-            &self.duty_steps,
-            &self.duty_busy,
+            &self.task_steps,
+            &self.task_busy,
             &self.disk_capacity,
             &self.has_leader,
             &self.spare_voters,
             &self.lag,
             &self.vendor_info,
             &self.vendor_state,
-            &self.vendor_heard,
+            &self.vendor_last_seen,
             &self.class_free,
-            &self.repair_room,
+            &self.repair_headroom,
             &self.reservations,
             &self.backup,
         ]
@@ -299,7 +301,7 @@ impl Gauges {
         let rows = state.snapshot();
         for gauge in [
             &self.capacity,
-            &self.room,
+            &self.space,
             &self.vendor_info,
             &self.vendor_state,
             &self.class_free,
@@ -308,35 +310,35 @@ impl Gauges {
         }
         self.zero();
         let mut vendors = query::vendors(&rows)?;
-        for (vendor, rooms) in &mut vendors {
+        for (vendor, spaces) in &mut vendors {
             if matches!(vendor.state, VendorState::Dead | VendorState::Revoked) {
-                rooms.iter_mut().for_each(|(_, room)| room.discard_free());
+                spaces.iter_mut().for_each(|(_, space)| space.discard_free());
             }
         }
         let releases = query::vendor_releases(&rows)?;
         let admitted = vendors.iter().map(|(vendor, _)| vendor);
         let admitted = admitted.filter(|vendor| vendor.state != VendorState::Revoked);
         let names: BTreeSet<&str> = admitted.map(|vendor| vendor.name.as_str()).collect();
-        for (vendor, rooms) in &vendors {
+        for (vendor, spaces) in &vendors {
             let release = releases.get(&vendor.vendor).map_or("", String::as_str);
-            // The name of one that was shut out may be another's now.
+            // The name of a revoked vendor may have been reused by another.
             let is_named = vendor.state != VendorState::Revoked || !names.contains(vendor.name.as_str());
             self.read_vendor(vendor, release, is_named);
-            for (class, room) in rooms.iter().filter(|_| is_named) {
+            for (class, space) in spaces.iter().filter(|_| is_named) {
                 let (name, class) = (vendor.name.as_str(), class.as_str());
                 self.capacity
                     .with_label_values(&[name, class])
-                    .set(number(room.capacity));
+                    .set(to_i64(space.capacity));
                 for (state, bytes) in [
-                    ("free", room.free()),
-                    ("reserved", room.reserved),
-                    ("leased", room.leased),
-                    ("used", room.used),
-                    ("erasing", room.erasing),
+                    ("free", space.free()),
+                    ("reserved", space.reserved),
+                    ("leased", space.leased),
+                    ("used", space.used),
+                    ("erasing", space.erasing),
                 ] {
-                    self.room
+                    self.space
                         .with_label_values(&[name, class, state])
-                        .set(number(bytes));
+                        .set(to_i64(bytes));
                 }
             }
         }
@@ -355,24 +357,24 @@ impl Gauges {
             self.sessions.with_label_values(&[state]).inc();
         }
         let counts = query::counts(&rows, BACKLOG_COUNTED_MAX)?;
-        self.erase_backlog.set(number(counts.erase_orders));
-        self.release_backlog.set(number(counts.releases));
-        self.inline.set(number(query::inline(&rows)?.used_bytes));
+        self.deletion_backlog.set(to_i64(counts.deletion_orders));
+        self.garbage_backlog.set(to_i64(counts.garbage_entries));
+        self.inline.set(to_i64(query::inline(&rows)?.used_bytes));
         if let Some(time) = query::backup_time(&rows)? {
             self.backup
                 .with_label_values::<&str>(&[])
-                .set(number(time.0 / 1000));
+                .set(to_i64(time.0 / 1000));
         }
-        for (state, bytes) in reserved_room::sums(&rows)? {
-            self.reservations.with_label_values(&[state]).set(number(bytes));
+        for (state, bytes) in reserved_space::totals(&rows)? {
+            self.reservations.with_label_values(&[state]).set(to_i64(bytes));
         }
         self.read_buckets(&rows)?;
-        self.disk_free.set(number(metad.space().free_bytes()));
+        self.disk_free.set(to_i64(metad.space().free_bytes()));
         self.disk_low.set(i64::from(metad.space().is_low()));
-        self.disk_capacity.set(number(metad.space().capacity_bytes()));
+        self.disk_capacity.set(to_i64(metad.space().capacity_bytes()));
         self.read_group(metad);
-        self.read_upkeep(metad, &rows, &vendors)?;
-        self.read_usable_room(&rows, metad.without_unreachable(vendors))
+        self.read_repair(metad, &rows, &vendors)?;
+        self.read_usable_space(&rows, metad.without_unreachable(vendors))
     }
 
     fn read_group(&self, metad: &Metad) {
@@ -380,13 +382,13 @@ impl Gauges {
             gauge.reset();
         }
         let group = &metad.group;
-        let leads = group.term_led().is_some();
+        let leads = group.leader_term().is_some();
         self.leads.set(i64::from(leads));
         self.has_leader.set(i64::from(group.leader().is_some()));
         if let Some(spare) = group.spare_voters() {
             self.spare_voters
                 .with_label_values::<&str>(&[])
-                .set(number(spare));
+                .set(to_i64(spare));
         }
         let members = group.members().members;
         let last = members.iter().filter_map(|member| member.matched_index).max();
@@ -395,13 +397,13 @@ impl Gauges {
             self.members.with_label_values(&[role]).inc();
             if leads {
                 let lag = last.unwrap_or(0) - member.matched_index.unwrap_or(0);
-                self.lag.with_label_values(&[&member.address]).set(number(lag));
+                self.lag.with_label_values(&[&member.address]).set(to_i64(lag));
             }
         }
     }
 
     fn read_vendor(&self, vendor: &VendorRow, release: &str, is_named: bool) {
-        let (name, place) = (vendor.name.as_str(), &vendor.characteristics);
+        let (name, characteristics) = (vendor.name.as_str(), &vendor.characteristics);
         for (label, state) in VENDOR_STATES {
             let is_in = vendor.state == state;
             self.vendors.with_label_values(&[label]).add(i64::from(is_in));
@@ -413,15 +415,21 @@ impl Gauges {
         }
         if vendor.state != VendorState::Revoked {
             self.vendor_info
-                .with_label_values(&[name, &place.zone, &place.region, &place.owner, release])
+                .with_label_values(&[
+                    name,
+                    &characteristics.zone,
+                    &characteristics.region,
+                    &characteristics.owner,
+                    release,
+                ])
                 .set(1);
         }
     }
 
-    fn read_usable_room(
+    fn read_usable_space(
         &self,
         rows: &impl Read,
-        mut vendors: Vec<VendorWithRooms>,
+        mut vendors: Vec<VendorWithSpace>,
     ) -> Result<(), StoreError> {
         let plans = query::vendor_plans(rows)?.into_iter();
         let drained: BTreeSet<VendorId> = plans
@@ -431,20 +439,21 @@ impl Gauges {
         vendors.retain(|(vendor, _)| !drained.contains(&vendor.vendor));
         let trust = query::trust_rules(rows)?;
         for class in query::classes(rows)? {
-            let free = usable_room::class_free_bytes(&class, &vendors, &trust);
+            let free = usable_space::class_free_bytes(&class, &vendors, &trust);
             self.class_free
                 .with_label_values(&[&class.name])
-                .set(number(free));
+                .set(to_i64(free));
         }
-        self.repair_room.set(usable_room::repair_room_bytes(&vendors));
+        self.repair_headroom
+            .set(usable_space::repair_headroom_bytes(&vendors));
         Ok(())
     }
 
-    fn read_upkeep(
+    fn read_repair(
         &self,
         metad: &Metad,
         rows: &impl Read,
-        vendors: &[VendorWithRooms],
+        vendors: &[VendorWithSpace],
     ) -> Result<(), StoreError> {
         let counts = query::chunk_counts(rows)?;
         for (copies, chunks) in [
@@ -454,22 +463,23 @@ impl Gauges {
             ("last", counts.last),
             ("lost", counts.lost),
         ] {
-            self.chunks.with_label_values(&[copies]).set(number(chunks));
+            self.chunks.with_label_values(&[copies]).set(to_i64(chunks));
         }
-        self.oldest_short
-            .set(number(upkeep::oldest(rows)?.unwrap_or(0) / 1000));
-        for (name, duty) in metad.duties.all() {
-            self.duty_steps.with_label_values(&[name]).set(number(duty.steps));
-            self.duty_busy
+        self.oldest_under_replicated.set(to_i64(
+            repair_status::oldest_under_replicated_ms(rows)?.unwrap_or(0) / 1000,
+        ));
+        for (name, task) in metad.task_states.all() {
+            self.task_steps.with_label_values(&[name]).set(to_i64(task.steps));
+            self.task_busy
                 .with_label_values(&[name])
-                .set(i64::from(duty.busy));
+                .set(i64::from(task.busy));
         }
-        for gauge in [&self.moves, &self.scrubbed, &self.vendor_heard] {
+        for gauge in [&self.moves, &self.scrubbed, &self.vendor_last_seen] {
             gauge.reset();
         }
         self.read_audits(rows, vendors)?;
-        // What only a leader knows is shown by the leader only.
-        let Some(leadership) = metad.led_now() else {
+        // Only the leader has the remaining values, so only the leader exports them.
+        let Some(leadership) = metad.active_leadership() else {
             return Ok(());
         };
         for done in leadership.moves.done() {
@@ -480,7 +490,7 @@ impl Gauges {
             ] {
                 self.moves
                     .with_label_values(&[done.why.name(), state])
-                    .set(number(copies));
+                    .set(to_i64(copies));
             }
         }
         let wall = metad
@@ -493,25 +503,25 @@ impl Gauges {
                 continue;
             };
             let ago = metad.clock().now().saturating_sub(seen.at);
-            self.vendor_heard
+            self.vendor_last_seen
                 .with_label_values(&[&row.name])
-                .set(number(wall.saturating_sub(ago).as_secs()));
+                .set(to_i64(wall.saturating_sub(ago).as_secs()));
             if let Some(age) = seen.scrub.finished_ago_s {
-                self.scrubbed.with_label_values(&[&row.name]).set(number(age));
+                self.scrubbed.with_label_values(&[&row.name]).set(to_i64(age));
             }
         }
         Ok(())
     }
 
-    fn read_audits(&self, rows: &impl Read, vendors: &[VendorWithRooms]) -> Result<(), StoreError> {
+    fn read_audits(&self, rows: &impl Read, vendors: &[VendorWithSpace]) -> Result<(), StoreError> {
         for gauge in [&self.audits, &self.distrusted] {
             gauge.reset();
         }
         let standings = query::standings(rows)?;
-        let there = vendors
+        let admitted = vendors
             .iter()
             .filter(|(row, _)| row.state != VendorState::Revoked);
-        for (row, _) in there {
+        for (row, _) in admitted {
             let mut known = standings.iter().filter(|(vendor, _)| *vendor == row.vendor);
             let standing = known.next().map(|(_, standing)| *standing).unwrap_or_default();
             for (outcome, audits) in [
@@ -523,7 +533,7 @@ impl Gauges {
             ] {
                 self.audits
                     .with_label_values(&[row.name.as_str(), outcome])
-                    .set(number(audits));
+                    .set(to_i64(audits));
             }
             self.distrusted
                 .with_label_values(&[&row.name])
@@ -534,7 +544,7 @@ impl Gauges {
 
     fn read_buckets(&self, rows: &impl Read) -> Result<(), StoreError> {
         let near_quota = tenant_limits::storage::accounts_near_quota(rows)?;
-        self.accounts_near_quota.set(number(near_quota));
+        self.accounts_near_quota.set(to_i64(near_quota));
         let totals = bucket::totals(rows, BUCKETS_COUNTED_MAX)?;
         for (quota, buckets) in [
             ("none", totals.without_quota),
@@ -542,7 +552,7 @@ impl Gauges {
             ("near", totals.near_quota),
             ("full", totals.full),
         ] {
-            self.buckets.with_label_values(&[quota]).set(number(buckets));
+            self.buckets.with_label_values(&[quota]).set(to_i64(buckets));
         }
         for (kind, items) in [
             ("objects", totals.usage.objects),
@@ -550,18 +560,18 @@ impl Gauges {
             ("delete_markers", totals.usage.delete_markers),
             ("uploads", totals.usage.uploads),
         ] {
-            self.bucket_items.with_label_values(&[kind]).set(number(items));
+            self.bucket_items.with_label_values(&[kind]).set(to_i64(items));
         }
         for (of, bytes) in [
             ("versions", totals.usage.bytes),
             ("parts", totals.usage.part_bytes),
         ] {
-            self.object_bytes.with_label_values(&[of]).set(number(bytes));
+            self.object_bytes.with_label_values(&[of]).set(to_i64(bytes));
         }
         Ok(())
     }
 
-    /// States that nothing is in are shown as 0, not left out.
+    /// Exports empty states as 0 instead of omitting them.
     fn zero(&self) {
         for (gauge, states) in [
             (&self.vendors, &["healthy", "stale", "dead", "revoked"][..]),
@@ -581,14 +591,15 @@ impl Collector for StateCollector {
         self.descriptions.iter().collect()
     }
 
-    /// Nothing when the node has stopped or its state cannot be read: a figure that is not known is not shown.
+    /// Returns no metrics if the node has stopped or its state cannot be read, rather than reporting unknown
+    /// values.
     fn collect(&self) -> Vec<MetricFamily> {
         let Some(metad) = self.metad.upgrade() else {
             return Vec::new();
         };
         let gauges = self.gauges.lock().unwrap_or_else(PoisonError::into_inner);
         if let Err(error) = gauges.read(&metad) {
-            tracing::error!(%error, "cannot read the figures of the metadata service");
+            tracing::error!(%error, "cannot read the metadata service's state for metrics");
             return Vec::new();
         }
         gauges.all().into_iter().flat_map(Collector::collect).collect()

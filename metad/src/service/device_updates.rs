@@ -1,7 +1,8 @@
-//! Decides which of a vendor's heartbeats change its devices in the FAT. Most do not: each change is a Raft entry.
+//! Decides which heartbeats update a vendor's devices in the FAT. Most do not, because each update is a Raft
+//! entry.
 
 use super::unavailable;
-use crate::leader::free_space::Reported;
+use crate::leader::free_space::SpaceHeartbeat;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use std::collections::BTreeMap;
@@ -13,7 +14,7 @@ use ullage_model::ids::DeviceId;
 use ullage_protocol::agent::Heartbeat;
 use ullage_protocol::metad::MetadError;
 
-/// A device's capacity is committed at once when it has changed by more than one part in this many.
+/// A device's capacity is committed immediately if it has changed by more than one part in this many.
 const CAPACITY_STEP: u64 = 64;
 /// Smaller changes are committed at most once in this many heartbeat intervals.
 const HEARTBEATS_PER_COMMIT: u32 = 2;
@@ -26,25 +27,25 @@ impl Metad {
         row: &VendorRow,
         heartbeat: &Heartbeat,
     ) -> Result<Option<Vec<DeviceReport>>, MetadError> {
-        let reported = Reported {
+        let reported = SpaceHeartbeat {
             vendor: row.vendor,
             devices: &heartbeat.devices,
             disks: &heartbeat.disks,
-            rooms: &query::rooms(&**self.stale(), row.vendor).map_err(unavailable)?,
+            space_rows: &query::spaces(&**self.stale(), row.vendor).map_err(unavailable)?,
             is_dead: row.state == VendorState::Dead,
         };
         let (space, now) = (&leadership.soft.space, self.clock().now());
         let devices = space.record(&reported, now, Duration::from_millis(self.config().dead_ms));
         let interval = Duration::from_millis(self.config().heartbeat_ms) * HEARTBEATS_PER_COMMIT;
-        let is_due =
-            matters(&row.devices, &devices) || space.commit_is_due(row.vendor, &row.devices, (now, interval));
+        let is_due = is_significant_change(&row.devices, &devices)
+            || space.commit_is_due(row.vendor, &row.devices, (now, interval));
         Ok(is_due.then_some(devices))
     }
 }
 
-/// Whether devices differ enough to be committed: one came, went, changed its state or class, or its
-/// capacity moved by more than a step. Their order is no matter.
-fn matters(committed: &[DeviceReport], reported: &[DeviceReport]) -> bool {
+/// Whether the devices differ enough to be committed: one was added or removed, changed its state or class,
+/// or its capacity changed by more than one step. Order is ignored.
+fn is_significant_change(committed: &[DeviceReport], reported: &[DeviceReport]) -> bool {
     let by_id: BTreeMap<DeviceId, &DeviceReport> =
         committed.iter().map(|device| (device.device, device)).collect();
     let differs = |new: &DeviceReport| {
@@ -58,7 +59,7 @@ fn matters(committed: &[DeviceReport], reported: &[DeviceReport]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{DeviceId, DeviceReport, matters};
+    use super::{DeviceId, DeviceReport, is_significant_change};
     use ullage_model::fat::rows::DeviceState;
 
     fn device(capacity: u64, state: DeviceState) -> DeviceReport {
@@ -72,27 +73,39 @@ mod tests {
     }
 
     #[test]
-    fn only_changes_that_matter_are_committed() {
+    fn commits_only_significant_device_changes() {
         let before = [device(64_000, DeviceState::Healthy)];
         let mut used = before.clone();
         used[0].free = 0;
-        assert!(!matters(&before, &used), "free bytes are soft state");
         assert!(
-            !matters(&before, &[device(63_500, DeviceState::Healthy)]),
-            "a small step is none"
+            !is_significant_change(&before, &used),
+            "free bytes are soft state"
         );
-        assert!(matters(&before, &[device(60_000, DeviceState::Healthy)]));
-        assert!(matters(&before, &[device(64_000, DeviceState::Gone)]));
-        assert!(matters(&before, &[]));
+        assert!(
+            !is_significant_change(&before, &[device(63_500, DeviceState::Healthy)]),
+            "a small capacity change is not significant"
+        );
+        assert!(is_significant_change(
+            &before,
+            &[device(60_000, DeviceState::Healthy)]
+        ));
+        assert!(is_significant_change(
+            &before,
+            &[device(64_000, DeviceState::Gone)]
+        ));
+        assert!(is_significant_change(&before, &[]));
         let other = DeviceReport {
             device: DeviceId(1),
             ..before[0].clone()
         };
-        let (here, there) = (
+        let (original, reordered) = (
             [before[0].clone(), other.clone()],
             [other.clone(), before[0].clone()],
         );
-        assert!(!matters(&here, &there), "in another order they are the same");
-        assert!(matters(&before, &[other]));
+        assert!(
+            !is_significant_change(&original, &reordered),
+            "the order of devices is not significant"
+        );
+        assert!(is_significant_change(&before, &[other]));
     }
 }

@@ -1,14 +1,15 @@
-//! Which addresses a vendor learns. A vendor's address can be a private home, so each vendor gets only those that it needs:
-//! of the vendors that it may forward chunks to in a chain, and of the targets of its current send orders.
+//! Selects the addresses that a vendor is sent. A vendor's address can be that of a private home, so each
+//! vendor gets only those that it needs: the vendors that it may forward chunks to in a chain, and the
+//! targets of its current send orders.
 
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::store::{Read, StoreError};
 use ullage_model::traffic::TrafficReport;
 use ullage_protocol::agent::Directory;
-use ullage_protocol::upkeep::SendOrder;
+use ullage_protocol::repair::SendOrder;
 
-/// The directory for `vendor`, which reports `traffic` and receives `orders` in the same response.
+/// Returns the directory for `vendor`, which reports `traffic` and receives `orders` in the same response.
 pub(super) fn directory_for(
     rows: &impl Read,
     vendor: &VendorRow,

@@ -1,9 +1,17 @@
-//! What gateways call.
+//! Handles the calls of gateways: sessions, commands, queries and status.
+//!
+//! A gateway opens a session after proving that it has the cluster's KEK, and renews it periodically. Most
+//! renewals only update the leader's soft state, and each returns the vendors, classes and leases that the
+//! gateway needs. A session's commands carry sequence numbers, so that each is decided at most once, and the
+//! gateway can resolve a command whose outcome is unknown. Commands need the leader, while queries are
+//! linearizable reads that any node can serve.
+//!
+//! When the metadata disk is nearly full, commands that add data are rejected and the others proceed.
 
-use super::remembering::Remembering;
+use super::batch_cache::BatchRowCache;
 use super::unavailable;
+use crate::access_tokens::TokenScope;
 use crate::error::Error;
-use crate::grants::Grantee;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use bytes::Bytes;
@@ -25,26 +33,26 @@ use ullage_model::traffic::TrafficReport;
 use ullage_protocol::metad::{
     MetadError, OpenSessionReply, OpenSessionRequest, QueryManyReply, QueryManyRequest, QueryReply,
     RenewSessionReply, RenewSessionRequest, ReportDamagedRequest, ResolveRequest, StatusReply,
-    SubmitManyRequest, SubmitReply, SubmitRequest, Submitted, VendorInfo,
+    SubmitManyRequest, SubmitReply, SubmitRequest, SubmitResult, VendorInfo,
 };
 
-/// A renewal is proposed when this much of a session's life is over; in between, what it reports is soft
-/// state of the leader.
-const RENEWED_MS: u64 = SESSION_MS / 6;
-/// Rows counted for `status` at most.
+/// A renewal is proposed to Raft once this much of the session's TTL has passed. In between, the gateway's
+/// reports only update the leader's soft state.
+const RENEWAL_INTERVAL_MS: u64 = SESSION_MS / 6;
+/// Maximum number of rows counted for `status`.
 const COUNTED_MAX: u64 = 10_000;
 
 impl Metad {
-    /// Opens a session for a gateway that holds the right KEK.
+    /// Opens a session for a gateway that has the correct KEK.
     ///
     /// # Errors
-    /// When the KEK is not the cluster's, or the command was not decided.
+    /// Fails if the KEK is not the cluster's, or the command was not decided.
     pub async fn open_session(&self, request: OpenSessionRequest) -> Result<OpenSessionReply, MetadError> {
-        self.open_session_of(request, 0).await
+        self.open_session_for_instance(request, 0).await
     }
 
-    /// Opens a session that only the gateway's process `instance` may act for.
-    pub(crate) async fn open_session_of(
+    /// Opens a session that only the gateway process `instance` may use.
+    pub(crate) async fn open_session_for_instance(
         &self,
         request: OpenSessionRequest,
         instance: u64,
@@ -58,7 +66,7 @@ impl Metad {
         let known = self.checked_kek(kek, &kek_value).await?;
         if known != kek_value {
             return Err(MetadError::Refused(Rejection::Invalid(
-                "the KEK has the id of the cluster's KEK but is another one".to_owned(),
+                "the KEK has the same id as the cluster's KEK, but the key is different".to_owned(),
             )));
         }
         let session = match self.propose(&Command::OpenSession { gateway, instance }).await? {
@@ -73,20 +81,20 @@ impl Metad {
         })
     }
 
-    /// The replicated check value of a KEK. The first one that comes is the cluster's; a gateway that comes
-    /// with another one holds the wrong key and is refused before anything is sealed under it.
+    /// Returns the replicated check value of a KEK. The first KEK that is presented becomes the cluster's. A
+    /// gateway with a different one has the wrong key, and is rejected before it encrypts anything.
     async fn checked_kek(&self, kek: KekId, value: &Bytes) -> Result<Bytes, MetadError> {
-        // One at a time: two gateways with different keys must not both be the first.
-        let _turn = self.kek_turn().await?;
+        // Serialize the checks, so that two gateways with different keys cannot both be the first.
+        let _guard = self.lock_kek().await?;
         let state = self.reads.linearizable().await?;
         if let Some(known) = query::kek_value(&**state, kek).map_err(unavailable)? {
             return Ok(known);
         }
         if let Some(other) = query::keks(&**state).map_err(unavailable)?.first() {
             return Err(MetadError::Refused(Rejection::Invalid(format!(
-                "this cluster's data is sealed under KEK {other}, not under {kek}: add that key as a line to the \
-                 gateway's kek_file (DIR/kek of a standalone store). An old key must stay there until \
-                 `ullage admin kek rotate` is done"
+                "this cluster's data is sealed under KEK {other}, not under {kek}: add that key as a \
+                 line to the gateway's kek_file (DIR/kek for a standalone store). An old key must stay \
+                 in the file until `ullage admin kek rotate` has finished"
             ))));
         }
         drop(state);
@@ -97,10 +105,10 @@ impl Metad {
         }
     }
 
-    /// Takes a session's sign of life and answers what its gateway must know.
+    /// Renews a session and returns the cluster state that its gateway needs.
     ///
     /// # Errors
-    /// `Refused(SessionGone)` when the session has ended.
+    /// `Refused(SessionGone)` if the session has ended.
     pub async fn renew_session(&self, request: RenewSessionRequest) -> Result<RenewSessionReply, MetadError> {
         let RenewSessionRequest {
             session,
@@ -114,7 +122,9 @@ impl Metad {
             .ok_or(MetadError::Refused(Rejection::SessionGone))?;
         let now = query::cluster_time(&**self.stale()).map_err(unavailable)?;
         let window_used = acknowledged_below.saturating_sub(row.window_start);
-        if now.since(row.renewed) >= RENEWED_MS || window_used >= ullage_model::limits::SESSION_WINDOW / 4 {
+        if now.since(row.renewed) >= RENEWAL_INTERVAL_MS
+            || window_used >= ullage_model::limits::SESSION_WINDOW / 4
+        {
             let command = Command::RenewSession {
                 session,
                 acknowledged_below,
@@ -126,11 +136,11 @@ impl Metad {
             }
         }
         leadership.soft.observed(session, observed_index);
-        self.what_gateways_know(&leadership, session).await
+        self.renewal_reply(&leadership, session).await
     }
 
-    /// As a quorum confirms it: a gateway must not take a leader that nobody follows for its cluster.
-    async fn what_gateways_know(
+    /// Reads the state with quorum confirmation, so that a gateway never relies on a deposed leader.
+    async fn renewal_reply(
         &self,
         leadership: &Leadership,
         session: SessionId,
@@ -142,7 +152,7 @@ impl Metad {
         let vendors = query::vendor_rows(&rows).map_err(unavailable)?;
         let cluster = self.cluster();
         let info = |row: ullage_model::fat::rows::VendorRow| VendorInfo {
-            read_grant: self.grants().read(Grantee {
+            read_grant: self.token_signer().read(TokenScope {
                 cluster,
                 session,
                 vendor: row.vendor,
@@ -155,7 +165,7 @@ impl Metad {
             .map_or(0, |row| row.format_level);
         let mut classes = query::classes(&rows).map_err(unavailable)?;
         for class in &mut classes {
-            class.least = placement::fewest_copies(class, level);
+            class.least = placement::write_quorum(class, level);
         }
         Ok(RenewSessionReply {
             cluster_time: now,
@@ -170,10 +180,10 @@ impl Metad {
         })
     }
 
-    /// Decides a session's command.
+    /// Decides a session's command. A rejection is returned as a reply.
     ///
     /// # Errors
-    /// See [`MetadError`]; after `Unknown`, `resolve` tells. A refusal is a reply.
+    /// See [`MetadError`]. After `Unknown`, call `resolve` to learn the outcome.
     pub async fn submit(&self, request: SubmitRequest) -> Result<SubmitReply, MetadError> {
         let SubmitRequest {
             session,
@@ -192,7 +202,7 @@ impl Metad {
                 command,
             })
             .await?;
-        if may_release(&reply) {
+        if may_create_garbage(&reply) {
             self.wake();
         }
         Ok(SubmitReply {
@@ -202,26 +212,28 @@ impl Metad {
         })
     }
 
-    /// Decides commands of sessions that came together, those that `may` lets through; answers in their order.
+    /// Decides a batch of session commands, except those that `authorize` rejects. Returns the results in the
+    /// same order.
     ///
     /// # Errors
-    /// When none of them was decided for sure, and for the same reason; see [`MetadError`].
+    /// Fails if it is certain that none of the commands was decided, all for the same reason; see
+    /// [`MetadError`].
     pub async fn submit_many(
         &self,
         request: SubmitManyRequest,
-        mut may: impl FnMut(SessionId) -> Result<(), MetadError>,
-    ) -> Result<Vec<Result<Submitted, MetadError>>, MetadError> {
+        mut authorize: impl FnMut(SessionId) -> Result<(), MetadError>,
+    ) -> Result<Vec<Result<SubmitResult, MetadError>>, MetadError> {
         self.leading().await?;
         let SubmitManyRequest { commands } = request;
         let check = |command: &Bytes| match decode(command) {
             Ok(Command::InSession { session, command, .. }) => {
-                may(session)?;
+                authorize(session)?;
                 match adds_data(&command) {
                     true => self.admit_data(),
                     false => Ok(()),
                 }
             }
-            Ok(_) => Err(invalid("this command is not a session's")),
+            Ok(_) => Err(invalid("this is not a session command")),
             Err(error) => Err(invalid(&error.to_string())),
         };
         let checked: Vec<_> = commands.iter().map(check).collect();
@@ -230,31 +242,29 @@ impl Metad {
             .zip(&checked)
             .filter(|(_, checked)| checked.is_ok());
         let admitted: Vec<_> = admitted.map(|(command, _)| command).collect();
-        let mut decided = self.proposer.propose_together(admitted).await;
-        // Raft takes all of a message or none.
+        let mut decided = self.proposer.propose_batch(admitted).await;
+        // Raft accepts either all commands of a batch or none.
         if let Some(Err(Error::NotLeader { .. } | Error::LeaderNotReady)) = decided.first() {
             return Err(decided
                 .swap_remove(0)
                 .err()
                 .map_or(MetadError::Overloaded, Into::into));
         }
-        let releases = |(_, reply): &(u64, Bytes)| decode(reply).is_ok_and(|reply| may_release(&reply));
-        if decided.iter().flatten().any(releases) {
+        let creates_garbage =
+            |(_, reply): &(u64, Bytes)| decode(reply).is_ok_and(|reply| may_create_garbage(&reply));
+        if decided.iter().flatten().any(creates_garbage) {
             self.wake();
         }
         let mut decided = decided.into_iter();
-        let answer = |checked: Result<(), MetadError>| {
+        let to_result = |checked: Result<(), MetadError>| {
             checked?;
             let (index, reply) = decided.next().ok_or(MetadError::Overloaded)??;
-            Ok(Submitted { index, reply })
+            Ok(SubmitResult { index, reply })
         };
-        Ok(checked.into_iter().map(answer).collect())
+        Ok(checked.into_iter().map(to_result).collect())
     }
 
-    /// What became of a sequence; records it abandoned if it was never decided.
-    ///
-    /// # Errors
-    /// See [`MetadError`].
+    /// Returns the outcome of a sequence. If it was never decided, records it as abandoned.
     pub async fn resolve(&self, request: ResolveRequest) -> Result<SubmitReply, MetadError> {
         let ResolveRequest { session, sequence } = request;
         self.leading().await?;
@@ -269,23 +279,19 @@ impl Metad {
         })
     }
 
-    /// Proposes an operator's command.
+    /// Proposes an operator's command. A rejection by `decide` is returned as a reply.
     ///
     /// # Errors
-    /// `Refused` for a command that belongs to a session or to the service itself; otherwise see [`MetadError`]. A refusal
-    /// by `decide` is a reply.
+    /// `Refused` for a session command or one that is internal to the service. Otherwise see [`MetadError`].
     pub async fn operate(&self, command: Command) -> Result<Reply, MetadError> {
         if !command.requires_operator() {
-            return Err(invalid("this command is not an operator's"));
+            return Err(invalid("this is not an operator command"));
         }
         self.leading().await?;
         Ok(self.propose(&command).await?)
     }
 
-    /// Ends a session at its gateway's own wish.
-    ///
-    /// # Errors
-    /// See [`MetadError`].
+    /// Ends a session at its gateway's request.
     pub async fn end_session(&self, session: SessionId) -> Result<(), MetadError> {
         self.leading().await?;
         match self.propose(&Command::EndSession { session }).await? {
@@ -293,55 +299,60 @@ impl Metad {
                 self.wake();
                 Ok(())
             }
-            other => Err(unexpected("end of a session", other)),
+            other => Err(unexpected("request to end a session", other)),
         }
     }
 
-    /// Answers a question about the state, linearizably.
+    /// Runs a linearizable query.
     ///
     /// # Errors
-    /// When the read cannot be confirmed or the store fails.
+    /// Fails if the read cannot be confirmed or the store fails.
     pub async fn query(self: &Arc<Self>, query: Query) -> Result<QueryReply, MetadError> {
         let index = self.group.applied_index();
         let state = self.reads.linearizable().await?;
         let long = query.reads_many_rows();
-        let answer = move || ullage_model::query::answer(&state.snapshot(), &query).map_err(unavailable);
-        let answer = if long {
-            let leave = self.long_query()?;
-            // The leave lasts as long as the work does, whether its caller waits or not.
-            let answer = move || {
-                let answer = answer();
-                drop(leave);
-                answer
+        let result = move || ullage_model::query::evaluate(&state.snapshot(), &query).map_err(unavailable);
+        let result = if long {
+            let permit = self.long_query()?;
+            // Hold the permit until the work is done, even if the caller stops waiting.
+            let result = move || {
+                let result = result();
+                drop(permit);
+                result
             };
-            self.offload(answer).await??
+            self.offload(result).await??
         } else {
-            answer()?
+            result()?
         };
-        Ok(QueryReply { index, answer })
+        Ok(QueryReply {
+            index,
+            answer: result,
+        })
     }
 
-    /// Answers questions that came together, linearizably and all about the same state.
+    /// Runs a batch of linearizable queries against the same snapshot.
     ///
     /// # Errors
-    /// When the read cannot be confirmed.
+    /// Fails if the read cannot be confirmed.
     pub async fn query_many(&self, request: QueryManyRequest) -> Result<QueryManyReply, MetadError> {
         let index = self.group.applied_index();
         let state = self.reads.linearizable().await?;
         let snapshot = state.snapshot();
-        let rows = Remembering::new(&snapshot);
-        let answer = |query: &Query| match query.reads_many_rows() {
-            true => Err(invalid("this question goes by itself")),
-            false => ullage_model::query::answer(&rows, query).map_err(unavailable),
+        let rows = BatchRowCache::new(&snapshot);
+        let run = |query: &Query| match query.reads_many_rows() {
+            true => Err(invalid(
+                "this query reads many rows and cannot be part of a batch",
+            )),
+            false => ullage_model::query::evaluate(&rows, query).map_err(unavailable),
         };
-        let answers = request.queries.iter().map(answer).collect();
-        Ok(QueryManyReply { index, answers })
+        let results = request.queries.iter().map(run).collect();
+        Ok(QueryManyReply {
+            index,
+            answers: results,
+        })
     }
 
-    /// Marks copies damaged that a gateway could not verify.
-    ///
-    /// # Errors
-    /// See [`MetadError`].
+    /// Marks copies as damaged after a gateway failed to verify them.
     pub async fn report_damaged(&self, request: ReportDamagedRequest) -> Result<(), MetadError> {
         let ReportDamagedRequest {
             session,
@@ -353,17 +364,14 @@ impl Metad {
         let corrupt = copies.iter().filter(|damaged| !damaged.lost);
         let corrupt = corrupt.map(|damaged| damaged.copy);
         leadership.soft.scrubs.damage_found(vendor, corrupt);
-        tracing::warn!(%session, %vendor, copies = copies.len(), "a gateway found copies damaged");
+        tracing::warn!(%session, %vendor, copies = copies.len(), "gateway reported damaged copies");
         match self.propose(&Command::ReportDamaged { vendor, copies }).await? {
             Reply::Done => Ok(()),
             other => Err(unexpected("report of damaged copies", other)),
         }
     }
 
-    /// How the service does.
-    ///
-    /// # Errors
-    /// When the store fails.
+    /// Returns the status of the service.
     pub fn status(&self) -> Result<StatusReply, MetadError> {
         let status = self.group.status();
         let state = self.stale();
@@ -383,15 +391,15 @@ impl Metad {
             cluster_time: query::cluster_time(&rows).map_err(unavailable)?,
             sessions: counts.live_sessions,
             leases: counts.leases,
-            erase_backlog: counts.erase_orders,
-            release_backlog: counts.releases,
+            erase_backlog: counts.deletion_orders,
+            release_backlog: counts.garbage_entries,
             issuers: query::issuers(&rows).map_err(unavailable)?,
         })
     }
 }
 
-/// Whether a command makes the metadata grow. What deletes, gives back, renews or looks may go on when its
-/// disk is nearly full.
+/// Whether a command grows the metadata. Commands that only delete, return, renew or read are still allowed
+/// when the disk is nearly full.
 fn adds_data(command: &SessionCommand) -> bool {
     match command {
         SessionCommand::Identity(command) => command.adds_data(),
@@ -434,7 +442,7 @@ fn adds_data(command: &SessionCommand) -> bool {
         | SessionCommand::SetVersioning { .. }
         | SessionCommand::SetBucketQuota { .. }
         | SessionCommand::AbortUpload { .. }
-        // What shuts somebody out must be possible at any time; rows grow by a policy at most.
+        // Revoking access must always be possible. These commands grow a row by one policy at most.
         | SessionCommand::SetUserPolicy { .. }
         | SessionCommand::SetBucketAccess { .. }
         | SessionCommand::SetObjectAcl { .. }
@@ -446,18 +454,18 @@ fn adds_data(command: &SessionCommand) -> bool {
     }
 }
 
-/// Whether what was replaced, deleted or given up may have joined the release queue.
-fn may_release(reply: &Reply) -> bool {
+/// Whether the command may have added replaced, deleted or aborted data to the garbage queue.
+fn may_create_garbage(reply: &Reply) -> bool {
     matches!(reply, Reply::Stored { .. } | Reply::Deleted { .. } | Reply::Done)
 }
 
-fn invalid(words: &str) -> MetadError {
-    MetadError::Refused(Rejection::Invalid(words.to_owned()))
+fn invalid(message: &str) -> MetadError {
+    MetadError::Refused(Rejection::Invalid(message.to_owned()))
 }
 
 fn unexpected(what: &str, reply: Reply) -> MetadError {
     match reply {
         Reply::Refused(rejection) => MetadError::Refused(rejection),
-        other => MetadError::Unavailable(format!("the {what} was answered with {other:?}")),
+        other => MetadError::Unavailable(format!("unexpected reply to the {what}: {other:?}")),
     }
 }

@@ -1,6 +1,7 @@
-//! Vendors that come by the join key: who holds it is invited, as an operator would invite him.
+//! Admits vendors that present the join key. Such a vendor gets an invitation, as if an operator had created
+//! one.
 
-use super::member_calls::lets_nobody_in;
+use super::member_calls::enrolment_unsupported;
 use super::unavailable;
 use crate::node::Metad;
 use crate::store::offload;
@@ -17,30 +18,32 @@ use ullage_transport::identity::{Identity, Peer};
 use ullage_transport::join_key::{JoinKey, Proof};
 
 impl Metad {
-    /// The join key, as its file holds it now.
+    /// Reads the current join key from its file.
     ///
     /// # Errors
-    /// `Refused(NotInvited)` when this node takes none; `Unavailable` when the file cannot be used.
+    /// `Refused(NotInvited)` if this node has no join key configured. `Unavailable` if the file is unusable.
     pub(crate) async fn join_key(&self) -> Result<JoinKey, MetadError> {
-        let issuing = self.issuing().ok_or_else(lets_nobody_in)?;
+        let issuing = self.issuing().ok_or_else(enrolment_unsupported)?;
         let Some(path) = issuing.join_key.clone() else {
             return Err(MetadError::Refused(Rejection::NotInvited));
         };
-        let authority = Arc::clone(&issuing.authority);
-        let reading = offload(true, move || JoinKey::read_for(&path, &authority));
+        let ca = Arc::clone(&issuing.ca);
+        let reading = offload(true, move || JoinKey::read_for(&path, &ca));
         reading.await.map_err(unavailable)?.map_err(|error| {
-            tracing::warn!(%error, "no vendor can come by the join key");
-            MetadError::Unavailable("its join key cannot be used; its log says why".to_owned())
+            tracing::warn!(%error, "cannot read the join key; vendors cannot join with it");
+            MetadError::Unavailable(
+                "the metadata node's join key cannot be used; see its log for the cause".to_owned(),
+            )
         })
     }
 
-    /// Whether `caller` is a vendor that was let in once, and that these metadata do not know because they were restored or
-    /// recovered to a state from before. Each such vendor may come with one key.
+    /// Whether `caller` is a vendor that was admitted earlier but is unknown because the metadata was
+    /// restored or recovered to an older state. Each such vendor may rejoin with only one key.
     ///
     /// # Errors
-    /// When this node does not lead, or the store fails.
+    /// Fails if this node is not the leader, or the store fails.
     pub(crate) async fn may_join_again(&self, caller: Peer, key: &PublicKey) -> Result<bool, MetadError> {
-        let Peer::Known(Identity::Vendor(vendor)) = caller else {
+        let Peer::Authenticated(Identity::Vendor(vendor)) = caller else {
             return Ok(false);
         };
         let leadership = self.leading().await?;
@@ -49,11 +52,11 @@ impl Metad {
             && query::vendor_by_key(&**state, key)
                 .map_err(unavailable)?
                 .is_none();
-        let founded = query::life(&**state).map_err(unavailable)?.founded;
-        Ok(is_unknown && founded > 0 && leadership.soft.joins_again(vendor, key))
+        let founded = query::incarnation(&**state).map_err(unavailable)?.founded;
+        Ok(is_unknown && founded > 0 && leadership.soft.may_rejoin(vendor, key))
     }
 
-    /// The command that registers a vendor which [`Metad::may_join_again`].
+    /// Returns the command that registers a vendor that [`Metad::may_join_again`].
     pub(super) async fn readmission(&self, register: RegisterRequest) -> Result<Command, MetadError> {
         let cluster = query::cluster(&**self.stale()).map_err(unavailable)?;
         if cluster.is_some_and(|row| row.format_level >= ADMIN_LEVEL) {
@@ -66,7 +69,8 @@ impl Metad {
         })
     }
 
-    /// Invites one vendor that has shown the join key, here or to the node that passes its call on.
+    /// Creates an invitation for a vendor that has proven the join key to this node, or to the node that
+    /// forwarded its call.
     ///
     /// # Errors
     /// As [`Metad::invite`].

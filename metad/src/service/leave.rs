@@ -1,8 +1,8 @@
-//! A vendor that was told to end asks whether it may: what the leader's answer goes by.
+//! Gathers the facts from which the leader decides whether a vendor that received SIGTERM may shut down.
 
 use super::unavailable;
 use crate::leader::leadership::Leadership;
-use crate::leader::leaving::{Neighbour, Situation};
+use crate::leader::shutdown_approval::{Neighbour, ShutdownRequest};
 use crate::node::Metad;
 use std::time::Duration;
 use ullage_model::fat::rows::{ClassRow, SessionState, VendorRow, VendorState};
@@ -10,40 +10,45 @@ use ullage_model::fat::{placement, query};
 use ullage_model::limits::MOVER_INSTANCE;
 use ullage_model::store::StoreError;
 use ullage_protocol::metad::MetadError;
-use ullage_protocol::upkeep::Leave;
+use ullage_protocol::repair::ShutdownApproval;
 
-/// So many heartbeats a vendor may miss and be there still.
+/// Number of heartbeats that a vendor may miss and still count as online.
 const HEARTBEATS_MISSED: u32 = 3;
 
 impl Metad {
-    /// Whether the vendor of `row`, which asks, may end now.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
-    pub(super) fn may_leave(&self, leadership: &Leadership, row: &VendorRow) -> Result<Leave, MetadError> {
-        let situation = self.situation(leadership, row).map_err(unavailable)?;
-        let answer = leadership.soft.leaving.asked(&situation, self.clock().now());
-        tracing::info!(vendor = %row.vendor, name = row.name, ?answer, "a vendor asks whether it may end");
-        Ok(answer)
+    /// Decides whether the vendor in `row` may shut down now.
+    pub(super) fn may_leave(
+        &self,
+        leadership: &Leadership,
+        row: &VendorRow,
+    ) -> Result<ShutdownApproval, MetadError> {
+        let situation = self.shutdown_situation(leadership, row).map_err(unavailable)?;
+        let decision = leadership.soft.shutdowns.decide(&situation, self.clock().now());
+        tracing::info!(vendor = %row.vendor, name = row.name, ?decision, "vendor requested approval to shut down");
+        Ok(decision)
     }
 
-    fn situation(&self, leadership: &Leadership, row: &VendorRow) -> Result<Situation, StoreError> {
+    fn shutdown_situation(
+        &self,
+        leadership: &Leadership,
+        row: &VendorRow,
+    ) -> Result<ShutdownRequest, StoreError> {
         let state = self.stale();
         let rows = state.snapshot();
         let classes = query::classes(&rows)?;
         let chunks = query::chunk_counts(&rows)?;
-        // A chunk that lacks a copy may lack a zone.
-        let by_zone = are_spread(&classes) && chunks.misplaced + chunks.degraded + chunks.last == 0;
+        // An under-replicated chunk may be missing from a zone.
+        let by_zone = copies_span_zones(&classes) && chunks.misplaced + chunks.degraded + chunks.last == 0;
         let now = self.clock().now();
-        let patience = Duration::from_millis(self.config().heartbeat_ms) * HEARTBEATS_MISSED;
+        let timeout = Duration::from_millis(self.config().heartbeat_ms) * HEARTBEATS_MISSED;
         let neighbour = |row: &VendorRow| {
-            let heard = leadership.soft.vendor(row.vendor);
+            let last_seen = leadership.soft.vendor(row.vendor);
             let zone = placement::zone(row).filter(|_| by_zone);
             Neighbour {
                 vendor: row.vendor,
                 name: row.name.clone(),
                 zone: zone.map(|(region, zone)| (region.to_owned(), zone.to_owned())),
-                silent: heard.is_none_or(|seen| now.saturating_sub(seen.at) > patience)
+                is_unresponsive: last_seen.is_none_or(|seen| now.saturating_sub(seen.at) > timeout)
                     || leadership.soft.reachability.verdict(row).is_some(),
             }
         };
@@ -52,28 +57,30 @@ impl Metad {
             if other.vendor == row.vendor || other.state == VendorState::Revoked {
                 continue;
             }
-            // Nobody counts on the copies of one that was given up, nor on one that was emptied.
+            // Ignore vendors that were declared lost or fully drained, because nothing relies on their
+            // copies.
             let plan = query::vendor_plan(&rows, other.vendor)?;
-            let used = query::rooms(&rows, other.vendor)?;
-            let is_empty = used.iter().all(|(_, room)| room.used == 0);
-            let is_emptied = plan.drain.is_some() && is_empty;
-            if !plan.given_up && !is_emptied {
+            let used = query::spaces(&rows, other.vendor)?;
+            let is_empty = used.iter().all(|(_, space)| space.used == 0);
+            let is_drained = plan.drain.is_some() && is_empty;
+            if !plan.given_up && !is_drained {
                 others.push(neighbour(&other));
             }
         }
         let mut sessions = query::sessions(&rows)?.into_iter();
-        Ok(Situation {
-            asks: neighbour(row),
+        Ok(ShutdownRequest {
+            requester: neighbour(row),
             others,
-            used: sessions.any(|row| row.state == SessionState::Live && row.instance != MOVER_INSTANCE),
+            has_gateways: sessions
+                .any(|row| row.state == SessionState::Live && row.instance != MOVER_INSTANCE),
             last_copies: chunks.last,
-            holds: Duration::from_millis(self.config().dead_ms),
+            approval_ttl: Duration::from_millis(self.config().dead_ms),
         })
     }
 }
 
-/// Whether a zone has never all copies of a chunk: then its vendors may be away together.
-fn are_spread(classes: &[ClassRow]) -> bool {
-    let mut several = classes.iter().filter(|class| class.copies > 1);
-    several.all(|class| class.zones > 1)
+/// Whether no zone ever holds all copies of a chunk. If so, the vendors of one zone may be offline together.
+fn copies_span_zones(classes: &[ClassRow]) -> bool {
+    let mut replicated = classes.iter().filter(|class| class.copies > 1);
+    replicated.all(|class| class.zones > 1)
 }

@@ -1,4 +1,4 @@
-//! How the work of lifecycle rules gets on, read from the state when somebody asks for the metrics.
+//! Metrics on the progress of lifecycle rules, read from the state on each scrape.
 
 use crate::node::Metad;
 use prometheus::core::{Collector, Desc};
@@ -7,7 +7,7 @@ use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
 use std::sync::{Arc, Weak};
 use ullage_model::namespace::lifecycle::{self, LifecycleStatus};
 
-/// Reads a node's state on each scrape. It keeps no node alive.
+/// Reads a node's state on each scrape, without keeping the node alive.
 struct LifecycleCollector {
     metad: Weak<Metad>,
     actions: IntGaugeVec,
@@ -15,7 +15,7 @@ struct LifecycleCollector {
     clock_behind: IntGauge,
 }
 
-/// Registers the figures of `metad`.
+/// Registers the lifecycle metrics of `metad`.
 pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> prometheus::Result<()> {
     let named = |name: &str, help: &str| Opts::new(format!("ullage_metad_lifecycle_{name}"), help);
     registry.register(Box::new(LifecycleCollector {
@@ -23,14 +23,17 @@ pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> prometheus::R
         actions: IntGaugeVec::new(
             named(
                 "actions",
-                "What lifecycle rules have done since the store was made.",
+                "Actions performed by lifecycle rules since the store was created.",
             ),
             &["action"],
         )?,
-        backlog: IntGaugeVec::new(named("backlog", "What lifecycle rules have yet to do."), &["of"])?,
+        backlog: IntGaugeVec::new(
+            named("backlog", "Lifecycle work that is still pending, by kind."),
+            &["of"],
+        )?,
         clock_behind: IntGauge::with_opts(named(
             "clock_behind_seconds",
-            "By how much the time of lifecycle rules is behind the leader's clock.",
+            "Seconds by which the lifecycle clock lags the leader's clock.",
         ))?,
     }))
 }
@@ -68,7 +71,8 @@ impl Collector for LifecycleCollector {
         self.all().into_iter().flat_map(Collector::desc).collect()
     }
 
-    /// Nothing when the node has stopped or its state cannot be read: a figure that is not known is not shown.
+    /// Returns no metrics if the node has stopped or its state cannot be read, rather than reporting unknown
+    /// values.
     fn collect(&self) -> Vec<MetricFamily> {
         let Some(metad) = self.metad.upgrade() else {
             return Vec::new();
@@ -77,7 +81,7 @@ impl Collector for LifecycleCollector {
         match lifecycle::status(&state.snapshot()) {
             Ok(status) => self.set(&status.unwrap_or_default()),
             Err(error) => {
-                tracing::error!(%error, "cannot read how lifecycle rules get on");
+                tracing::error!(%error, "cannot read the lifecycle status for metrics");
                 return Vec::new();
             }
         }

@@ -1,5 +1,5 @@
-//! Who is in the cluster: vendors that are invited, enrol and are shut out; metadata nodes that tell of
-//! themselves, come and go.
+//! Handles cluster membership: inviting and enrolling vendors, and listing, changing and publishing metadata
+//! nodes.
 
 use super::unavailable;
 use crate::error::Error;
@@ -14,20 +14,20 @@ use ullage_model::reply::Reply;
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, InviteReply, InviteRequest, JoinToken};
 use ullage_protocol::members::{MembersReply, MembersRequest};
-use ullage_protocol::metad::{Done, MetadError};
+use ullage_protocol::metad::{EmptyMessage, MetadError};
 use ullage_transport::identity::{Identity, Peer};
 
-/// How long a change of the membership may take: a new node is given the whole state first.
-const CHANGE_WITHIN: Duration = Duration::from_secs(600);
+/// Timeout for a membership change. It is long because a new node must first receive the whole state.
+const MEMBERSHIP_CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl Metad {
-    /// Invites one vendor.
+    /// Creates an invitation for one vendor.
     ///
     /// # Errors
-    /// When the life is out of bounds, or this node lets nobody in.
+    /// Fails if the TTL is out of range, or this node does not accept remote vendors.
     pub async fn invite(&self, request: InviteRequest) -> Result<InviteReply, MetadError> {
         self.leading().await?;
-        let issuing = self.issuing().ok_or_else(lets_nobody_in)?;
+        let issuing = self.issuing().ok_or_else(enrolment_unsupported)?;
         let secret = self.secret();
         let command = Command::Invite {
             secret: JoinToken::digest_of(&secret),
@@ -36,41 +36,46 @@ impl Metad {
         match self.propose(&command).await? {
             Reply::Done => {}
             Reply::Refused(rejection) => return Err(MetadError::Refused(rejection)),
-            other => return Err(unavailable(format!("an invitation was answered with {other:?}"))),
+            other => {
+                return Err(unavailable(format!(
+                    "unexpected reply to an invitation: {other:?}"
+                )));
+            }
         }
-        tracing::info!(life_ms = request.life_ms, "a vendor is invited");
+        tracing::info!(life_ms = request.life_ms, "vendor invitation created");
         let token = JoinToken {
-            authority: issuing.authority.fingerprint().0,
+            authority: issuing.ca.fingerprint().0,
             metad: self.addresses()?,
             secret,
         };
         Ok(InviteReply { token })
     }
 
-    /// Whether an enrolment is signed by the key that it names: who cannot do that learns nothing.
+    /// Checks that an enrolment request is signed by the key that it names. A caller without that key learns
+    /// nothing.
     ///
     /// # Errors
-    /// When it is not, or this node lets nobody in.
+    /// Fails if the signature is invalid, or this node does not accept remote vendors.
     pub fn check_enrolment(&self, request: &EnrolRequest) -> Result<(), MetadError> {
-        let issuing = self.issuing().ok_or_else(lets_nobody_in)?;
-        let authority = issuing.authority.fingerprint().0;
-        let signed = EnrolRequest::signed_bytes(&authority, &request.tls_key);
+        let issuing = self.issuing().ok_or_else(enrolment_unsupported)?;
+        let ca_fingerprint = issuing.ca.fingerprint().0;
+        let signed = EnrolRequest::signed_bytes(&ca_fingerprint, &request.tls_key);
         if is_signed(&request.register.public_key, &signed, &request.signature) {
             return Ok(());
         }
         Err(MetadError::Refused(Rejection::Invalid(
-            "the enrolment is not signed by the key that it names".to_owned(),
+            "the enrolment request is not signed by the key that it names".to_owned(),
         )))
     }
 
-    /// Registers a vendor that is invited, or is registered already, and issues its certificate.
+    /// Registers a vendor that is invited or already registered, and issues its certificate.
     ///
     /// # Errors
-    /// As [`Metad::check_enrolment`]; `Refused(NotInvited)`, `Refused(VendorRevoked)`, and what a registration
-    /// is refused for.
+    /// As [`Metad::check_enrolment`]. Also `Refused(NotInvited)`, `Refused(VendorRevoked)`, and any rejection
+    /// of the registration.
     pub async fn enrol(&self, request: EnrolRequest, caller: Peer) -> Result<EnrolReply, MetadError> {
         self.check_enrolment(&request)?;
-        let issuing = self.issuing().ok_or_else(lets_nobody_in)?;
+        let issuing = self.issuing().ok_or_else(enrolment_unsupported)?;
         let EnrolRequest {
             secret,
             register,
@@ -85,37 +90,41 @@ impl Metad {
                 invite: secret.as_ref().map(JoinToken::digest_of),
             },
         };
-        let registered = self.registered_by(key, &command).await?;
+        let registered = self.register_with_command(key, &command).await?;
         let identity = Identity::Vendor(registered.vendor);
-        let chain = issuing.authority.issue(identity, &tls_key, (issuing.wall)());
-        // The key's fault: registered it is all the same, and may come again with another.
+        let chain = issuing.ca.issue(identity, &tls_key, (issuing.wall)());
+        // The TLS key is invalid. The vendor stays registered and may retry with another key.
         let chain = chain.map_err(|error| MetadError::Refused(Rejection::Invalid(error.to_string())))?;
-        tracing::info!(vendor = %registered.vendor, name, "a vendor has enrolled");
+        tracing::info!(vendor = %registered.vendor, name, "vendor enrolled");
         Ok(EnrolReply {
             registered,
             certificate: chain.leaf.into(),
-            authority: chain.authority.into(),
+            authority: chain.ca.into(),
             metad: self.addresses()?,
         })
     }
 
-    /// Where the metadata nodes are reached.
+    /// Returns the addresses of the metadata nodes.
     fn addresses(&self) -> Result<Vec<String>, MetadError> {
         let state = self.stale();
         query::member_addresses(&**state).map_err(unavailable)
     }
 
-    /// Tells the membership, or changes it as an operator asks; answers with the membership afterwards.
+    /// Lists the members, or applies an operator's change, and returns the resulting membership.
     ///
     /// # Errors
-    /// `Refused` when the change is refused as things are, and as every call to the leader.
+    /// `Refused` if the change is not possible in the current state. Otherwise fails like any call to the
+    /// leader.
     pub async fn members(&self, request: MembersRequest) -> Result<MembersReply, MetadError> {
         let mut reply = if request == MembersRequest::List {
             self.members_with_confirmed_leader().await
         } else {
             self.leading().await?;
-            tracing::info!(?request, "the membership is to be changed");
-            let changed = self.group.change_members(request, CHANGE_WITHIN).await;
+            tracing::info!(?request, "membership change requested");
+            let changed = self
+                .group
+                .change_members(request, MEMBERSHIP_CHANGE_TIMEOUT)
+                .await;
             changed.map_err(|error| match error {
                 Error::Members { .. } | Error::Peer { .. } => {
                     MetadError::Refused(Rejection::Invalid(error.to_string()))
@@ -137,34 +146,41 @@ impl Metad {
         Ok(reply)
     }
 
-    /// Takes what a metadata node says of itself.
+    /// Records the row that a metadata node publishes about itself.
     ///
     /// # Errors
-    /// When it speaks of another node, or is no member.
-    pub(crate) async fn published(&self, node: u64, command: Command) -> Result<Done, MetadError> {
+    /// Fails if the row describes another node, or the caller is not a member.
+    pub(crate) async fn record_member_row(
+        &self,
+        node: u64,
+        command: Command,
+    ) -> Result<EmptyMessage, MetadError> {
         self.leading().await?;
-        let refused = |words: &str| Err(MetadError::Refused(Rejection::Invalid(words.to_owned())));
-        let told = match &command {
+        let rejected = |message: &str| Err(MetadError::Refused(Rejection::Invalid(message.to_owned())));
+        let described = match &command {
             Command::SetMember { node, .. } | Command::SetMemberRow(MemberRow { node, .. }) => Some(*node),
             _ => None,
         };
-        if told != Some(node) {
-            return refused("a metadata node tells of itself only");
+        if described != Some(node) {
+            return rejected("a metadata node may publish only its own member row");
         }
         if !self.group.status().members.contains_key(&node) {
-            return refused("this node is no member");
+            return rejected("the calling node is not a member of the cluster");
         }
         match self.propose(&command).await? {
-            Reply::Done => Ok(Done),
+            Reply::Done => Ok(EmptyMessage),
             Reply::Refused(rejection) => Err(MetadError::Refused(rejection)),
-            other => Err(unavailable(format!("a member's row was answered with {other:?}"))),
+            other => Err(unavailable(format!(
+                "unexpected reply to a member row update: {other:?}"
+            ))),
         }
     }
 }
 
-pub(super) fn lets_nobody_in() -> MetadError {
+pub(super) fn enrolment_unsupported() -> MetadError {
     MetadError::Refused(Rejection::Invalid(
-        "this metadata service runs in one process with its vendors: nobody else is let in".to_owned(),
+        "this is a standalone store, whose vendors run in the same process; other vendors cannot join"
+            .to_owned(),
     ))
 }
 

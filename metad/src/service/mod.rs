@@ -1,18 +1,19 @@
-//! The metadata service as its callers see it: one object, whose methods are the calls of gateways
-//! ([`gateway_calls`]), of vendor agents ([`agent_calls`]), and about who is in the cluster ([`member_calls`]),
-//! however they arrive.
+//! The metadata service's API, independent of transport: one object whose methods handle the calls of
+//! gateways ([`gateway_calls`]), the calls of vendor agents ([`agent_calls`]), and cluster membership
+//! ([`member_calls`]).
 
-mod account_metrics;
 mod agent_calls;
 mod allocate;
 mod backups;
+mod batch_cache;
 mod collector;
+mod deletions;
 mod device_updates;
 mod directory;
-mod erasures;
 mod gateway_calls;
 mod joining;
 mod leave;
+mod ledger_metrics;
 mod lifecycle_metrics;
 mod member_calls;
 mod moves;
@@ -20,14 +21,13 @@ mod offers;
 mod owner_calls;
 mod prices;
 mod reachability;
-mod remembering;
+mod repair_status;
 mod reserve;
-mod reserved_room;
+mod reserved_space;
 mod scrubs;
 mod stalls;
 mod traffic_metrics;
-mod upkeep;
-mod usable_room;
+mod usable_space;
 
 use crate::clock::Clock;
 use crate::config::MetadConfig;
@@ -35,7 +35,7 @@ use crate::error::Error;
 use crate::node::{FIRST_GROUP, Metad, MetadParts};
 use crate::raft::GroupConfig;
 use crate::store::{Budget, DataDirectory};
-use crate::{duties, health};
+use crate::{health, tasks};
 use futures::future::BoxFuture;
 use prometheus::Registry;
 use rand::RngCore;
@@ -44,14 +44,15 @@ use std::time::Duration;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::metad::MetadError;
 
-/// How long a node that is alone may take until it leads.
-const LEAD_WITHIN: Duration = Duration::from_secs(60);
+/// How long a single node may take to become the leader.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Metad {
-    /// Opens the node in `config.data`, makes a cluster on first start, and begins the leader's duties.
+    /// Opens the node in `config.data`, creates a cluster on first start, and starts the leader's background
+    /// tasks.
     ///
     /// # Errors
-    /// When the data directory is refused, damaged or in use, or the log cannot be recovered.
+    /// Fails if the data directory is rejected, damaged or in use, or the log cannot be recovered.
     pub fn start<'a>(
         config: MetadConfig,
         budget: Budget,
@@ -75,7 +76,7 @@ impl Metad {
                 issuing: None,
             };
             let metad = Self::assemble(config, parts).await?;
-            match metad.lead_at_last().await {
+            match metad.wait_for_leadership().await {
                 Ok(()) => Ok(metad),
                 Err(error) => {
                     metad.shutdown().await;
@@ -85,9 +86,9 @@ impl Metad {
         })
     }
 
-    /// Waits until this node, which is alone, leads; a slow disk may take a few attempts.
-    async fn lead_at_last(&self) -> Result<(), Error> {
-        let deadline = tokio::time::Instant::now() + LEAD_WITHIN;
+    /// Waits until this single node is the leader. On a slow disk that may take several attempts.
+    async fn wait_for_leadership(&self) -> Result<(), Error> {
+        let deadline = tokio::time::Instant::now() + ELECTION_TIMEOUT;
         loop {
             match self.leading().await {
                 Ok(_) => return Ok(()),
@@ -103,11 +104,11 @@ impl Metad {
         }
     }
 
-    /// Opens the node in `parts.data` and begins its duties. Whether it belongs to a cluster yet, and who leads
-    /// there, shows later: see [`Metad::is_ready`].
+    /// Opens the node in `parts.data` and starts its background tasks. The node may not belong to a cluster
+    /// or know a leader yet; see [`Metad::is_ready`].
     ///
     /// # Errors
-    /// When the data directory is refused, damaged or in use, or the log cannot be recovered.
+    /// Fails if the data directory is rejected, damaged or in use, or the log cannot be recovered.
     pub fn assemble(config: MetadConfig, parts: MetadParts<'_>) -> BoxFuture<'_, Result<Arc<Self>, Error>> {
         Box::pin(async move {
             let registry = parts.registry;
@@ -115,11 +116,11 @@ impl Metad {
             collector::register(&metad, registry)?;
             stalls::register(&metad, registry)?;
             health::register_metric(&metad, registry)?;
-            let duties = duties::run(Arc::clone(&metad), metad.stop.subscribe());
-            metad.tasks().push(tokio::spawn(duties));
+            let background_tasks = tasks::run(Arc::clone(&metad), metad.stop.subscribe());
+            metad.tasks().push(tokio::spawn(background_tasks));
             let health = health::run(Arc::clone(&metad), metad.stop.subscribe());
             metad.tasks().push(tokio::spawn(health));
-            if metad.space.matters() {
+            if metad.space.is_enabled() {
                 let watch = Arc::clone(&metad.space).watch(metad.stop.subscribe());
                 metad.tasks().push(tokio::spawn(watch));
             }
@@ -128,7 +129,7 @@ impl Metad {
     }
 }
 
-/// A read of the local state that failed: nothing was done.
+/// Returns the error for a failed read of the local state. Nothing was changed.
 pub(crate) fn unavailable(error: impl std::fmt::Display) -> MetadError {
     MetadError::Unavailable(error.to_string())
 }

@@ -1,40 +1,43 @@
-//! Quarantined copies that vendors offer for chunks that lack copies: see `ullage_model::fat::adopt`.
+//! Handles vendors' offers of quarantined copies for under-replicated chunks. See `ullage_model::fat::adopt`.
 
 use super::unavailable;
 use crate::node::Metad;
 use ullage_model::command::Command;
 use ullage_model::fat::epoch::BACKUP_LEVEL;
 use ullage_model::fat::query;
-use ullage_model::limits::{CHUNKS_PER_SURVEY, COPIES_PER_BATCH};
+use ullage_model::limits::{CHUNKS_PER_SCAN_STEP, COPIES_PER_BATCH};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_protocol::metad::MetadError;
-use ullage_protocol::upkeep::{OfferReply, OfferRequest};
+use ullage_protocol::repair::{OfferReply, OfferRequest};
 
 impl Metad {
-    /// Takes up what of a vendor's offers is wanted, and answers which further chunks lack copies. Below the format level of
-    /// backups none are named.
+    /// Adopts the offered copies that are needed, and returns further chunks that lack copies. None are
+    /// returned below the format level that introduced backups.
     ///
     /// # Errors
-    /// When too many are offered, the vendor is unknown, away or revoked, this node does not lead, or the store or a proposal
-    /// fails.
+    /// Fails if too many copies are offered, the vendor is unknown, offline or revoked, this node is not the
+    /// leader, or the store or a proposal fails.
     pub async fn offer(&self, request: OfferRequest) -> Result<OfferReply, MetadError> {
         let (vendor, offers) = (request.vendor, request.offered);
         if offers.len() > COPIES_PER_BATCH {
-            let words = format!("{} copies, at most {COPIES_PER_BATCH} are taken", offers.len());
-            return Err(MetadError::Refused(Rejection::Invalid(words)));
+            let message = format!(
+                "{} copies were offered, but at most {COPIES_PER_BATCH} are allowed",
+                offers.len()
+            );
+            return Err(MetadError::Refused(Rejection::Invalid(message)));
         }
         let leadership = self.leading().await?;
         self.admitted_vendor(vendor)?;
-        for offered in offers.chunks(CHUNKS_PER_SURVEY) {
+        for offered in offers.chunks(CHUNKS_PER_SCAN_STEP) {
             let offered = offered.to_vec();
-            tracing::info!(%vendor, copies = offered.len(), "a vendor offers quarantined copies of chunks that lack some");
+            tracing::info!(%vendor, copies = offered.len(), "vendor offered quarantined copies of under-replicated chunks");
             match self.propose(&Command::AdoptCopies { vendor, offered }).await? {
                 Reply::Done => {}
                 Reply::Refused(rejection) => return Err(MetadError::Refused(rejection)),
                 other => {
                     return Err(MetadError::Unavailable(format!(
-                        "offers were answered with {other:?}"
+                        "unexpected reply to an offer of copies: {other:?}"
                     )));
                 }
             }
@@ -45,9 +48,10 @@ impl Metad {
             .map_err(unavailable)?
             .map_or(0, |row| row.format_level);
         let limit = if level < BACKUP_LEVEL { 0 } else { COPIES_PER_BATCH };
-        let (lacking, next) = query::lacking(&rows, vendor, request.after, limit).map_err(unavailable)?;
+        let (lacking, next) =
+            query::under_replicated(&rows, vendor, request.after, limit).map_err(unavailable)?;
         Ok(OfferReply {
-            life: query::life(&rows).map_err(unavailable)?,
+            life: query::incarnation(&rows).map_err(unavailable)?,
             lacking,
             next,
         })

@@ -1,12 +1,12 @@
-//! What a vendor's owner can see and change: see [`ullage_protocol::owner`]. A revoked vendor can still read its status
-//! and earnings until its certificate expires.
+//! Handles the calls of a vendor's owner; see [`ullage_protocol::owner`]. A revoked vendor can still read its
+//! status and earnings until its certificate expires.
 
 use super::unavailable;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use ullage_model::command::Command;
-use ullage_model::fat::account::EarningsPage;
 use ullage_model::fat::departure::{self, DEPARTURE_LEVEL, DepartureChange};
+use ullage_model::fat::ledger::EarningsPage;
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::fat::{move_controls, query};
 use ullage_model::ids::VendorId;
@@ -20,14 +20,14 @@ use ullage_protocol::metad::MetadError;
 use ullage_protocol::owner::{DepartureObstacle, DepartureRequest, EarningsRequest, OwnSpace, OwnStatus};
 use ullage_protocol::reachability::REACHABILITY_LEVEL;
 
-/// A DNS name and a port fit.
+/// Enough for a DNS name and a port.
 const ADDRESS_BYTES_MAX: usize = 260;
 
 impl Metad {
-    /// The status of `vendor`.
+    /// Returns the status of `vendor`.
     ///
     /// # Errors
-    /// When this node does not lead, the vendor is unknown, or the store fails.
+    /// Fails if this node is not the leader, the vendor is unknown, or the store fails.
     pub(crate) async fn own_status(&self, vendor: VendorId) -> Result<OwnStatus, MetadError> {
         let leadership = self.leading().await?;
         let state = self.stale();
@@ -46,12 +46,14 @@ impl Metad {
         let vendor = row.vendor;
         let seen = leadership.soft.last_heartbeat(vendor);
         let mut space = OwnSpace::default();
-        for (class, room) in query::rooms(rows, vendor)? {
-            let unused = room.capacity.saturating_sub(room.used + room.erasing);
+        for (class, class_space) in query::spaces(rows, vendor)? {
+            let unused = class_space
+                .capacity
+                .saturating_sub(class_space.used + class_space.erasing);
             let reported = seen.as_ref().and_then(|seen| seen.free.get(&class));
-            space.capacity += room.capacity;
-            space.used += room.used;
-            space.erasing += room.erasing;
+            space.capacity += class_space.capacity;
+            space.used += class_space.used;
+            space.erasing += class_space.erasing;
             space.free += reported.map_or(unused, |reported| unused.min(*reported));
         }
         let departure = departure::get(rows, vendor)?;
@@ -67,7 +69,7 @@ impl Metad {
             space,
             traffic: seen.map(|seen| seen.traffic),
             audits: query::standing(rows, vendor)?.audits,
-            availability: ullage_model::fat::account::availability(rows, vendor)?,
+            availability: ullage_model::fat::ledger::availability(rows, vendor)?,
             probation_audits_left: query::probation(rows, vendor)?.map(|it| (it.required - it.passed).into()),
             is_draining: query::vendor_plan(rows, vendor)?.drain.is_some(),
             departure,
@@ -105,10 +107,11 @@ impl Metad {
         })
     }
 
-    /// Starts or cancels the departure of `vendor`, and returns its status afterwards.
+    /// Starts or cancels the departure of `vendor`, and returns its resulting status.
     ///
     /// # Errors
-    /// When this node does not lead, the vendor is unknown or revoked, or the format level is too low.
+    /// Fails if this node is not the leader, the vendor is unknown or revoked, or the format level is too
+    /// low.
     pub(crate) async fn change_departure(
         &self,
         vendor: VendorId,
@@ -133,10 +136,10 @@ impl Metad {
         self.own_status(vendor).await
     }
 
-    /// One page of the accounts of `vendor`. Any node responds.
+    /// Returns one page of the ledger of `vendor`. Any node can serve this call.
     ///
     /// # Errors
-    /// When the read cannot be confirmed, or the store fails.
+    /// Fails if the read cannot be confirmed, or the store fails.
     pub(crate) async fn own_earnings(
         &self,
         vendor: VendorId,
@@ -144,15 +147,15 @@ impl Metad {
     ) -> Result<EarningsPage, MetadError> {
         let state = self.reads.linearizable().await?;
         let page = self
-            .offload(move || ullage_model::fat::account::earnings(&state.snapshot(), vendor, request.from));
+            .offload(move || ullage_model::fat::ledger::earnings(&state.snapshot(), vendor, request.from));
         page.await?.map_err(unavailable)
     }
 
-    /// Starts or polls a check of addresses at which `vendor` may be reachable.
+    /// Starts or polls a check of the addresses at which `vendor` may be reachable.
     ///
     /// # Errors
-    /// When this node does not lead, the vendor is unknown or revoked, the request is out of bounds, or the format level
-    /// is too low.
+    /// Fails if this node is not the leader, the vendor is unknown or revoked, the request exceeds the
+    /// limits, or the format level is too low.
     pub(crate) async fn check_addresses(
         &self,
         vendor: VendorId,
@@ -161,7 +164,7 @@ impl Metad {
         let is_invalid = |address: &String| address.len() > ADDRESS_BYTES_MAX || !address.contains(':');
         if request.addresses.len() > ADDRESSES_PER_CHECK || request.addresses.iter().any(is_invalid) {
             let limit = format!(
-                "a check takes at most {ADDRESSES_PER_CHECK} addresses (HOST:PORT) of {ADDRESS_BYTES_MAX} bytes"
+                "a check accepts at most {ADDRESSES_PER_CHECK} addresses (HOST:PORT) of up to {ADDRESS_BYTES_MAX} bytes each"
             );
             return Err(Rejection::Invalid(limit).into());
         }
@@ -176,10 +179,10 @@ impl Metad {
         leadership.soft.address_checks.poll(vendor, request, now)
     }
 
-    /// Records the results of the address checks of `gateway`, and returns its next ones.
+    /// Records the results of the address checks of `gateway`, and returns its next checks.
     ///
     /// # Errors
-    /// When this node does not lead.
+    /// Fails if this node is not the leader.
     pub(crate) async fn exchange_address_checks(
         &self,
         gateway: u64,

@@ -1,4 +1,4 @@
-//! The audit line for a price increase, which a vendor causes by registering.
+//! Writes the audit log line for a price increase, which a vendor requests by registering.
 
 use super::unavailable;
 use crate::node::Metad;
@@ -13,7 +13,7 @@ use ullage_transport::vendor_names;
 const AUDIT: &str = "ullage_audit";
 
 impl Metad {
-    /// The last unapproved increase of the vendor with `key`.
+    /// Returns the last unapproved price increase of the vendor with `key`.
     pub(super) fn price_increase(&self, key: &PublicKey) -> Result<Option<PriceIncreaseRow>, MetadError> {
         let state = self.stale();
         let Some(row) = query::vendor_by_key(&**state, key).map_err(unavailable)? else {

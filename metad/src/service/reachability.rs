@@ -1,4 +1,5 @@
-//! The gateways' reports on which vendors they can connect to, and what follows for heartbeats and registrations.
+//! Handles the gateways' reports on which vendors they can connect to, and their effect on heartbeats and
+//! registrations.
 
 use super::unavailable;
 use crate::leader::leadership::Leadership;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use ullage_model::command::Command;
 use ullage_model::fat::prices;
 use ullage_model::fat::prices::IncreaseState;
-use ullage_model::fat::query::{self, VendorWithRooms};
+use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::fat::rows::{SessionState, VendorRow, VendorState};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::MOVER_INSTANCE;
@@ -26,7 +27,7 @@ impl Metad {
     /// Records which vendors the gateway with the instance number `gateway` can connect to.
     ///
     /// # Errors
-    /// When this node does not lead.
+    /// Fails if this node is not the leader.
     pub async fn report_reachability(
         &self,
         gateway: u64,
@@ -56,8 +57,9 @@ impl Metad {
         Ok(reachability.blocks_return(row, now, awaits_reports))
     }
 
-    /// The vendor, if `command` would only make it healthy although it [awaits a check](Self::awaits_check). Such a
-    /// registration is not proposed. Its devices are updated by the next heartbeat.
+    /// Returns the vendor if `command` would only mark it healthy although it [awaits a
+    /// check](Self::awaits_check). Such a registration is not proposed. The next heartbeat updates the
+    /// vendor's devices.
     pub(super) fn redundant_registration(
         &self,
         leadership: &Leadership,
@@ -88,7 +90,8 @@ impl Metad {
         Ok((is_same && self.awaits_check(leadership, &row)?).then_some(row.vendor))
     }
 
-    /// Refuses to register an outbound-only vendor while the cluster may have gateways that cannot reach it.
+    /// Rejects the registration of an outbound-only vendor while the cluster may have gateways that cannot
+    /// reach it.
     pub(super) fn check_outbound_only(&self, command: &Command) -> Result<(), MetadError> {
         let (Command::RegisterVendor(register)
         | Command::ReadmitVendor(register)
@@ -108,9 +111,10 @@ impl Metad {
         allows_outbound_only(cluster.map_or(0, |row| row.format_level))
     }
 
-    /// Those of `vendors` that are not unreachable. Only the leader knows, so other nodes return all.
-    pub(super) fn without_unreachable(&self, mut vendors: Vec<VendorWithRooms>) -> Vec<VendorWithRooms> {
-        if let Some(leadership) = self.led_now() {
+    /// Removes the unreachable vendors from `vendors`. Only the leader knows which they are, so other nodes
+    /// return all.
+    pub(super) fn without_unreachable(&self, mut vendors: Vec<VendorWithSpace>) -> Vec<VendorWithSpace> {
+        if let Some(leadership) = self.active_leadership() {
             vendors.retain(|(row, _)| leadership.soft.reachability.verdict(row).is_none());
         }
         vendors
@@ -142,7 +146,7 @@ mod tests {
     use super::allows_outbound_only;
 
     #[test]
-    fn outbound_only_vendors_are_refused_below_level_7() {
+    fn rejects_outbound_only_vendors_below_level_7() {
         assert!(allows_outbound_only(7).is_ok());
         assert!(allows_outbound_only(6).is_err_and(|error| error.to_string().contains("upgrade finalize")));
     }

@@ -1,4 +1,4 @@
-//! The operator's request to scrub a vendor.
+//! Handles an operator's request to scrub a vendor.
 
 use super::unavailable;
 use crate::node::Metad;
@@ -12,11 +12,11 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(12);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Metad {
-    /// Orders a scrub of all devices of a vendor, and returns when the vendor has saved the order. From then on the scrub
-    /// does not depend on this leader.
+    /// Orders a scrub of all devices of a vendor, and returns when the vendor has saved the order. From then
+    /// on the scrub does not depend on this leader.
     ///
     /// # Errors
-    /// When the vendor is unknown or revoked, or this node does not lead until then.
+    /// Fails if the vendor is unknown or revoked, or this node loses its leadership in the meantime.
     pub async fn request_scrub(&self, request: ScrubRequest) -> Result<ScrubResponse, MetadError> {
         let leadership = self.leading().await?;
         let vendor = self.admitted_vendor(request.vendor)?.vendor;
@@ -25,7 +25,9 @@ impl Metad {
         let mut ordered = None;
         loop {
             if self.leading().await?.term != leadership.term {
-                return Err(unavailable("the leader changed while it ordered the scrub"));
+                return Err(unavailable(
+                    "the leader changed while the scrub was being ordered",
+                ));
             }
             let last_seen = soft.vendor(vendor).map_or(leadership.since, |seen| seen.at);
             if self.clock().now().saturating_sub(last_seen) >= stale || Instant::now() >= deadline {

@@ -1,4 +1,4 @@
-//! How often the databases held up writes, read when somebody asks for the metrics.
+//! Metrics of the databases' write stalls, read on each scrape.
 
 use crate::error::Error;
 use crate::node::Metad;
@@ -8,29 +8,29 @@ use prometheus::{IntCounterVec, Opts, Registry};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 struct StallCollector {
-    /// It keeps no node alive.
+    /// Weak, so that the collector does not keep the node alive.
     metad: Weak<Metad>,
     counts: Mutex<IntCounterVec>,
     descriptions: Vec<Desc>,
 }
 
-/// Registers the figure of `metad`.
+/// Registers the write stall metric of `metad`.
 pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> Result<(), Error> {
-    let refused = |error: prometheus::Error| Error::Setting {
+    let registration_error = |error: prometheus::Error| Error::Setting {
         key: "metrics",
         reason: error.to_string(),
     };
-    let about = Opts::new(
+    let options = Opts::new(
         "ullage_metad_write_stalls_total",
-        "Times that a database held up writes, because it could not store as fast as they came.",
+        "Write stalls of a database, caused by writes arriving faster than it could store them.",
     );
-    let counts = IntCounterVec::new(about, &["database", "kind"]).map_err(refused)?;
+    let counts = IntCounterVec::new(options, &["database", "kind"]).map_err(registration_error)?;
     let collector = StallCollector {
         metad: Arc::downgrade(metad),
         descriptions: counts.desc().into_iter().cloned().collect(),
         counts: Mutex::new(counts),
     };
-    registry.register(Box::new(collector)).map_err(refused)
+    registry.register(Box::new(collector)).map_err(registration_error)
 }
 
 impl Collector for StallCollector {
@@ -38,7 +38,7 @@ impl Collector for StallCollector {
         self.descriptions.iter().collect()
     }
 
-    /// What cannot be read is not shown.
+    /// Omits values that cannot be read.
     fn collect(&self) -> Vec<MetricFamily> {
         let Some(metad) = self.metad.upgrade() else {
             return Vec::new();
@@ -55,7 +55,7 @@ impl Collector for StallCollector {
                         counts.with_label_values(&[database, kind]).inc_by(count);
                     }
                 }
-                Err(error) => tracing::warn!(%error, database, "cannot read how often writes were held up"),
+                Err(error) => tracing::warn!(%error, database, "cannot read the write stall counts"),
             }
         }
         counts.collect()

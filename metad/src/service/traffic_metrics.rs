@@ -26,7 +26,7 @@ pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> prometheus::R
     );
     let expected_back = Opts::new(
         "ullage_metad_vendor_expected_back",
-        "1 while a vendor is dead but within its own time before it is declared lost.",
+        "1 while a vendor is dead but its lost-after timeout has not expired.",
     );
     registry.register(Box::new(TrafficCollector {
         metad: Arc::downgrade(metad),
@@ -34,7 +34,7 @@ pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> prometheus::R
         expected_back: IntGaugeVec::new(expected_back, &["vendor"])?,
         postponed: IntGauge::new(
             "ullage_metad_postponed_chunks",
-            "Chunks whose repair waits for vendors that are expected back; 0 unless this node leads.",
+            "Chunks whose repair is postponed for vendors that are expected back; 0 unless this node is the leader.",
         )?,
         scraping: Mutex::default(),
     }))
@@ -54,7 +54,7 @@ impl TrafficCollector {
                 gauge.set(i64::from(is_expected));
             }
         }
-        let Some(leadership) = metad.led_now() else {
+        let Some(leadership) = metad.active_leadership() else {
             return Ok(());
         };
         let postponed = leadership.moves.lock().postponed;

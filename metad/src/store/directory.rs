@@ -1,14 +1,14 @@
-//! The data directory: whose it is, which format it has, and that only one process uses it.
+//! The data directory: its identity, its format level, and the lock that limits it to one process.
 //!
 //! ```text
-//! DATA/ullage-metad     marker: text, format level, cluster, group and node id
+//! DATA/ullage-metad     marker (text): format level, cluster, group and node id
 //! DATA/lock             held while a process uses the directory
-//! DATA/quarantine       text: why nobody may use the directory any more; made when its content is found wrong
+//! DATA/quarantine       why the directory must not be used (text); created when its content is found to be bad
 //! DATA/raft-log/        log database
 //! DATA/state/           state database and its snapshots (see `states`)
 //! ```
 
-use super::files::{make_directory, sync_directory, write_beside};
+use super::files::{make_directory, sync_directory, write_temporary};
 use super::log::LogDatabase;
 use super::memory::MemoryDisk;
 use super::options::Budget;
@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use ullage_model::codec::FORMAT_LEVEL;
 
-/// The format level of a directory until its cluster's is known to be greater.
+/// A directory's format level until the cluster's level is known to be higher.
 const FIRST_FORMAT_LEVEL: u32 = 1;
 const MARKER: &str = "ullage-metad";
 const QUARANTINE: &str = "quarantine";
@@ -29,21 +29,22 @@ const FIRST_LINE: &str = "Ullage metadata directory";
 /// The `cluster` of a directory that no cluster has adopted yet.
 pub const NO_CLUSTER: u128 = 0;
 
-/// Who a data directory belongs to. Minted with it, never changed, but that an empty one gets its cluster.
+/// The identity of a data directory. It is generated with the directory and never changes, except that an
+/// empty directory is assigned its cluster later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster; [`NO_CLUSTER`] until one adopts the node.
+    /// [`NO_CLUSTER`] until a cluster adopts the node.
     pub cluster: u128,
     /// The replication group within the cluster.
     pub group: u64,
-    /// This node: random, and gone for good with the directory.
+    /// A random id, which is lost permanently with the directory.
     pub node: u64,
 }
 
-/// What the marker says.
+/// The content of the marker file.
 #[derive(Clone, Copy, Debug)]
 struct Marker {
-    /// A release that does not know this format level refuses the directory.
+    /// A release that does not support this format level rejects the directory.
     format: u32,
     identity: Identity,
 }
@@ -61,42 +62,42 @@ impl Marker {
 pub struct DataDirectory {
     path: PathBuf,
     marker: Mutex<Marker>,
-    /// A random id that this directory gives to the cluster it makes, if it makes one.
+    /// A random id for the new cluster, in case this node bootstraps one.
     fresh_cluster: u128,
-    /// Where the databases lie instead of in `path`, in a simulation.
+    /// In a simulation, the disk that holds the databases instead of `path`.
     memory: Option<MemoryDisk>,
     _lock: Lock,
 }
 
 impl DataDirectory {
-    /// Opens `path`, or makes it if there is none yet.
+    /// Opens `path`, or creates it if it does not exist.
     ///
-    /// `cluster` is the cluster this node is in; without one (a standalone node's first start) a new id is
-    /// minted. `random` fills a buffer with random bytes for minted ids.
+    /// `cluster` is this node's cluster. If it is `None` on the first start of a standalone node, a new id is
+    /// generated. `random` fills a buffer with random bytes for generated ids.
     ///
     /// # Errors
-    /// When the directory is another cluster's or group's, of a newer format, damaged, in use, or cannot be
-    /// read. A refused directory has not been written to.
+    /// Fails if the directory belongs to another cluster or group, has a newer format, or is damaged, in use
+    /// or unreadable. Nothing is written to a directory that is rejected.
     pub fn open(
         path: &Path,
         cluster: Option<u128>,
         group: u64,
         random: &mut dyn FnMut(&mut [u8]),
     ) -> Result<Self, Error> {
-        Self::open_or_mint(path, cluster, true, group, random)
+        Self::open_or_create(path, cluster, true, group, random)
     }
 
-    /// Opens `path`, or makes it if there is none yet: for a member of a group of several. A new directory
-    /// belongs to no cluster until [`DataDirectory::adopt`].
+    /// Opens or creates `path` for a member of a multi-node group. A new directory belongs to no cluster
+    /// until [`DataDirectory::adopt`] is called.
     ///
     /// # Errors
     /// As [`DataDirectory::open`].
     pub fn open_member(path: &Path, group: u64, random: &mut dyn FnMut(&mut [u8])) -> Result<Self, Error> {
-        Self::open_or_mint(path, None, false, group, random)
+        Self::open_or_create(path, None, false, group, random)
     }
 
-    /// The directory of a member whose databases lie on a simulated disk. Only the marker is a file, in the disk's
-    /// scratch directory.
+    /// Opens the directory of a member whose databases are on a simulated disk. Only the marker is a real
+    /// file, in the disk's scratch directory.
     ///
     /// # Errors
     /// As [`DataDirectory::open`].
@@ -107,8 +108,8 @@ impl DataDirectory {
     ) -> Result<Self, Error> {
         let path = disk.scratch().join("data");
         if disk.was_used() && read_marker(&path)?.is_none() {
-            // As on a real disk: a node does not become another one because a file is gone.
-            return Err(without_marker(&path, "raft-log"));
+            // As on a real disk, a node must not get a new identity just because its marker is missing.
+            return Err(missing_marker_error(&path, "raft-log"));
         }
         let opened = Self::open_member(&path, group, random)?;
         Ok(Self {
@@ -117,27 +118,31 @@ impl DataDirectory {
         })
     }
 
-    fn open_or_mint(
+    fn open_or_create(
         path: &Path,
         cluster: Option<u128>,
-        founds: bool,
+        creates_cluster: bool,
         group: u64,
         random: &mut dyn FnMut(&mut [u8]),
     ) -> Result<Self, Error> {
         if let Some(found) = read_marker(path)? {
-            check(path, found.identity, cluster, group)?;
+            check_identity(path, found.identity, cluster, group)?;
         }
         make_directory(path)?;
         let lock = lock(path)?;
         let fresh_cluster = fresh_cluster(random);
         let marker = match read_marker(path)? {
             Some(found) => {
-                check(path, found.identity, cluster, group)?;
+                check_identity(path, found.identity, cluster, group)?;
                 found
             }
             None => {
-                let founded = if founds { fresh_cluster } else { NO_CLUSTER };
-                mint(path, cluster.unwrap_or(founded), group, random)?
+                let default_cluster = if creates_cluster {
+                    fresh_cluster
+                } else {
+                    NO_CLUSTER
+                };
+                create_marker(path, cluster.unwrap_or(default_cluster), group, random)?
             }
         };
         check_quarantine(path, marker.identity)?;
@@ -150,7 +155,6 @@ impl DataDirectory {
         })
     }
 
-    /// Whose it is.
     #[must_use]
     pub fn identity(&self) -> Identity {
         self.marker().identity
@@ -160,16 +164,16 @@ impl DataDirectory {
         self.marker.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A random id for the cluster that this node makes, if it makes one.
+    /// Returns a random id for the new cluster, in case this node bootstraps one.
     #[must_use]
     pub fn fresh_cluster(&self) -> u128 {
         self.fresh_cluster
     }
 
-    /// Durably makes this directory one of `cluster`. The one it belongs to already is fine.
+    /// Durably assigns this directory to `cluster`. Does nothing if it already belongs to that cluster.
     ///
     /// # Errors
-    /// [`Error::OtherCluster`] when it belongs to another one, or when the disk fails.
+    /// [`Error::OtherCluster`] if it belongs to another cluster, or a disk error.
     pub fn adopt(&self, cluster: u128) -> Result<(), Error> {
         let mut marker = self.marker();
         let identity = marker.identity;
@@ -180,14 +184,11 @@ impl DataDirectory {
             *marker = adopted;
             return Ok(());
         }
-        check(&self.path, identity, Some(cluster), identity.group)
+        check_identity(&self.path, identity, Some(cluster), identity.group)
     }
 
-    /// Durably notes that the content is of format level `to`: releases that do not know it refuse the directory from now
-    /// on. It never falls.
-    ///
-    /// # Errors
-    /// When the disk fails.
+    /// Durably records that the content has format level `to`, so that releases without support for that
+    /// level reject the directory. The level never decreases.
     pub fn raise_format(&self, to: u32) -> Result<(), Error> {
         let mut marker = self.marker();
         if marker.format < to {
@@ -201,30 +202,24 @@ impl DataDirectory {
         Ok(())
     }
 
-    /// Durably sets the directory aside: it cannot be opened any more. The first reason stays.
-    ///
-    /// # Errors
-    /// When the disk fails.
+    /// Durably quarantines the directory, so that it cannot be opened again. Only the first reason is kept.
     pub fn quarantine(&self, reason: &str) -> Result<(), Error> {
         let marker = self.path.join(QUARANTINE);
         if marker.exists() {
             return Ok(());
         }
-        let beside = write_beside(&marker, reason.as_bytes())?;
-        fs::rename(&beside, &marker).map_err(Error::io("rename", &beside))?;
+        let temporary = write_temporary(&marker, reason.as_bytes())?;
+        fs::rename(&temporary, &marker).map_err(Error::io("rename", &temporary))?;
         sync_directory(&self.path)
     }
 
-    /// Whether its calls may block; see [`super::offload`].
+    /// Whether operations on it may block; see [`super::offload`].
     #[must_use]
     pub fn blocks(&self) -> bool {
         self.memory.is_none()
     }
 
-    /// Opens its log.
-    ///
-    /// # Errors
-    /// When the database cannot be opened.
+    /// Opens the log database.
     pub fn open_log(&self, budget: &Budget, steps: Steps) -> Result<LogDatabase, Error> {
         match &self.memory {
             None => LogDatabase::open(&self.log_path(), budget, steps),
@@ -232,10 +227,7 @@ impl DataDirectory {
         }
     }
 
-    /// Opens its state; see [`States::open`].
-    ///
-    /// # Errors
-    /// When the database cannot be opened.
+    /// Opens the state database; see [`States::open`].
     pub fn open_states(
         &self,
         budget: &Budget,
@@ -248,26 +240,24 @@ impl DataDirectory {
         }
     }
 
-    /// Where it is.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Where the log database lies.
     #[must_use]
     pub fn log_path(&self) -> PathBuf {
         self.path.join("raft-log")
     }
 
-    /// Where the state and its snapshots lie.
     #[must_use]
     pub fn state_path(&self) -> PathBuf {
         self.path.join("state")
     }
 }
 
-/// A locked file. Closing it is not enough: a child that any thread is starting shares the lock until it has loaded its program.
+/// A locked file. It is unlocked explicitly, because closing is not enough: a child process that any thread
+/// is spawning shares the lock until it calls exec.
 #[derive(Debug)]
 struct Lock(File);
 
@@ -299,7 +289,7 @@ fn lock(path: &Path) -> Result<Lock, Error> {
 fn fresh_cluster(random: &mut dyn FnMut(&mut [u8])) -> u128 {
     let mut bytes = [0; 16];
     random(&mut bytes);
-    // Never the number that stands for none.
+    // Avoid the value that means "no cluster".
     u128::from_be_bytes(bytes).max(NO_CLUSTER + 1)
 }
 
@@ -316,14 +306,22 @@ fn check_quarantine(path: &Path, identity: Identity) -> Result<(), Error> {
     }
 }
 
-fn without_marker(path: &Path, database: &str) -> Error {
-    Error::damaged(path, format!("it has a {database} but no file {MARKER}"))
+fn missing_marker_error(path: &Path, database: &str) -> Error {
+    Error::damaged(
+        path,
+        format!("it contains a {database} database, but the marker file {MARKER} is missing"),
+    )
 }
 
-fn mint(path: &Path, cluster: u128, group: u64, random: &mut dyn FnMut(&mut [u8])) -> Result<Marker, Error> {
+fn create_marker(
+    path: &Path,
+    cluster: u128,
+    group: u64,
+    random: &mut dyn FnMut(&mut [u8]),
+) -> Result<Marker, Error> {
     for database in ["raft-log", "state"] {
         if path.join(database).exists() {
-            return Err(without_marker(path, database));
+            return Err(missing_marker_error(path, database));
         }
     }
     let mut for_node = [0; 8];
@@ -341,12 +339,12 @@ fn mint(path: &Path, cluster: u128, group: u64, random: &mut dyn FnMut(&mut [u8]
 
 fn write_marker(path: &Path, content: Marker) -> Result<(), Error> {
     let marker = path.join(MARKER);
-    let beside = write_beside(&marker, content.to_text().as_bytes())?;
-    fs::rename(&beside, &marker).map_err(Error::io("rename", &beside))?;
+    let temporary = write_temporary(&marker, content.to_text().as_bytes())?;
+    fs::rename(&temporary, &marker).map_err(Error::io("rename", &temporary))?;
     sync_directory(path)
 }
 
-fn check(path: &Path, found: Identity, cluster: Option<u128>, group: u64) -> Result<(), Error> {
+fn check_identity(path: &Path, found: Identity, cluster: Option<u128>, group: u64) -> Result<(), Error> {
     if let Some(expected) = cluster
         && found.cluster != expected
     {
@@ -376,26 +374,31 @@ fn read_marker(path: &Path) -> Result<Option<Marker>, Error> {
     };
     let mut lines = text.lines();
     if lines.next() != Some(FIRST_LINE) {
-        return Err(Error::damaged(&marker, "it is not a marker of this program"));
+        return Err(Error::damaged(
+            &marker,
+            "it is not an Ullage metadata marker file",
+        ));
     }
     let mut field = |name: &str| {
         let line = lines
             .next()
             .and_then(|line| line.strip_prefix(name))
             .map(str::trim);
-        line.ok_or_else(|| Error::damaged(&marker, format!("it names no {name}")))
+        line.ok_or_else(|| Error::damaged(&marker, format!("missing field: {name}")))
     };
     let number = |text: &str, radix, name: &str| {
-        u128::from_str_radix(text, radix).map_err(|_| Error::damaged(&marker, format!("bad {name} {text:?}")))
+        u128::from_str_radix(text, radix)
+            .map_err(|_| Error::damaged(&marker, format!("invalid {name} {text:?}")))
     };
-    let narrow =
-        |value: u128| u64::try_from(value).map_err(|_| Error::damaged(&marker, "a number is too long"));
+    let narrow = |value: u128| {
+        u64::try_from(value).map_err(|_| Error::damaged(&marker, "a number in it is out of range"))
+    };
     let format = u32::try_from(number(field("format ")?, 10, "format")?).unwrap_or(u32::MAX);
     if format > FORMAT_LEVEL {
         return Err(Error::NewerFormat {
             path: path.to_path_buf(),
             found: format,
-            known: FORMAT_LEVEL,
+            supported: FORMAT_LEVEL,
         });
     }
     let cluster = number(field("cluster ")?, 16, "cluster")?;
@@ -424,75 +427,75 @@ mod tests {
     }
 
     #[test]
-    fn is_unlocked_though_a_child_has_inherited_the_file() {
-        let home = tempfile::tempdir().unwrap();
-        let held = lock(home.path()).unwrap();
-        let _inherited = held.0.try_clone().unwrap();
-        drop(held);
-        lock(home.path()).unwrap();
+    fn unlocks_even_if_child_process_inherited_the_file() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let guard = lock(data_dir.path()).unwrap();
+        let _inherited = guard.0.try_clone().unwrap();
+        drop(guard);
+        lock(data_dir.path()).unwrap();
     }
 
     #[test]
-    fn keeps_its_identity() {
-        let home = tempfile::tempdir().unwrap();
-        let first = open(home.path(), Some(5)).unwrap().identity();
-        assert_eq!(open(home.path(), None).unwrap().identity(), first);
+    fn keeps_identity_across_reopening() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let first = open(data_dir.path(), Some(5)).unwrap().identity();
+        assert_eq!(open(data_dir.path(), None).unwrap().identity(), first);
         assert_eq!(first.cluster, 5);
     }
 
     #[test]
-    fn refuses_another_cluster_and_writes_nothing() {
-        let home = tempfile::tempdir().unwrap();
-        drop(open(home.path(), Some(5)).unwrap());
-        fs::remove_file(home.path().join("lock")).unwrap();
-        let before = listing(home.path());
+    fn rejects_other_cluster_without_writing() {
+        let data_dir = tempfile::tempdir().unwrap();
+        drop(open(data_dir.path(), Some(5)).unwrap());
+        fs::remove_file(data_dir.path().join("lock")).unwrap();
+        let before = listing(data_dir.path());
         assert!(matches!(
-            open(home.path(), Some(6)),
+            open(data_dir.path(), Some(6)),
             Err(Error::OtherCluster { .. })
         ));
-        let group = DataDirectory::open(home.path(), Some(5), 1, &mut |_| ());
+        let group = DataDirectory::open(data_dir.path(), Some(5), 1, &mut |_| ());
         assert!(matches!(group, Err(Error::OtherGroup { .. })));
-        assert_eq!(listing(home.path()), before);
+        assert_eq!(listing(data_dir.path()), before);
     }
 
     #[test]
-    fn refuses_a_newer_format_and_writes_nothing() {
-        let home = tempfile::tempdir().unwrap();
+    fn rejects_newer_format_without_writing() {
+        let data_dir = tempfile::tempdir().unwrap();
         fs::write(
-            home.path().join(MARKER),
+            data_dir.path().join(MARKER),
             format!("{FIRST_LINE}\nformat {}\nwhatever comes then\n", FORMAT_LEVEL + 1),
         )
         .unwrap();
-        let before = listing(home.path());
+        let before = listing(data_dir.path());
         assert!(matches!(
-            open(home.path(), None),
+            open(data_dir.path(), None),
             Err(Error::NewerFormat { found, .. }) if found == FORMAT_LEVEL + 1
         ));
-        assert_eq!(listing(home.path()), before);
+        assert_eq!(listing(data_dir.path()), before);
     }
 
     #[test]
-    fn the_marker_tells_the_format_of_what_lies_there() {
-        let home = tempfile::tempdir().unwrap();
-        let told = |level: u32| {
-            let text = fs::read_to_string(home.path().join(MARKER)).unwrap();
+    fn marker_records_format_level_and_never_lowers_it() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let assert_level = |level: u32| {
+            let text = fs::read_to_string(data_dir.path().join(MARKER)).unwrap();
             assert!(text.contains(&format!("\nformat {level}\n")), "{text}");
         };
-        let data = DataDirectory::open_member(home.path(), 0, &mut |bytes| bytes.fill(7)).unwrap();
-        told(1);
+        let data = DataDirectory::open_member(data_dir.path(), 0, &mut |bytes| bytes.fill(7)).unwrap();
+        assert_level(1);
         data.raise_format(2).unwrap();
         data.raise_format(1).unwrap();
         data.adopt(9).unwrap();
-        told(2);
+        assert_level(2);
         drop(data);
-        assert_eq!(open(home.path(), None).unwrap().identity().cluster, 9);
-        told(2);
+        assert_eq!(open(data_dir.path(), None).unwrap().identity().cluster, 9);
+        assert_level(2);
     }
 
     #[test]
-    fn an_empty_node_is_adopted_once() {
-        let home = tempfile::tempdir().unwrap();
-        let member = || DataDirectory::open_member(home.path(), 0, &mut |bytes| bytes.fill(7));
+    fn empty_node_is_adopted_only_once() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let member = || DataDirectory::open_member(data_dir.path(), 0, &mut |bytes| bytes.fill(7));
         let data = member().unwrap();
         assert_eq!(data.identity().cluster, NO_CLUSTER);
         data.adopt(9).unwrap();
@@ -503,40 +506,40 @@ mod tests {
     }
 
     #[test]
-    fn a_quarantined_directory_stays_shut_and_says_what_to_do() {
-        let home = tempfile::tempdir().unwrap();
-        let data = open(home.path(), Some(5)).unwrap();
+    fn quarantined_directory_fails_to_open_with_reason_and_remedy() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let data = open(data_dir.path(), Some(5)).unwrap();
         data.quarantine("the first reason").unwrap();
         data.quarantine("another reason").unwrap();
         let node = data.identity().node;
         drop(data);
-        let refused = open(home.path(), Some(5)).unwrap_err().to_string();
-        assert!(refused.contains("the first reason"), "{refused}");
-        assert!(refused.contains(&format!("--replaces {node:016x}")), "{refused}");
+        let error = open(data_dir.path(), Some(5)).unwrap_err().to_string();
+        assert!(error.contains("the first reason"), "{error}");
+        assert!(error.contains(&format!("--replaces {node:016x}")), "{error}");
     }
 
     #[test]
-    fn refuses_a_second_user() {
-        let home = tempfile::tempdir().unwrap();
-        let first = open(home.path(), None).unwrap();
-        assert!(matches!(open(home.path(), None), Err(Error::InUse { .. })));
+    fn rejects_second_open_while_locked() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let first = open(data_dir.path(), None).unwrap();
+        assert!(matches!(open(data_dir.path(), None), Err(Error::InUse { .. })));
         drop(first);
-        open(home.path(), None).unwrap();
+        open(data_dir.path(), None).unwrap();
     }
 
     #[test]
-    fn refuses_databases_without_a_marker_and_broken_markers() {
-        let home = tempfile::tempdir().unwrap();
-        fs::create_dir(home.path().join("state")).unwrap();
-        assert!(matches!(open(home.path(), None), Err(Error::Damaged { .. })));
+    fn rejects_missing_or_invalid_marker() {
+        let data_dir = tempfile::tempdir().unwrap();
+        fs::create_dir(data_dir.path().join("state")).unwrap();
+        assert!(matches!(open(data_dir.path(), None), Err(Error::Damaged { .. })));
         for text in [
             "",
             "something else\n",
             "Ullage metadata directory\nformat 1\ncluster xyz\n",
         ] {
-            fs::write(home.path().join(MARKER), text).unwrap();
+            fs::write(data_dir.path().join(MARKER), text).unwrap();
             assert!(
-                matches!(open(home.path(), None), Err(Error::Damaged { .. })),
+                matches!(open(data_dir.path(), None), Err(Error::Damaged { .. })),
                 "{text:?}"
             );
         }

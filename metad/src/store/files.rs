@@ -1,4 +1,5 @@
-//! Durable file operations: synced files and directories, atomic replacement, linking a database's files.
+//! Durable file operations: syncing files and directories, atomic replacement, and hard-linking a database's
+//! files.
 
 use crate::error::Error;
 use std::fs::{self, File};
@@ -6,12 +7,12 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use ullage_transport::fsync;
 
-/// Syncs a directory: its entries are durable afterwards.
+/// Syncs a directory, which makes its entries durable.
 pub(crate) fn sync_directory(path: &Path) -> Result<(), Error> {
     fsync::directory(path).map_err(Error::io("sync", path))
 }
 
-/// Syncs every file of a directory, then the directory and its parent.
+/// Syncs every file in a directory, then the directory and its parent.
 pub(super) fn sync_tree(path: &Path) -> Result<(), Error> {
     for file in list(path)? {
         File::open(&file)
@@ -22,25 +23,25 @@ pub(super) fn sync_tree(path: &Path) -> Result<(), Error> {
     path.parent().map_or(Ok(()), sync_directory)
 }
 
-/// Makes a directory and its entry in the parent durable. An existing one is fine.
+/// Creates a directory if it does not exist, and makes its entry in the parent durable.
 pub(crate) fn make_directory(path: &Path) -> Result<(), Error> {
-    fs::create_dir_all(path).map_err(Error::io("make", path))?;
+    fs::create_dir_all(path).map_err(Error::io("create", path))?;
     path.parent().map_or(Ok(()), sync_directory)
 }
 
-/// Writes `content` to a new file beside `path` and syncs it; returns its name.
-pub(super) fn write_beside(path: &Path, content: &[u8]) -> Result<PathBuf, Error> {
-    let beside = path.with_extension("new");
+/// Writes `content` to a temporary file next to `path` and syncs it. Returns the temporary file's path.
+pub(super) fn write_temporary(path: &Path, content: &[u8]) -> Result<PathBuf, Error> {
+    let temporary = path.with_extension("new");
     let write = || {
-        let mut file = File::create(&beside)?;
+        let mut file = File::create(&temporary)?;
         file.write_all(content)?;
         file.sync_all()
     };
-    write().map_err(Error::io("write", &beside))?;
-    Ok(beside)
+    write().map_err(Error::io("write", &temporary))?;
+    Ok(temporary)
 }
 
-/// The paths in a directory, sorted.
+/// Returns the paths in a directory, sorted.
 pub(super) fn list(path: &Path) -> Result<Vec<PathBuf>, Error> {
     let entries = fs::read_dir(path).map_err(Error::io("list", path))?;
     let mut paths = entries
@@ -51,20 +52,20 @@ pub(super) fn list(path: &Path) -> Result<Vec<PathBuf>, Error> {
     Ok(paths)
 }
 
-/// Whether a file belongs to a database: its lock and its own log lines do not.
+/// Whether a file is part of a database's data. The lock file and RocksDB's info logs are not.
 pub(super) fn is_database_file(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     name != "LOCK" && !name.starts_with("LOG")
 }
 
-/// Gives `to` the files of the database in `from`: immutable ones (tables, blob files) as hard links, the
-/// others as copies. `first` runs after the first file.
+/// Clones the database in `from` into `to`. Immutable files (SST and blob files) are hard-linked and the
+/// others are copied. `first` is called after the first file.
 pub(super) fn link_database(
     from: &Path,
     to: &Path,
     mut first: impl FnMut() -> Result<(), Error>,
 ) -> Result<(), Error> {
-    fs::create_dir(to).map_err(Error::io("make", to))?;
+    fs::create_dir(to).map_err(Error::io("create", to))?;
     for (index, file) in list(from)?
         .iter()
         .filter(|file| is_database_file(file))
@@ -86,7 +87,7 @@ pub(super) fn link_database(
     Ok(())
 }
 
-/// Removes a directory and all in it. One that is not there is fine.
+/// Removes a directory recursively. A missing directory is not an error.
 pub(super) fn remove_tree(path: &Path) -> Result<(), Error> {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(Error::io("remove", path)(error)),

@@ -1,5 +1,5 @@
-//! A snapshot on its way in: its files as far as they have come, in a directory that survives an interrupted
-//! transfer and a restart, so that the next attempt goes on with what is there.
+//! A partially received snapshot. Its directory survives an interrupted transfer and a restart, so that the
+//! next attempt can resume.
 
 use super::files::{list, make_directory, remove_tree, sync_tree};
 use crate::error::Error;
@@ -8,23 +8,20 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// Files of a snapshot that are there, whole or in part. Names are plain file names; whoever brings them from
-/// elsewhere has checked that.
+/// The complete and partial files of an incoming snapshot. The caller must have checked that names from the
+/// network are plain file names.
 #[derive(Debug)]
-pub struct Incoming {
+pub struct IncomingSnapshot {
     path: PathBuf,
 }
 
-impl Incoming {
+impl IncomingSnapshot {
     pub(super) fn open(path: PathBuf) -> Result<Self, Error> {
         make_directory(&path)?;
         Ok(Self { path })
     }
 
-    /// Names and lengths of what is there.
-    ///
-    /// # Errors
-    /// When the disk fails.
+    /// Returns the names and lengths of the files received so far.
     pub fn files(&self) -> Result<Vec<(String, u64)>, Error> {
         let describe = |path: PathBuf| {
             let found = fs::metadata(&path).map_err(Error::io("inspect", &path))?;
@@ -38,10 +35,7 @@ impl Incoming {
         list(&self.path)?.into_iter().map(describe).collect()
     }
 
-    /// Writes `bytes` at `offset` of a file, making it if it is not there.
-    ///
-    /// # Errors
-    /// When the disk fails.
+    /// Writes `bytes` at `offset` in a file, which is created if necessary.
     pub fn write(&self, name: &str, offset: u64, bytes: &[u8]) -> Result<(), Error> {
         let path = self.path.join(name);
         let write = || {
@@ -55,18 +49,12 @@ impl Incoming {
         write().map_err(Error::io("write", &path))
     }
 
-    /// At most `bytes` bytes from `offset` of a file on; fewer at its end.
-    ///
-    /// # Errors
-    /// When the disk fails.
+    /// Reads up to `bytes` bytes at `offset` in a file. Returns fewer at the end of the file.
     pub fn read(&self, name: &str, offset: u64, bytes: usize) -> Result<Bytes, Error> {
         read_at(&self.path.join(name), offset, bytes)
     }
 
-    /// Removes a file. One that is not there is fine.
-    ///
-    /// # Errors
-    /// When the disk fails.
+    /// Removes a file. A missing file is not an error.
     pub fn remove(&self, name: &str) -> Result<(), Error> {
         let path = self.path.join(name);
         match fs::remove_file(&path) {
@@ -77,7 +65,7 @@ impl Incoming {
         }
     }
 
-    /// Makes all of it durable and gives the directory the name `to`.
+    /// Syncs all files and renames the directory to `to`.
     pub(super) fn finish(self, to: &Path) -> Result<(), Error> {
         sync_tree(&self.path)?;
         remove_tree(to)?;
@@ -86,7 +74,7 @@ impl Incoming {
     }
 }
 
-/// At most `bytes` bytes from `offset` of a file on.
+/// Reads up to `bytes` bytes at `offset` in a file.
 pub(super) fn read_at(path: &Path, offset: u64, bytes: usize) -> Result<Bytes, Error> {
     let read = || {
         let file = File::open(path)?;

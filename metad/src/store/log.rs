@@ -1,9 +1,9 @@
-//! The log database: numbered entries and three marks (vote, committed index, purge mark), as bytes. It
-//! knows what is synced when, and nothing of what the bytes mean.
+//! The log database: numbered entries and three markers (vote, commit and purge), all as opaque bytes. This
+//! module defines what is synced when, and does not interpret the bytes.
 //!
-//! Vote, truncation and purge are synced before they return; entries are durable after the next
-//! [`LogDatabase::sync`]; the committed mark rides on any sync. Where it lies is the medium's business: RocksDB
-//! ([`super::log_rocks`]) or its twin in memory ([`super::memory`]).
+//! Votes, truncations and purges are synced before they return. Entries are durable after the next
+//! [`LogDatabase::sync`], and the commit marker becomes durable with any later sync. The backend is either
+//! RocksDB ([`super::log_rocks`]) or memory ([`super::memory`]).
 
 use super::log_rocks::RocksLog;
 use super::memory::{MemoryDisk, MemoryLog};
@@ -21,44 +21,41 @@ const VOTE: &[u8] = b"vote";
 const COMMITTED: &[u8] = b"committed";
 const PURGED: &[u8] = b"purged";
 
-/// One entry to append: its encoding in two parts, so that a payload is not copied to prefix a header.
+/// One entry to append. Its encoding is in two parts, so that the payload is not copied just to prepend the
+/// header.
 #[derive(Clone, Debug)]
 pub struct LogEntry<'a> {
-    /// Its index.
     pub index: u64,
-    /// The head of its encoding.
     pub header: &'a [u8],
-    /// The rest of it.
     pub payload: &'a [u8],
 }
 
-/// One change of a batch that a medium writes.
+/// One change in a write batch.
 #[derive(Clone, Debug)]
 pub(super) enum LogChange<'a> {
-    /// An entry.
     Entry(LogEntry<'a>),
-    /// A mark, by its name.
+    /// A marker's name and value.
     Mark(&'static [u8], &'a [u8]),
-    /// The entries from this index on go.
+    /// Deletes the entries from this index on.
     Truncate(u64),
 }
 
 #[derive(Debug)]
-enum Medium {
+enum Backend {
     Rocks(RocksLog),
     Memory(MemoryLog),
 }
 
-/// The log database. The first failed write or sync poisons it: it refuses every later one.
+/// The log database. The first failed write or sync poisons it, and every later one is rejected.
 #[derive(Debug)]
 pub struct LogDatabase {
-    medium: Medium,
+    backend: Backend,
     steps: Steps,
     failed: OnceLock<String>,
 }
 
-/// A failure of the log.
-pub(super) fn failed(action: &'static str, reason: impl ToString) -> Error {
+/// Returns the error for a failed operation on the log.
+pub(super) fn log_error(action: &'static str, reason: impl ToString) -> Error {
     Error::Database {
         database: "log",
         action,
@@ -67,34 +64,31 @@ pub(super) fn failed(action: &'static str, reason: impl ToString) -> Error {
 }
 
 impl LogDatabase {
-    /// Opens or makes the database in `path`.
-    ///
-    /// # Errors
-    /// When RocksDB cannot open it.
+    /// Opens or creates the database in `path`.
     pub fn open(path: &Path, budget: &Budget, steps: Steps) -> Result<Self, Error> {
-        let medium = Medium::Rocks(RocksLog::open(path, budget)?);
-        Ok(Self::on(medium, steps))
+        let backend = Backend::Rocks(RocksLog::open(path, budget)?);
+        Ok(Self::with_backend(backend, steps))
     }
 
-    /// The log on a simulated disk.
+    /// Opens the log on a simulated disk.
     #[must_use]
     pub fn in_memory(disk: &MemoryDisk, steps: Steps) -> Self {
-        Self::on(Medium::Memory(MemoryLog::new(disk)), steps)
+        Self::with_backend(Backend::Memory(MemoryLog::new(disk)), steps)
     }
 
-    fn on(medium: Medium, steps: Steps) -> Self {
+    fn with_backend(backend: Backend, steps: Steps) -> Self {
         Self {
-            medium,
+            backend,
             steps,
             failed: OnceLock::new(),
         }
     }
 
-    /// Appends entries, unsynced, and stores a committed mark if one goes with them. They can be read when this
-    /// returns.
+    /// Appends entries without syncing, together with the commit marker if one is given. The entries are
+    /// readable when this returns.
     ///
     /// # Errors
-    /// When the write fails; the log is poisoned then.
+    /// A failed write poisons the log.
     pub fn append<'a>(
         &self,
         entries: impl Iterator<Item = LogEntry<'a>>,
@@ -108,60 +102,57 @@ impl LogDatabase {
     /// Makes everything written so far durable.
     ///
     /// # Errors
-    /// When the sync fails; the log is poisoned then.
+    /// A failed sync poisons the log.
     pub fn sync(&self) -> Result<(), Error> {
         self.sync_written(self.written())
     }
 
-    /// Whether its calls may block, see [`super::offload`].
+    /// Whether operations on it may block; see [`super::offload`].
     #[must_use]
     pub fn blocks(&self) -> bool {
-        matches!(self.medium, Medium::Rocks(_))
+        matches!(self.backend, Backend::Rocks(_))
     }
 
-    /// How often it held up writes since it was opened.
-    ///
-    /// # Errors
-    /// When RocksDB does not tell.
+    /// Returns the write stalls since the database was opened.
     pub fn write_stalls(&self) -> Result<Stalls, Error> {
-        match &self.medium {
-            Medium::Rocks(log) => log.write_stalls(),
-            Medium::Memory(_) => Ok(Stalls::default()),
+        match &self.backend {
+            Backend::Rocks(log) => log.write_stalls(),
+            Backend::Memory(_) => Ok(Stalls::default()),
         }
     }
 
-    /// How long a simulated sync takes, to be waited for between [`LogDatabase::written`] and
-    /// [`LogDatabase::sync_written`]. `None` where syncing itself blocks for as long as it takes.
+    /// Returns the duration of a simulated sync, which the caller waits between [`LogDatabase::written`] and
+    /// [`LogDatabase::sync_written`]. Returns `None` if the sync itself blocks.
     #[must_use]
     pub fn sync_delay(&self) -> Option<Duration> {
-        match &self.medium {
-            Medium::Rocks(_) => None,
-            Medium::Memory(log) => Some(log.sync_delay()),
+        match &self.backend {
+            Backend::Rocks(_) => None,
+            Backend::Memory(log) => Some(log.sync_delay()),
         }
     }
 
-    /// How far the log is written, for [`LogDatabase::sync_written`].
+    /// Returns the current write position, for [`LogDatabase::sync_written`].
     #[must_use]
     pub fn written(&self) -> u64 {
-        match &self.medium {
-            Medium::Rocks(_) => u64::MAX,
-            Medium::Memory(log) => log.written(),
+        match &self.backend {
+            Backend::Rocks(_) => u64::MAX,
+            Backend::Memory(log) => log.written(),
         }
     }
 
-    /// Makes durable what was written when [`LogDatabase::written`] answered `written`; maybe more.
+    /// Makes at least everything up to `written`, a position from [`LogDatabase::written`], durable.
     ///
     /// # Errors
-    /// When the sync fails; the log is poisoned then.
+    /// A failed sync poisons the log.
     pub fn sync_written(&self, written: u64) -> Result<(), Error> {
         self.check()?;
-        let announced = self
+        let hook_result = self
             .steps
             .at(Step::LogSync)
-            .map_err(|error| failed("sync", error));
-        self.poison(announced.and_then(|()| match &self.medium {
-            Medium::Rocks(log) => log.sync(),
-            Medium::Memory(log) => {
+            .map_err(|error| log_error("sync", error));
+        self.poison(hook_result.and_then(|()| match &self.backend {
+            Backend::Rocks(log) => log.sync(),
+            Backend::Memory(log) => {
                 log.synced(written);
                 Ok(())
             }
@@ -171,28 +162,28 @@ impl LogDatabase {
     /// Durably stores the vote.
     ///
     /// # Errors
-    /// When the write fails; the log is poisoned then.
+    /// A failed write poisons the log.
     pub fn put_vote(&self, vote: &[u8]) -> Result<(), Error> {
         let batch = [LogChange::Mark(VOTE, vote)];
         self.write("write the vote to", Step::VoteWrite, &batch, true)?;
         self.after(Step::VoteWritten)
     }
 
-    /// Stores the committed mark; the next sync makes it durable.
+    /// Stores the commit marker. The next sync makes it durable.
     ///
     /// # Errors
-    /// When the write fails; the log is poisoned then.
+    /// A failed write poisons the log.
     pub fn put_committed(&self, committed: &[u8]) -> Result<(), Error> {
         let batch = [LogChange::Mark(COMMITTED, committed)];
-        self.write("write the committed mark to", Step::LogAppend, &batch, false)
+        self.write("write the commit marker to", Step::LogAppend, &batch, false)
     }
 
-    /// Durably stores `mark`, behind which entries no longer count. They are not deleted one by one: a range
-    /// deletion from the first entry on would overlap all tables, so that every compaction would write the whole
-    /// log again. [`LogDatabase::reclaim`] drops their tables.
+    /// Durably stores the purge marker `mark`, which logically removes the entries up to it. The entries are
+    /// not deleted here: a range deletion from the first entry would overlap all SST files, so every
+    /// compaction would rewrite the whole log. [`LogDatabase::reclaim`] drops their files instead.
     ///
     /// # Errors
-    /// When the write fails; the log is poisoned then.
+    /// A failed write poisons the log.
     pub fn purge(&self, mark: &[u8]) -> Result<(), Error> {
         let batch = [LogChange::Mark(PURGED, mark)];
         self.write("purge", Step::PurgeWrite, &batch, true)?;
@@ -202,109 +193,86 @@ impl LogDatabase {
     /// Durably deletes the entries from `first` on.
     ///
     /// # Errors
-    /// When the write fails; the log is poisoned then.
+    /// A failed write poisons the log.
     pub fn truncate(&self, first: u64) -> Result<(), Error> {
         let batch = [LogChange::Truncate(first)];
         self.write("truncate", Step::TruncateWrite, &batch, true)?;
         self.after(Step::TruncateWritten)
     }
 
-    /// Drops table files that hold only entries up to `purged`. Only a matter of space, so no failure poisons.
-    ///
-    /// # Errors
-    /// When RocksDB cannot.
+    /// Drops the SST files that hold only entries up to `purged`. This only frees space, so a failure does
+    /// not poison the log.
     pub fn reclaim(&self, purged: u64) -> Result<(), Error> {
-        match &self.medium {
-            Medium::Rocks(log) => log.reclaim(purged),
-            Medium::Memory(log) => {
+        match &self.backend {
+            Backend::Rocks(log) => log.reclaim(purged),
+            Backend::Memory(log) => {
                 log.reclaim(purged);
                 Ok(())
             }
         }
     }
 
-    /// The stored vote.
-    ///
-    /// # Errors
-    /// When it cannot be read.
+    /// Returns the stored vote.
     pub fn vote(&self) -> Result<Option<Bytes>, Error> {
         self.mark(VOTE)
     }
 
-    /// The stored committed mark.
-    ///
-    /// # Errors
-    /// When it cannot be read.
+    /// Returns the stored commit marker.
     pub fn committed(&self) -> Result<Option<Bytes>, Error> {
         self.mark(COMMITTED)
     }
 
-    /// The stored purge mark.
-    ///
-    /// # Errors
-    /// When it cannot be read.
+    /// Returns the stored purge marker.
     pub fn purged(&self) -> Result<Option<Bytes>, Error> {
         self.mark(PURGED)
     }
 
-    /// Index of the first entry, which may be one behind the purge mark.
-    ///
-    /// # Errors
-    /// When it cannot be read.
+    /// Returns the index of the first stored entry, which may already be purged.
     pub fn first(&self) -> Result<Option<u64>, Error> {
-        match &self.medium {
-            Medium::Rocks(log) => log.first(),
-            Medium::Memory(log) => Ok(log.first()),
+        match &self.backend {
+            Backend::Rocks(log) => log.first(),
+            Backend::Memory(log) => Ok(log.first()),
         }
     }
 
-    /// The last entry.
-    ///
-    /// # Errors
-    /// When it cannot be read.
+    /// Returns the last entry with its index.
     pub fn last(&self) -> Result<Option<(u64, Bytes)>, Error> {
-        match &self.medium {
-            Medium::Rocks(log) => log.last(),
-            Medium::Memory(log) => Ok(log.last()),
+        match &self.backend {
+            Backend::Rocks(log) => log.last(),
+            Backend::Memory(log) => Ok(log.last()),
         }
     }
 
-    /// The entry at `index`; one behind the purge mark may still be found.
-    ///
-    /// # Errors
-    /// When it cannot be read.
+    /// Returns the entry at `index`. A purged entry may still be found.
     pub fn get(&self, index: u64) -> Result<Option<Bytes>, Error> {
-        match &self.medium {
-            Medium::Rocks(log) => log.get(index),
-            Medium::Memory(log) => Ok(log.get(index)),
+        match &self.backend {
+            Backend::Rocks(log) => log.get(index),
+            Backend::Memory(log) => Ok(log.get(index)),
         }
     }
 
-    /// The entries of `range` in order, at least one if there is one, and no more once they exceed
-    /// `bytes_max` together.
-    ///
-    /// # Errors
-    /// When one cannot be read.
+    /// Returns the entries of `range` in order. Stops before their total size exceeds `bytes_max`, but
+    /// returns at least one entry if there is one.
     pub fn entries(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<(u64, Bytes)>, Error> {
         if range.is_empty() {
             return Ok(Vec::new());
         }
-        match &self.medium {
-            Medium::Rocks(log) => log.entries(range, bytes_max),
-            Medium::Memory(log) => Ok(log.entries(range, bytes_max)),
+        match &self.backend {
+            Backend::Rocks(log) => log.entries(range, bytes_max),
+            Backend::Memory(log) => Ok(log.entries(range, bytes_max)),
         }
     }
 
-    /// Why the log stopped, if it did.
+    /// Returns why the log was poisoned, if it was.
     #[must_use]
     pub fn failure(&self) -> Option<&str> {
         self.failed.get().map(String::as_str)
     }
 
     fn mark(&self, name: &[u8]) -> Result<Option<Bytes>, Error> {
-        match &self.medium {
-            Medium::Rocks(log) => log.mark(name),
-            Medium::Memory(log) => Ok(log.mark(name)),
+        match &self.backend {
+            Backend::Rocks(log) => log.mark(name),
+            Backend::Memory(log) => Ok(log.mark(name)),
         }
     }
 
@@ -316,10 +284,10 @@ impl LogDatabase {
         sync: bool,
     ) -> Result<(), Error> {
         self.check()?;
-        let announced = self.steps.at(step).map_err(|error| failed(action, error));
-        let written = announced.and_then(|()| match &self.medium {
-            Medium::Rocks(log) => log.write(action, batch, sync),
-            Medium::Memory(log) => {
+        let hook_result = self.steps.at(step).map_err(|error| log_error(action, error));
+        let written = hook_result.and_then(|()| match &self.backend {
+            Backend::Rocks(log) => log.write(action, batch, sync),
+            Backend::Memory(log) => {
                 log.write(batch, sync);
                 Ok(())
             }
@@ -328,13 +296,14 @@ impl LogDatabase {
     }
 
     fn after(&self, step: Step) -> Result<(), Error> {
-        self.poison(self.steps.at(step).map_err(|error| failed("go on with", error)))
+        self.poison(
+            self.steps
+                .at(step)
+                .map_err(|error| log_error("continue writing to", error)),
+        )
     }
 
-    /// Refuses when the log has stopped.
-    ///
-    /// # Errors
-    /// Why it did.
+    /// Fails with the original cause if the log is poisoned.
     pub fn check(&self) -> Result<(), Error> {
         match self.failed.get() {
             Some(reason) => Err(Error::Poisoned {

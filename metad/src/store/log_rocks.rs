@@ -1,6 +1,7 @@
-//! The log in RocksDB: entries under their index, big-endian, and marks in a column family of their own.
+//! The RocksDB backend of the log. Entries are keyed by their big-endian index, and the markers are in a
+//! separate column family.
 
-use super::log::{LogChange, failed};
+use super::log::{LogChange, log_error};
 use super::options::{self, Budget, MARKS_COLUMN};
 use super::stalls::{self, Stalls};
 use crate::error::Error;
@@ -9,7 +10,6 @@ use rocksdb::{ColumnFamily, DB, IteratorMode, ReadOptions, WriteBatch, WriteOpti
 use std::ops::Range;
 use std::path::Path;
 
-/// The log in RocksDB.
 pub(super) struct RocksLog(DB);
 
 impl std::fmt::Debug for RocksLog {
@@ -23,9 +23,12 @@ fn key(index: u64) -> [u8; 8] {
 }
 
 fn index(key: &[u8]) -> Result<u64, Error> {
-    let bytes = key
-        .try_into()
-        .map_err(|_| failed("read", format!("a key of {} bytes", key.len())))?;
+    let bytes = key.try_into().map_err(|_| {
+        log_error(
+            "read",
+            format!("a key has the invalid length of {} bytes", key.len()),
+        )
+    })?;
     Ok(u64::from_be_bytes(bytes))
 }
 
@@ -33,12 +36,12 @@ impl RocksLog {
     pub(super) fn open(path: &Path, budget: &Budget) -> Result<Self, Error> {
         let columns = options::log_columns(budget);
         let db = DB::open_cf_descriptors(&options::log(budget), path, columns)
-            .map_err(|error| failed("open", error))?;
+            .map_err(|error| log_error("open", error))?;
         super::files::make_directory(path)?;
         Ok(Self(db))
     }
 
-    /// Writes a batch, all of it or nothing; with `sync`, it and all before it are durable then.
+    /// Writes a batch atomically. With `sync`, this batch and all earlier ones are durable when it returns.
     pub(super) fn write(
         &self,
         action: &'static str,
@@ -63,24 +66,24 @@ impl RocksLog {
         options.set_sync(sync);
         self.0
             .write_opt(batch, &options)
-            .map_err(|error| failed(action, error))
+            .map_err(|error| log_error(action, error))
     }
 
     pub(super) fn sync(&self) -> Result<(), Error> {
-        self.0.flush_wal(true).map_err(|error| failed("sync", error))
+        self.0.flush_wal(true).map_err(|error| log_error("sync", error))
     }
 
     pub(super) fn reclaim(&self, purged: u64) -> Result<(), Error> {
         self.0
             .delete_file_in_range(key(0), key(purged))
-            .map_err(|error| failed("reclaim", error))
+            .map_err(|error| log_error("reclaim", error))
     }
 
     pub(super) fn first(&self) -> Result<Option<u64>, Error> {
         let Some(entry) = self.0.iterator(IteratorMode::Start).next() else {
             return Ok(None);
         };
-        let (key, _) = entry.map_err(|error| failed("read", error))?;
+        let (key, _) = entry.map_err(|error| log_error("read", error))?;
         index(&key).map(Some)
     }
 
@@ -88,12 +91,12 @@ impl RocksLog {
         let Some(entry) = self.0.iterator(IteratorMode::End).next() else {
             return Ok(None);
         };
-        let (key, value) = entry.map_err(|error| failed("read", error))?;
+        let (key, value) = entry.map_err(|error| log_error("read", error))?;
         Ok(Some((index(&key)?, Bytes::from(value))))
     }
 
     pub(super) fn get(&self, index: u64) -> Result<Option<Bytes>, Error> {
-        let found = self.0.get(key(index)).map_err(|error| failed("read", error))?;
+        let found = self.0.get(key(index)).map_err(|error| log_error("read", error))?;
         Ok(found.map(Bytes::from))
     }
 
@@ -105,7 +108,7 @@ impl RocksLog {
         options.set_auto_readahead_size(true);
         let mut bytes = 0;
         for entry in self.0.iterator_opt(IteratorMode::Start, options) {
-            let (key, value) = entry.map_err(|error| failed("read", error))?;
+            let (key, value) = entry.map_err(|error| log_error("read", error))?;
             bytes += value.len();
             if bytes > bytes_max && !found.is_empty() {
                 break;
@@ -119,17 +122,17 @@ impl RocksLog {
         let found = self
             .0
             .get_cf(self.marks()?, name)
-            .map_err(|error| failed("read", error))?;
+            .map_err(|error| log_error("read", error))?;
         Ok(found.map(Bytes::from))
     }
 
     pub(super) fn write_stalls(&self) -> Result<Stalls, Error> {
-        stalls::of(&self.0, [MARKS_COLUMN]).map_err(|error| failed("inspect", error))
+        stalls::count_stalls(&self.0, [MARKS_COLUMN]).map_err(|error| log_error("inspect", error))
     }
 
     fn marks(&self) -> Result<&ColumnFamily, Error> {
         self.0
             .cf_handle(MARKS_COLUMN)
-            .ok_or_else(|| failed("use", "it has no marks"))
+            .ok_or_else(|| log_error("use", "the column family for markers is missing"))
     }
 }

@@ -1,7 +1,8 @@
-//! What lies on the metadata service's disk: the data directory with its marker and lock, the log database,
-//! the state database with its snapshots. The only module that names RocksDB; it knows nothing of Raft.
+//! The metadata service's on-disk storage: the data directory with its marker and lock, the log database, and
+//! the state database with its snapshots. This is the only module that uses RocksDB, and it knows nothing
+//! about Raft.
 //!
-//! Each part lies on a medium: files and RocksDB, or a twin in memory for simulations.
+//! Each part has two backends: files and RocksDB, or an in-memory equivalent for simulations.
 
 mod directory;
 mod files;
@@ -19,7 +20,7 @@ mod steps;
 
 pub use directory::{DataDirectory, Identity, NO_CLUSTER};
 pub(crate) use files::{make_directory, sync_directory};
-pub use incoming::Incoming;
+pub use incoming::IncomingSnapshot;
 pub use log::{LogDatabase, LogEntry};
 pub use memory::{DiskBehaviour, MemoryDisk};
 pub use offload::offload;

@@ -1,14 +1,14 @@
-//! Where blocking calls run: on a thread for them. A medium in memory does not block, and its simulation must
-//! not leave the thread it is on.
+//! Runs blocking calls on tokio's blocking thread pool. The in-memory backend does not block, and a
+//! simulation must stay on its own thread.
 
 use crate::error::Error;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-/// Runs `work` where it may block; at once, if the medium `blocks` not at all.
+/// Runs `work` on the blocking pool, or inline if `blocks` is false.
 ///
 /// # Errors
-/// When it panicked, or the runtime is shutting down.
+/// Fails if `work` panicked or the runtime is shutting down.
 pub async fn offload<T: Send + 'static>(
     blocks: bool,
     work: impl FnOnce() -> T + Send + 'static,

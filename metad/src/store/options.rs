@@ -1,4 +1,4 @@
-//! How the databases use memory and disk. Nothing here touches a file.
+//! RocksDB options for the databases' use of memory and disk. This module does no I/O.
 
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType, DBRecoveryMode, DataBlockIndexType,
@@ -6,40 +6,45 @@ use rocksdb::{
 };
 use ullage_model::store::Column;
 
-/// Memtable of the log: switched (and flushed to a table) at this size.
+/// The log's memtable is switched and flushed to an SST file at this size.
 const LOG_WRITE_BUFFER_BYTES: usize = 16 * 1024 * 1024;
-/// Memtable of each state column; the shared write-buffer manager bounds their sum.
+/// Memtable size of each state column. The shared write buffer manager limits their sum.
 const STATE_WRITE_BUFFER_BYTES: usize = 32 * 1024 * 1024;
-/// Levels of a column's tables.
+/// Number of LSM levels per column.
 const LEVELS: usize = 7;
-/// Flushed tables of a column of users' keys at which they are compacted, at which writes are slowed, and stopped. About half of
-/// them are tiny: each snapshot flushes twice. These and the next two: docs/decisions/2026-12-19-speed-tried-ideas.md.
-const FLUSHED_TABLES: (i32, i32, i32) = (12, 32, 48);
-/// How many times as large each of its levels is as the one above.
+/// Numbers of L0 files at which a column of user keys is compacted, at which writes are slowed, and at which
+/// they are stopped. About half of the files are tiny, because each snapshot flushes twice. For this and the
+/// next two values, see docs/internals/decisions/speed-tried-ideas.md.
+const L0_FILE_TRIGGERS: (i32, i32, i32) = (12, 32, 48);
+/// The size ratio between consecutive levels of such a column.
 const LEVEL_GROWTH: f64 = 5.0;
-/// Most bytes of the level that flushed tables go into: about what those have together.
+/// Maximum size of the base level, into which L0 files are compacted. It is about their total size.
 const BASE_LEVEL_BYTES: u64 = 192 * 1024 * 1024;
-/// A memtable's allocation unit: small, because each of some twenty columns holds at least one.
+/// A memtable's allocation unit. It is small because each of about twenty columns holds at least one.
 const ARENA_BYTES: usize = 128 * 1024;
-/// Inline payloads from this size on go to blob files: below it a pointer would cost as much.
+/// Inline payloads of at least this size are stored in blob files. For smaller ones, the pointer would cost
+/// as much as the payload.
 const MIN_BLOB_BYTES: u64 = 512;
 /// A blob file is closed at this size.
 const BLOB_FILE_BYTES: u64 = 64 * 1024 * 1024;
-/// Keys of a block for each place in its table of hashes.
+/// Keys per bucket in a data block's hash index.
 const BLOCK_HASH_RATIO: f64 = 0.75;
-/// Part of a memtable's size that its filter takes: some ten bits for each of half a million keys.
+/// The fraction of a memtable's size that its Bloom filter uses: about ten bits for each of half a million
+/// keys.
 const MEMTABLE_FILTER_RATIO: f64 = 0.02;
-/// Of this many neighbouring entries of a table …
+/// The size of the sliding window in which an SST file's tombstones are counted.
 const DELETION_WINDOW_ENTRIES: usize = 4096;
-/// … so many deletions mark the table for compaction, so that scans do not wade through tombstones.
+/// This many tombstones in one window mark the file for compaction, so that scans do not have to skip over
+/// them.
 const DELETION_TRIGGER_ENTRIES: usize = 3072;
-/// So does this share of deletions in a whole table. Rows that are overwritten leave a deletion each: half of a table.
+/// This fraction of tombstones in a whole file also marks it. Overwritten rows leave one tombstone each,
+/// which makes up half of a file.
 const DELETION_RATIO: f64 = 0.75;
-/// A table that nothing else compacted is compacted after this long.
+/// An SST file that was not compacted for any other reason is compacted after this long.
 const PERIODIC_COMPACTION_SECONDS: u64 = 24 * 3600;
 /// The column family that holds Raft's own rows in the state database.
 pub(super) const RAFT_COLUMN: &str = "raft";
-/// The column family that holds vote, committed index and purge mark in the log database.
+/// The column family that holds the vote, commit and purge markers in the log database.
 pub(super) const MARKS_COLUMN: &str = "marks";
 
 /// Memory that all databases of one process share.
@@ -51,7 +56,7 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// A block cache and a bound on memtables, in bytes, and no room for recent rows.
+    /// Creates a budget with a block cache and a memtable limit, both in bytes, and no cache for recent rows.
     #[must_use]
     pub fn new(cache_bytes: usize, write_buffer_bytes: usize) -> Self {
         Self::shared(
@@ -60,7 +65,7 @@ impl Budget {
         )
     }
 
-    /// Shares what another service of this process has made.
+    /// Shares the cache and write buffer manager of another service in this process.
     #[must_use]
     pub fn shared(cache: Cache, write_buffers: WriteBufferManager) -> Self {
         Self {
@@ -70,7 +75,7 @@ impl Budget {
         }
     }
 
-    /// The same, and `bytes` for rows that were written lately.
+    /// Adds a cache of `bytes` for recently written rows.
     #[must_use]
     pub fn with_recent_rows(self, bytes: usize) -> Self {
         Self {
@@ -79,19 +84,19 @@ impl Budget {
         }
     }
 
-    /// Bytes of rows written lately that may be kept in memory.
+    /// Returns the size limit of the cache of recently written rows.
     #[must_use]
     pub fn recent_bytes(&self) -> usize {
         self.recent_bytes
     }
 
-    /// Bytes now held by memtables.
+    /// Returns the current size of the memtables.
     #[must_use]
     pub fn write_buffer_bytes(&self) -> usize {
         self.write_buffers.get_usage()
     }
 
-    /// Bytes now held by cached blocks.
+    /// Returns the current size of the block cache.
     #[must_use]
     pub fn cache_bytes(&self) -> usize {
         self.cache.get_usage()
@@ -124,8 +129,8 @@ fn database(budget: &Budget) -> Options {
     options
 }
 
-/// Tables that are asked for ranges of keys.
-fn tables(budget: &Budget) -> BlockBasedOptions {
+/// Returns the table options for columns that are read by key range.
+fn table_options(budget: &Budget) -> BlockBasedOptions {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(&budget.cache);
     blocks.set_block_size(8 * 1024);
@@ -137,15 +142,15 @@ fn tables(budget: &Budget) -> BlockBasedOptions {
 }
 
 fn column(budget: &Budget, write_buffer_bytes: usize) -> Options {
-    let mut blocks = tables(budget);
+    let mut blocks = table_options(budget);
     blocks.set_bloom_filter(10.0, false);
-    // Rows are asked for one by one: a table of hashes in each block spares most of its binary search.
+    // Rows are read by point lookups, so a hash index in each block avoids most of the binary search.
     blocks.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
     blocks.set_data_block_hash_ratio(BLOCK_HASH_RATIO);
     let mut options = Options::default();
     options.set_block_based_table_factory(&blocks);
     options.set_compression_type(DBCompressionType::Lz4);
-    // What was just flushed is soon written again, and read most.
+    // L0 is not compressed, because freshly flushed data is read most often and soon rewritten.
     let mut levels = [DBCompressionType::Lz4; LEVELS];
     levels[0] = DBCompressionType::None;
     options.set_compression_per_level(&levels);
@@ -160,13 +165,14 @@ fn column(budget: &Budget, write_buffer_bytes: usize) -> Options {
 /// Options of the log database.
 pub(super) fn log(budget: &Budget) -> Options {
     let mut options = database(budget);
-    // Replays what is intact up to the first damaged record: behind the last sync a power cut leaves anything.
-    // Files are not recycled: behind the end of a recycled one lies old data, which cannot be told from damage
-    // in the middle, and RocksDB's own notes speak of a hole found with this recovery mode. Measured with 64
-    // clients and then 1 in interleaved rounds, it made no difference beyond the noise.
+    // Replay the WAL up to the first damaged record, because a power failure can leave arbitrary data after
+    // the last sync. WAL files are not recycled: a recycled file has old data after its end, which cannot be
+    // distinguished from damage in the middle, and RocksDB's own notes mention a hole found with this
+    // recovery mode. In interleaved benchmarks with 64 clients and with 1, recycling made no difference
+    // beyond noise.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     options.set_max_total_wal_size(LOG_WAL_BYTES_MAX);
-    // A closed write-ahead file that is missing or shorter than when it was synced is found at opening.
+    // Detect on open if a closed WAL file is missing, or shorter than when it was synced.
     options.set_track_and_verify_wals_in_manifest(true);
     options
 }
@@ -174,11 +180,14 @@ pub(super) fn log(budget: &Budget) -> Options {
 /// Column families of the log database.
 pub(super) fn log_columns(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
     let mut entries = column(budget, LOG_WRITE_BUFFER_BYTES);
-    // They are read in order, and by an index that is there: neither filters nor hashes would be of use.
-    entries.set_block_based_table_factory(&tables(budget));
-    // Entries come in order, so that their tables move down as they are; what is large in them is sealed.
+    // Entries are read sequentially or by an index that exists, so neither Bloom filters nor hash indexes
+    // would help.
+    entries.set_block_based_table_factory(&table_options(budget));
+    // Entries arrive in key order, so their files move down the levels without being rewritten. Their large
+    // payloads are encrypted and would not compress.
     entries.set_compression_per_level(&[DBCompressionType::None; LEVELS]);
-    // The marks keep their column's memtable alive, and with it old write-ahead files: bounded by size.
+    // The markers keep their column's memtable alive, and with it old WAL files, so the total WAL size is
+    // limited.
     let marks = column(budget, 1024 * 1024);
     vec![
         ColumnFamilyDescriptor::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME, entries),
@@ -186,27 +195,27 @@ pub(super) fn log_columns(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
     ]
 }
 
-/// Greatest sum of write-ahead files of the log before the column that holds the oldest is flushed.
+/// Maximum total size of the log's WAL files before the column that holds the oldest one is flushed.
 const LOG_WAL_BYTES_MAX: u64 = 4 * LOG_WRITE_BUFFER_BYTES as u64;
 
 /// Options of the state database.
 pub(super) fn state(budget: &Budget) -> Options {
     let mut options = database(budget);
-    // There is no write-ahead file: the columns must reach the disk together.
+    // There is no WAL, so all columns must be flushed atomically.
     options.set_atomic_flush(true);
     options
 }
 
-/// Whether scans go over a column where rows were deleted. Inlined payloads are only asked for by their name, and
-/// outcomes are forgotten from a mark on.
+/// Whether scans pass over deleted rows in this column. Inline payloads are only read by key, and outcomes
+/// are removed starting from a marker.
 pub(super) fn is_scanned(column: Column) -> bool {
     !matches!(column, Column::Inline | Column::Outcomes)
 }
 
-/// Users' keys come in any order, so that compacting flushed tables rewrites the whole level below them. By RocksDB's defaults a
-/// row of 10^7 is rewritten 9 to 25 times.
+/// User keys arrive in random order, so compacting L0 rewrites the whole level below it. With RocksDB's
+/// defaults and 10^7 rows, each row is rewritten 9 to 25 times.
 fn compact_rarely(options: &mut Options) {
-    let (compacted, slowed, stopped) = FLUSHED_TABLES;
+    let (compacted, slowed, stopped) = L0_FILE_TRIGGERS;
     options.set_level_zero_file_num_compaction_trigger(compacted);
     options.set_level_zero_slowdown_writes_trigger(slowed);
     options.set_level_zero_stop_writes_trigger(stopped);
@@ -230,7 +239,7 @@ pub(super) fn state_columns(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
             );
         }
         options.set_periodic_compaction_seconds(PERIODIC_COMPACTION_SECONDS);
-        // Nearly every command asks these for a row that is not there.
+        // Nearly every command looks up a row in these columns that does not exist.
         if matches!(
             name,
             Column::Live | Column::Versions | Column::Blobs | Column::Inline

@@ -1,8 +1,8 @@
-//! A state that was made elsewhere, on its way to become that of an empty node: a database beside the node's own. What an
-//! interrupted attempt left is removed by the next one.
+//! A temporary database that is filled with restored state and then becomes the state of an empty node. It is
+//! stored alongside the node's own database. Leftovers of an interrupted attempt are removed by the next one.
 
 use super::files::remove_tree;
-use super::incoming::Incoming;
+use super::incoming::IncomingSnapshot;
 use super::options::Budget;
 use super::state::{StateDatabase, StateWrite};
 use super::states::{SnapshotDirectory, States};
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// A state being filled.
+/// A state database that is being filled.
 #[derive(Debug)]
 pub struct Seed {
     database: StateDatabase,
@@ -20,10 +20,7 @@ pub struct Seed {
 }
 
 impl States {
-    /// An empty state to be filled.
-    ///
-    /// # Errors
-    /// When the disk fails.
+    /// Creates an empty seed database.
     pub fn seed(&self, budget: &Budget) -> Result<Seed, Error> {
         let path = self.root().join("seed");
         remove_tree(&path)?;
@@ -31,12 +28,9 @@ impl States {
         Ok(Seed { database, path })
     }
 
-    /// `seed` as a snapshot with these of Raft's rows: complete, durable, and gone with its last handle unless it is
-    /// installed.
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub fn seeded(
+    /// Adds Raft's rows to `seed` and turns it into a complete, durable snapshot. Unless it is installed, the
+    /// snapshot is deleted with its last handle.
+    pub fn seed_into_snapshot(
         &self,
         seed: Seed,
         raft: Vec<(&'static str, Bytes)>,
@@ -46,12 +40,11 @@ impl States {
         database.write(&StateWrite { changes, raft })?;
         database.flush()?;
         drop(database);
-        self.received(Incoming::open(path)?)
+        self.received(IncomingSnapshot::open(path)?)
     }
 }
 
 impl Seed {
-    /// Its rows.
     #[must_use]
     pub fn rows(&self) -> &StateDatabase {
         &self.database

@@ -1,21 +1,25 @@
-//! How often RocksDB held up writes because it could not flush or compact as fast as they came. It counts by itself.
+//! Reads RocksDB's counters of write stalls, which occur when writes arrive faster than it can flush or
+//! compact.
 
 use rocksdb::{DB, DEFAULT_COLUMN_FAMILY_NAME};
 
-/// The property with the counts of one column family, in one line of `NAME: NUMBER, `.
+/// The property that holds one column family's counters, as one line of `NAME: NUMBER, `.
 const PROPERTY: &str = "rocksdb.cf-write-stall-stats";
 
-/// How often writes were held up since a database was opened.
+/// The write stalls since a database was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stalls {
-    /// They were slowed down.
+    /// Times that writes were slowed down.
     pub delays: u64,
-    /// They had to wait.
+    /// Times that writes were stopped.
     pub stops: u64,
 }
 
-/// Those of a database with the default column family and `others`.
-pub(super) fn of<'a>(db: &DB, others: impl IntoIterator<Item = &'a str>) -> Result<Stalls, rocksdb::Error> {
+/// Sums the write stalls of the default column family and `others`.
+pub(super) fn count_stalls<'a>(
+    db: &DB,
+    others: impl IntoIterator<Item = &'a str>,
+) -> Result<Stalls, rocksdb::Error> {
     let mut sum = Stalls::default();
     for name in std::iter::once(DEFAULT_COLUMN_FAMILY_NAME).chain(others) {
         let Some(family) = db.cf_handle(name) else {
@@ -39,11 +43,11 @@ fn count(text: &str, name: &str) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Stalls, of};
+    use super::{Stalls, count_stalls};
     use rocksdb::{ColumnFamilyDescriptor, DB, DEFAULT_COLUMN_FAMILY_NAME, Options};
 
     #[test]
-    fn writes_that_are_held_up_are_counted() {
+    fn counts_write_stalls() {
         let directory = tempfile::tempdir().unwrap();
         let mut options = Options::default();
         options.create_if_missing(true);
@@ -51,14 +55,14 @@ mod tests {
         options.set_level_zero_slowdown_writes_trigger(2);
         let column = ColumnFamilyDescriptor::new(DEFAULT_COLUMN_FAMILY_NAME, options.clone());
         let db = DB::open_cf_descriptors(&options, directory.path(), [column]).unwrap();
-        assert_eq!(of(&db, []).unwrap(), Stalls::default());
-        // Each table that lies unsorted beside others slows writes down.
+        assert_eq!(count_stalls(&db, []).unwrap(), Stalls::default());
+        // Each L0 file that overlaps with others slows writes down.
         for round in 0..4_u8 {
             db.put([round], [round]).unwrap();
             db.put([0], [round]).unwrap();
             db.flush().unwrap();
         }
-        let stalls = of(&db, ["there is none of this name"]).unwrap();
+        let stalls = count_stalls(&db, ["no such column family"]).unwrap();
         assert!(stalls.delays > 0 && stalls.stops == 0, "{stalls:?}");
     }
 }

@@ -1,6 +1,6 @@
-//! The state database: one column family per column of the replicated state and one for Raft's own rows,
-//! written without a write-ahead file and flushed together. Reads come from the database as it is or from a
-//! snapshot of it; both are `model`'s `Read`.
+//! The state database. It has one column family per column of the replicated state, and one for Raft's own
+//! rows. They are written without a WAL and flushed atomically. Both the live database and its snapshots
+//! implement `model`'s `Read`.
 
 use super::memory::{Image, MemoryState};
 use super::options::{self, Budget, RAFT_COLUMN};
@@ -17,50 +17,51 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use ullage_model::store::{Change, Column, Direction, KeyRange, Read, StoreError, Visit};
 
-/// Most bytes a forward scan reads ahead.
+/// The readahead size for backward scans. Forward scans use RocksDB's automatic readahead.
 const READAHEAD_BYTES: usize = 256 * 1024;
-/// Deletions of which a column's memtable may consist: about a millisecond of scanning.
-const DELETIONS_IN_MEMORY_MAX: u64 = 4096;
-/// Deletions that it may hold among rows that were written: some ten times as long.
-const DELETIONS_AMONG_ROWS_MAX: u64 = 32_768;
+/// Maximum number of tombstones in a memtable that holds little else. Scanning them takes about a
+/// millisecond.
+const TOMBSTONES_ALONE_MAX: u64 = 4096;
+/// Maximum number of tombstones in a memtable that also holds live rows. Scanning them takes about ten times
+/// as long.
+const TOMBSTONES_AMONG_ROWS_MAX: u64 = 32_768;
 
-/// The state database.
 pub struct StateDatabase {
-    medium: Medium,
+    backend: Backend,
     steps: Steps,
     failed: OnceLock<String>,
-    /// The first thing that was read and never written.
+    /// The first corruption that a read encountered.
     corrupt: OnceLock<String>,
 }
 
-/// Where the state lies: in RocksDB, or in the twin of it that simulations use.
-enum Medium {
+/// RocksDB, or the in-memory equivalent that simulations use.
+enum Backend {
     Rocks(DB),
     Memory(MemoryState),
 }
 
 impl std::fmt::Debug for StateDatabase {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let mut shown = f.debug_struct("StateDatabase");
-        match &self.medium {
-            Medium::Rocks(db) => shown.field("path", &db.path()),
-            Medium::Memory(_) => shown.field("path", &"memory"),
+        let mut debug = f.debug_struct("StateDatabase");
+        match &self.backend {
+            Backend::Rocks(db) => debug.field("path", &db.path()),
+            Backend::Memory(_) => debug.field("path", &"memory"),
         };
-        shown.finish_non_exhaustive()
+        debug.finish_non_exhaustive()
     }
 }
 
-/// What one applied batch writes.
+/// The writes of one applied batch.
 #[derive(Debug, Default)]
 pub struct StateWrite {
-    /// Rows of the replicated state, each once.
+    /// Changes to the replicated state, with at most one per row.
     pub changes: Vec<Change>,
     /// Raft's own rows, by name.
     pub raft: Vec<(&'static str, Bytes)>,
 }
 
 impl StateWrite {
-    /// Bytes of its batch in RocksDB, or a few more.
+    /// Returns a slight overestimate of the size of the RocksDB write batch.
     fn batch_bytes(&self) -> usize {
         /// A row's type, column and two lengths.
         const FRAMING_BYTES: usize = 12;
@@ -71,7 +72,7 @@ impl StateWrite {
     }
 }
 
-fn failed(action: &'static str, reason: impl ToString) -> Error {
+fn state_error(action: &'static str, reason: impl ToString) -> Error {
     Error::Database {
         database: "state",
         action,
@@ -80,76 +81,72 @@ fn failed(action: &'static str, reason: impl ToString) -> Error {
 }
 
 impl StateDatabase {
-    /// Opens or makes the database in `path`.
-    ///
-    /// # Errors
-    /// When RocksDB cannot open it.
+    /// Opens or creates the database in `path`.
     pub(super) fn open(path: &Path, budget: &Budget, steps: Steps) -> Result<Self, Error> {
         let columns = options::state_columns(budget);
         let db = DB::open_cf_descriptors(&options::state(budget), path, columns)
-            .map_err(|error| failed("open", error))?;
+            .map_err(|error| state_error("open", error))?;
         Ok(Self {
-            medium: Medium::Rocks(db),
+            backend: Backend::Rocks(db),
             steps,
             failed: OnceLock::new(),
             corrupt: OnceLock::new(),
         })
     }
 
-    /// The state on a simulated disk.
+    /// Wraps the state on a simulated disk.
     pub(super) fn in_memory(state: MemoryState, steps: Steps) -> Self {
         Self {
-            medium: Medium::Memory(state),
+            backend: Backend::Memory(state),
             steps,
             failed: OnceLock::new(),
             corrupt: OnceLock::new(),
         }
     }
 
-    /// The state at this instant, if it lies in memory.
+    /// Returns the current state if the backend is in memory.
     pub(super) fn image(&self) -> Option<Arc<Image>> {
-        match &self.medium {
-            Medium::Rocks(_) => None,
-            Medium::Memory(state) => Some(state.image()),
+        match &self.backend {
+            Backend::Rocks(_) => None,
+            Backend::Memory(state) => Some(state.image()),
         }
     }
 
-    /// Reads Raft's rows out of a checkpoint without writing to it.
-    pub(super) fn peek(
+    /// Reads Raft's rows from a checkpoint without writing to it.
+    pub(super) fn read_checkpoint_rows(
         path: &Path,
         budget: &Budget,
         names: &[&'static str],
     ) -> Result<Vec<Option<Bytes>>, Error> {
         let columns = options::state_columns(budget);
         let db = DB::open_cf_descriptors_read_only(&options::state(budget), path, columns, false)
-            .map_err(|error| failed("read a checkpoint of", error))?;
+            .map_err(|error| state_error("read a checkpoint of", error))?;
         let family = db
             .cf_handle(RAFT_COLUMN)
-            .ok_or_else(|| failed("read a checkpoint of", "no raft rows"))?;
+            .ok_or_else(|| state_error("read a checkpoint of", "the Raft column family is missing"))?;
         let get = |name: &&'static str| {
             db.get_cf(family, name)
                 .map(|row| row.map(Bytes::from))
-                .map_err(|error| failed("read", error))
+                .map_err(|error| state_error("read", error))
         };
         names.iter().map(get).collect()
     }
 
-    /// How often it held up writes since it was opened.
-    ///
-    /// # Errors
-    /// When RocksDB does not tell.
+    /// Returns the write stalls since the database was opened.
     pub fn write_stalls(&self) -> Result<Stalls, Error> {
         let others = Column::ALL.into_iter().map(Column::name).chain([RAFT_COLUMN]);
-        match &self.medium {
-            Medium::Rocks(db) => stalls::of(db, others).map_err(|error| failed("inspect", error)),
-            Medium::Memory(_) => Ok(Stalls::default()),
+        match &self.backend {
+            Backend::Rocks(db) => {
+                stalls::count_stalls(db, others).map_err(|error| state_error("inspect", error))
+            }
+            Backend::Memory(_) => Ok(Stalls::default()),
         }
     }
 
-    /// Writes one batch, all of it or nothing, without a write-ahead file.
+    /// Writes one batch atomically, without a WAL.
     ///
     /// # Errors
-    /// When it fails; the state is poisoned then.
+    /// A failed write poisons the database.
     pub fn write(&self, write: &StateWrite) -> Result<(), Error> {
         if let Some(reason) = self.failed.get() {
             return Err(Error::Poisoned {
@@ -167,10 +164,10 @@ impl StateDatabase {
     fn try_write(&self, write: &StateWrite) -> Result<(), Error> {
         self.steps
             .at(Step::StateWrite)
-            .map_err(|error| failed("write", error))?;
-        let db = match &self.medium {
-            Medium::Rocks(db) => db,
-            Medium::Memory(state) => {
+            .map_err(|error| state_error("write", error))?;
+        let db = match &self.backend {
+            Backend::Rocks(db) => db,
+            Backend::Memory(state) => {
                 state.write(write);
                 return Ok(());
             }
@@ -192,29 +189,23 @@ impl StateDatabase {
         let mut options = WriteOptions::default();
         options.disable_wal(true);
         db.write_opt(batch, &options)
-            .map_err(|error| failed("write", error))
+            .map_err(|error| state_error("write", error))
     }
 
-    /// One of Raft's own rows.
-    ///
-    /// # Errors
-    /// When it cannot be read.
+    /// Returns one of Raft's own rows.
     pub fn raft_row(&self, name: &'static str) -> Result<Option<Bytes>, Error> {
-        let db = match &self.medium {
-            Medium::Rocks(db) => db,
-            Medium::Memory(state) => return Ok(state.image().raft_row(name)),
+        let db = match &self.backend {
+            Backend::Rocks(db) => db,
+            Backend::Memory(state) => return Ok(state.image().raft_row(name)),
         };
         let found = db
             .get_cf(family(db, RAFT_COLUMN)?, name)
-            .map_err(|error| failed("read", error))?;
+            .map_err(|error| state_error("read", error))?;
         Ok(found.map(Bytes::from))
     }
 
-    /// Brings everything written so far to disk, all columns together. Blocks for as long as that takes, which has no
-    /// bound while others go on writing.
-    ///
-    /// # Errors
-    /// When it fails.
+    /// Flushes everything written so far to disk, atomically across all columns. It blocks until that is
+    /// done, which can take arbitrarily long while other threads keep writing.
     pub fn flush(&self) -> Result<(), Error> {
         self.flush_once()?;
         while self.is_flushing()? {
@@ -224,27 +215,25 @@ impl StateDatabase {
     }
 
     fn is_flushing(&self) -> Result<bool, Error> {
-        let Medium::Rocks(db) = &self.medium else {
+        let Backend::Rocks(db) = &self.backend else {
             return Ok(false);
         };
         for name in Column::ALL.into_iter().map(Column::name).chain([RAFT_COLUMN]) {
             let waiting = db.property_int_value_cf(family(db, name)?, properties::NUM_IMMUTABLE_MEM_TABLE);
-            if waiting.map_err(|error| failed("inspect", error))? > Some(0) {
+            if waiting.map_err(|error| state_error("inspect", error))? > Some(0) {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    /// Begins a flush and waits for it, or only for an earlier one that is under way: RocksDB 11.8 mixes up which memtable
-    /// of which column it waits for (`DBImpl::AtomicFlushMemTables`). What is on disk is whole either way.
-    ///
-    /// # Errors
-    /// When it fails.
+    /// Starts a flush and waits for it, or possibly only for an earlier flush that is in progress: RocksDB
+    /// 11.8 confuses which memtable of which column it waits for (`DBImpl::AtomicFlushMemTables`). The data
+    /// on disk is consistent either way.
     pub fn flush_once(&self) -> Result<(), Error> {
-        let db = match &self.medium {
-            Medium::Rocks(db) => db,
-            Medium::Memory(state) => {
+        let db = match &self.backend {
+            Backend::Rocks(db) => db,
+            Backend::Memory(state) => {
                 state.flush();
                 return Ok(());
             }
@@ -256,17 +245,13 @@ impl StateDatabase {
         let mut options = FlushOptions::default();
         options.set_wait(true);
         db.flush_cfs_opt(&families, &options)
-            .map_err(|error| failed("flush", error))
+            .map_err(|error| state_error("flush", error))
     }
 
-    /// Flushes if any column has so many deletions in memory that scans would wade through them; on disk the
-    /// density of deletions has them compacted away. To be called every now and then. Returns whether it
-    /// flushed.
-    ///
-    /// # Errors
-    /// When it fails.
-    pub fn tidy(&self) -> Result<bool, Error> {
-        let Medium::Rocks(db) = &self.medium else {
+    /// Flushes if any column's memtable has enough tombstones to slow down scans. On disk, their density then
+    /// triggers a compaction that removes them. Call this periodically. Returns whether it flushed.
+    pub fn flush_tombstones_if_needed(&self) -> Result<bool, Error> {
+        let Backend::Rocks(db) = &self.backend else {
             return Ok(false);
         };
         for column in Column::ALL
@@ -278,14 +263,15 @@ impl StateDatabase {
                 let value = db.property_int_value_cf(family, name);
                 value
                     .map(Option::unwrap_or_default)
-                    .map_err(|error| failed("inspect", error))
+                    .map_err(|error| state_error("inspect", error))
             };
             let deletions = property(properties::NUM_DELETES_ACTIVE_MEM_TABLE)?;
             let entries = property(properties::NUM_ENTRIES_ACTIVE_MEM_TABLE)?;
-            // What is overwritten all the time has a deletion for each row: flushing for their sake would write
-            // the same rows over and over.
-            let nothing_else = deletions > entries - entries / 4;
-            if deletions >= DELETIONS_AMONG_ROWS_MAX || (deletions >= DELETIONS_IN_MEMORY_MAX && nothing_else)
+            // Rows that are constantly overwritten leave one tombstone each. Flushing because of those would
+            // write the same rows over and over.
+            let mostly_tombstones = deletions > entries - entries / 4;
+            if deletions >= TOMBSTONES_AMONG_ROWS_MAX
+                || (deletions >= TOMBSTONES_ALONE_MAX && mostly_tombstones)
             {
                 self.flush_once()?;
                 return Ok(true);
@@ -294,49 +280,50 @@ impl StateDatabase {
         Ok(false)
     }
 
-    /// Makes a checkpoint in `path`, which must not exist: flushes, then links.
+    /// Creates a checkpoint in `path`, which must not exist, by flushing and then hard-linking the files.
     pub(super) fn checkpoint(&self, path: &Path) -> Result<(), Error> {
-        let Medium::Rocks(db) = &self.medium else {
-            return Err(failed("checkpoint", "it lies in memory"));
+        let Backend::Rocks(db) = &self.backend else {
+            return Err(state_error("checkpoint", "it is stored in memory"));
         };
         self.flush()?;
-        let checkpoint = Checkpoint::new(db).map_err(|error| failed("checkpoint", error))?;
+        let checkpoint = Checkpoint::new(db).map_err(|error| state_error("checkpoint", error))?;
         checkpoint
             .create_checkpoint(path)
-            .map_err(|error| failed("checkpoint", error))
+            .map_err(|error| state_error("checkpoint", error))
     }
 
-    /// The first thing that a reader found corrupt, if any did.
+    /// Returns the first corruption that a read encountered, if any.
     #[must_use]
     pub fn corruption(&self) -> Option<&str> {
         self.corrupt.get().map(String::as_str)
     }
 
-    /// The state at this instant, however it changes afterwards. Holds back space while it lives.
+    /// Returns a point-in-time view of the state. Disk space of overwritten rows is not reclaimed while it
+    /// exists.
     #[must_use]
     pub fn snapshot(&self) -> StateSnapshot<'_> {
-        match &self.medium {
-            Medium::Rocks(db) => StateSnapshot(View::Rocks {
+        match &self.backend {
+            Backend::Rocks(db) => StateSnapshot(View::Rocks {
                 db,
                 snapshot: db.snapshot(),
                 corrupt: &self.corrupt,
             }),
-            Medium::Memory(state) => StateSnapshot(View::Memory(state.image())),
+            Backend::Memory(state) => StateSnapshot(View::Memory(state.image())),
         }
     }
 }
 
 fn family<'a>(db: &'a DB, name: &str) -> Result<&'a ColumnFamily, Error> {
     db.cf_handle(name)
-        .ok_or_else(|| failed("use", format!("it has no column {name}")))
+        .ok_or_else(|| state_error("use", format!("column family {name} is missing")))
 }
 
 fn read_family(db: &DB, column: Column) -> Result<&ColumnFamily, StoreError> {
     db.cf_handle(column.name())
-        .ok_or_else(|| unreadable(column, "there is no such column"))
+        .ok_or_else(|| unreadable(column, "the column family is missing"))
 }
 
-/// A consistent view of the state. Reads of several rows that must agree come from one of these.
+/// A consistent view of the state. Use one to read several rows that must be consistent with each other.
 pub struct StateSnapshot<'a>(View<'a>);
 
 enum View<'a> {
@@ -350,24 +337,23 @@ enum View<'a> {
 
 impl std::fmt::Debug for StateSnapshot<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let mut shown = f.debug_struct("StateSnapshot");
+        let mut debug = f.debug_struct("StateSnapshot");
         if let View::Rocks { snapshot, .. } = &self.0 {
-            shown.field("sequence", &snapshot.sequence_number());
+            debug.field("sequence", &snapshot.sequence_number());
         }
-        shown.finish_non_exhaustive()
+        debug.finish_non_exhaustive()
     }
 }
 
 impl StateSnapshot<'_> {
-    /// One of Raft's own rows as of the snapshot.
-    ///
-    /// # Errors
-    /// When it cannot be read.
+    /// Returns one of Raft's own rows as of the snapshot.
     pub fn raft_row(&self, name: &'static str) -> Result<Option<Bytes>, Error> {
         match &self.0 {
             View::Rocks { db, snapshot, .. } => {
                 let found = snapshot.get_cf(family(db, RAFT_COLUMN)?, name);
-                Ok(found.map_err(|error| failed("read", error))?.map(Bytes::from))
+                Ok(found
+                    .map_err(|error| state_error("read", error))?
+                    .map(Bytes::from))
             }
             View::Memory(image) => Ok(image.raft_row(name)),
         }
@@ -381,8 +367,8 @@ fn unreadable(column: Column, reason: impl ToString) -> StoreError {
     }
 }
 
-/// [`unreadable`], remembering what is corrupt.
-fn unread(corrupt: &OnceLock<String>, column: Column, error: &rocksdb::Error) -> StoreError {
+/// Like [`unreadable`], but also records corruption.
+fn read_error(corrupt: &OnceLock<String>, column: Column, error: &rocksdb::Error) -> StoreError {
     if error.kind() == rocksdb::ErrorKind::Corruption {
         corrupt.get_or_init(|| error.to_string());
     }
@@ -391,13 +377,13 @@ fn unread(corrupt: &OnceLock<String>, column: Column, error: &rocksdb::Error) ->
 
 impl Read for StateDatabase {
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        match &self.medium {
-            Medium::Rocks(db) => {
+        match &self.backend {
+            Backend::Rocks(db) => {
                 let found = db.get_cf(read_family(db, column)?, key);
-                let found = found.map_err(|error| unread(&self.corrupt, column, &error))?;
+                let found = found.map_err(|error| read_error(&self.corrupt, column, &error))?;
                 Ok(found.map(Bytes::from))
             }
-            Medium::Memory(state) => state.image().get(column, key),
+            Backend::Memory(state) => state.image().get(column, key),
         }
     }
 
@@ -411,14 +397,14 @@ impl Read for StateDatabase {
         if range.is_empty() {
             return Ok(());
         }
-        match &self.medium {
-            Medium::Rocks(db) => {
+        match &self.backend {
+            Backend::Rocks(db) => {
                 let options = bounded(range, direction);
                 let rows = db.raw_iterator_cf_opt(read_family(db, column)?, options);
                 let scanned = scan(rows, range, direction, visit);
-                scanned.map_err(|error| unread(&self.corrupt, column, &error))
+                scanned.map_err(|error| read_error(&self.corrupt, column, &error))
             }
-            Medium::Memory(state) => state.image().scan(column, range, direction, visit),
+            Backend::Memory(state) => state.image().scan(column, range, direction, visit),
         }
     }
 }
@@ -432,7 +418,7 @@ impl Read for StateSnapshot<'_> {
                 corrupt,
             } => {
                 let found = snapshot.get_cf(read_family(db, column)?, key);
-                let found = found.map_err(|error| unread(corrupt, column, &error))?;
+                let found = found.map_err(|error| read_error(corrupt, column, &error))?;
                 Ok(found.map(Bytes::from))
             }
             View::Memory(image) => image.get(column, key),
@@ -458,30 +444,30 @@ impl Read for StateSnapshot<'_> {
                 let options = bounded(range, direction);
                 let rows = snapshot.raw_iterator_cf_opt(read_family(db, column)?, options);
                 let scanned = scan(rows, range, direction, visit);
-                scanned.map_err(|error| unread(corrupt, column, &error))
+                scanned.map_err(|error| read_error(corrupt, column, &error))
             }
             View::Memory(image) => image.scan(column, range, direction, visit),
         }
     }
 }
 
-/// Read options whose bounds hold exactly the keys of `range`. The key that follows a key in byte order is
-/// that key with a zero byte behind it.
+/// Returns read options whose bounds cover exactly the keys of `range`. The successor of a key in byte order
+/// is that key with a zero byte appended.
 fn bounded(range: &KeyRange, direction: Direction) -> ReadOptions {
-    let behind = |key: &Bytes| [key.as_ref(), &[0]].concat();
+    let successor = |key: &Bytes| [key.as_ref(), &[0]].concat();
     let mut options = ReadOptions::default();
     match &range.start {
         Bound::Included(key) => options.set_iterate_lower_bound(key.as_ref()),
-        Bound::Excluded(key) => options.set_iterate_lower_bound(behind(key)),
+        Bound::Excluded(key) => options.set_iterate_lower_bound(successor(key)),
         Bound::Unbounded => (),
     }
     match &range.end {
-        Bound::Included(key) => options.set_iterate_upper_bound(behind(key)),
+        Bound::Included(key) => options.set_iterate_upper_bound(successor(key)),
         Bound::Excluded(key) => options.set_iterate_upper_bound(key.as_ref()),
         Bound::Unbounded => (),
     }
     if direction == Direction::Forward {
-        // Grows with the scan up to RocksDB's limit and stops at the upper bound.
+        // Readahead grows with the scan up to RocksDB's limit, and stops at the upper bound.
         options.set_auto_readahead_size(true);
     } else {
         options.set_readahead_size(READAHEAD_BYTES);

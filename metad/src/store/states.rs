@@ -1,21 +1,21 @@
-//! Where the state database lies, its one current snapshot, and how both are replaced: by a pointer file
-//! that is renamed over the old one.
+//! Manages the directories of the state database and its one current snapshot. Both are replaced atomically
+//! by renaming a new pointer file over the old one.
 //!
 //! ```text
 //! STATE/pointer         text: "state N", "snapshot M" (or "snapshot none")
 //! STATE/db-N/           the state database
 //! STATE/snapshot-M/     the current snapshot: a checkpoint (hard links)
-//! STATE/incoming/       a snapshot as far as it has been received
+//! STATE/incoming/       a partially received snapshot
 //! ```
 //!
-//! A directory the pointer does not name is rubbish of an interrupted step and removed at opening. A
-//! replaced directory stays until its last user lets go of it.
+//! A database or snapshot directory that the pointer does not name is left over from an interrupted step, and
+//! is removed on open. A replaced directory is kept until its last handle is dropped.
 
 use super::files::{
     is_database_file, link_database, list, make_directory, remove_tree, sync_directory, sync_tree,
-    write_beside,
+    write_temporary,
 };
-use super::incoming::{Incoming, read_at};
+use super::incoming::{IncomingSnapshot, read_at};
 use super::memory::{Image, MemoryDisk, MemoryState};
 use super::options::Budget;
 use super::state::StateDatabase;
@@ -28,32 +28,32 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
-/// [`States::recent_bytes`] on a simulated disk: little, so that rows are forgotten in simulations too.
+/// [`States::recent_bytes`] on a simulated disk. It is small, so that simulations exercise eviction too.
 const RECENT_BYTES_IN_MEMORY: usize = 64 * 1024;
 
-/// A directory that removes itself when it is obsolete and nobody uses it.
+/// A directory that is removed on drop if it is obsolete.
 #[derive(Debug)]
-struct Place {
+struct NumberedDirectory {
     path: PathBuf,
     number: u64,
     obsolete: AtomicBool,
 }
 
-impl Drop for Place {
+impl Drop for NumberedDirectory {
     fn drop(&mut self) {
         if self.obsolete.load(Ordering::Acquire)
             && let Err(error) = remove_tree(&self.path)
         {
-            tracing::warn!(%error, "an obsolete directory stays until the next start");
+            tracing::warn!(%error, "cannot remove an obsolete directory; it will be removed at the next start");
         }
     }
 }
 
-/// An open state database and its directory. Fields drop in this order: the database closes first.
+/// An open state database and its directory. The field order ensures that the database is closed first.
 #[derive(Debug)]
 pub struct OpenState {
     database: StateDatabase,
-    place: Place,
+    directory: NumberedDirectory,
 }
 
 impl Deref for OpenState {
@@ -64,33 +64,29 @@ impl Deref for OpenState {
     }
 }
 
-/// A complete snapshot on disk, shared by all who send, install or keep it.
+/// A complete snapshot on disk, shared by the tasks that send, install or retain it.
 #[derive(Debug)]
 pub struct SnapshotDirectory {
-    place: Place,
-    /// Raft's rows in it, in the order in which they were asked for.
+    directory: NumberedDirectory,
+    /// The snapshot's Raft rows, in the order given to [`States::open`].
     rows: Vec<Option<Bytes>>,
-    /// What is in it, if it lies on a simulated disk; its directory then only serves to send it.
+    /// The snapshot's content, if it is on a simulated disk. The directory is then only used to send it.
     image: Option<Arc<Image>>,
 }
 
 impl SnapshotDirectory {
-    /// Where its files are.
     #[must_use]
     pub fn path(&self) -> &Path {
-        &self.place.path
+        &self.directory.path
     }
 
-    /// Raft's rows in it, in the order given to [`States::open`].
+    /// Returns the snapshot's Raft rows, in the order given to [`States::open`].
     #[must_use]
     pub fn raft_rows(&self) -> &[Option<Bytes>] {
         &self.rows
     }
 
-    /// Names and lengths of its files, sorted: what a sender transfers.
-    ///
-    /// # Errors
-    /// When the directory cannot be read.
+    /// Returns the sorted names and lengths of the files that a sender transfers.
     pub fn files(&self) -> Result<Vec<(String, u64)>, Error> {
         let length = |path: PathBuf| {
             let found = fs::metadata(&path).map_err(Error::io("inspect", &path))?;
@@ -101,45 +97,39 @@ impl SnapshotDirectory {
                 .into_owned();
             Ok((name, found.len()))
         };
-        list(&self.place.path)?
+        list(&self.directory.path)?
             .into_iter()
             .filter(|path| is_database_file(path))
             .map(length)
             .collect()
     }
 
-    /// At most `bytes` bytes from `offset` of one of its files on; fewer at its end.
-    ///
-    /// # Errors
-    /// When it cannot be read.
+    /// Reads up to `bytes` bytes at `offset` in one of its files. Returns fewer at the end of the file.
     pub fn read(&self, name: &str, offset: u64, bytes: usize) -> Result<Bytes, Error> {
-        read_at(&self.place.path.join(name), offset, bytes)
+        read_at(&self.directory.path.join(name), offset, bytes)
     }
 
-    /// BLAKE3 of one of its files.
-    ///
-    /// # Errors
-    /// When it cannot be read.
+    /// Returns the BLAKE3 hash of one of its files.
     pub fn checksum(&self, name: &str) -> Result<[u8; 32], Error> {
-        let path = self.place.path.join(name);
+        let path = self.directory.path.join(name);
         let mut hasher = blake3::Hasher::new();
         let hashed = fs::File::open(&path).and_then(|file| hasher.update_reader(file).map(drop));
         hashed.map_err(Error::io("read", &path))?;
         Ok(*hasher.finalize().as_bytes())
     }
 
-    /// Whether its calls may block; see [`super::offload`].
+    /// Whether operations on it may block; see [`super::offload`].
     #[must_use]
     pub fn blocks(&self) -> bool {
         self.image.is_none()
     }
 
     fn discard(&self) {
-        self.place.obsolete.store(true, Ordering::Release);
+        self.directory.obsolete.store(true, Ordering::Release);
     }
 }
 
-/// What the pointer file names.
+/// The content of the pointer file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Pointer {
     state: u64,
@@ -147,7 +137,7 @@ struct Pointer {
 }
 
 #[derive(Debug)]
-enum Medium {
+enum Backend {
     Files(Budget),
     Memory(MemoryDisk),
 }
@@ -155,25 +145,25 @@ enum Medium {
 /// The file of a simulated snapshot.
 const IMAGE_FILE: &str = "image";
 
-/// The state, its snapshot and their replacement.
+/// Owns the current state and snapshot, and replaces them.
 #[derive(Debug)]
 pub struct States {
     root: PathBuf,
-    medium: Medium,
+    backend: Backend,
     steps: Steps,
     rows: &'static [&'static str],
     next: AtomicU64,
     current: RwLock<Arc<OpenState>>,
-    /// The current snapshot. Held while the pointer is replaced, so replacements come one after another.
+    /// The current snapshot. The lock is held while the pointer is replaced, which serializes replacements.
     snapshot: Mutex<Option<Arc<SnapshotDirectory>>>,
 }
 
 impl States {
-    /// Opens what lies in `root`, or makes an empty state. `rows` names the Raft rows that every snapshot
-    /// shows.
+    /// Opens the state in `root`, or creates an empty one. `rows` names the Raft rows that every snapshot
+    /// exposes.
     ///
     /// # Errors
-    /// When it cannot be read, is damaged, or the disk fails.
+    /// Fails if the state is unreadable or damaged, or on a disk error.
     pub fn open(
         root: &Path,
         budget: &Budget,
@@ -185,223 +175,228 @@ impl States {
             Some(pointer) => pointer,
             None => first_pointer(root)?,
         };
-        // A crash may have come between the pointer's renaming and its sync: what it replaced goes only behind that.
+        // A crash may have occurred between the pointer's rename and its sync. Sync before deleting the
+        // directories that it replaced.
         sync_directory(root)?;
-        let next = sweep(root, pointer)?;
-        let place = place(root, "db", pointer.state);
-        let database = StateDatabase::open(&place.path, budget, steps.clone())?;
-        sync_opened(&place.path)?;
+        let next = remove_unreferenced(root, pointer)?;
+        let directory = numbered_directory(root, "db", pointer.state);
+        let database = StateDatabase::open(&directory.path, budget, steps.clone())?;
+        sync_opened(&directory.path)?;
         let snapshot = match pointer.snapshot {
             None => None,
             Some(number) => {
-                let place = self::place(root, "snapshot", number);
-                let rows = StateDatabase::peek(&place.path, budget, rows)?;
+                let directory = self::numbered_directory(root, "snapshot", number);
+                let rows = StateDatabase::read_checkpoint_rows(&directory.path, budget, rows)?;
                 let image = None;
-                Some(Arc::new(SnapshotDirectory { place, rows, image }))
+                Some(Arc::new(SnapshotDirectory {
+                    directory,
+                    rows,
+                    image,
+                }))
             }
         };
         write_pointer(root, pointer, &Steps::default())?;
         Ok(Self {
             root: root.to_path_buf(),
-            medium: Medium::Files(budget.clone()),
+            backend: Backend::Files(budget.clone()),
             steps,
             rows,
             next: AtomicU64::new(next),
-            current: RwLock::new(Arc::new(OpenState { database, place })),
+            current: RwLock::new(Arc::new(OpenState { database, directory })),
             snapshot: Mutex::new(snapshot),
         })
     }
 
-    /// The state on a simulated disk. Directories are used only to send and receive snapshots.
+    /// Opens the state on a simulated disk. Directories are used only to send and receive snapshots.
     ///
     /// # Errors
-    /// When the disk's scratch directory cannot be written.
+    /// Fails if the disk's scratch directory is not writable.
     pub fn in_memory(disk: &MemoryDisk, steps: Steps, rows: &'static [&'static str]) -> Result<Self, Error> {
         let root = disk.start()?;
         let database = StateDatabase::in_memory(MemoryState::open(disk), steps.clone());
-        let place = place(&root, "db", 1);
+        let directory = numbered_directory(&root, "db", 1);
         let states = Self {
             root,
-            medium: Medium::Memory(disk.clone()),
+            backend: Backend::Memory(disk.clone()),
             steps,
             rows,
             next: AtomicU64::new(2),
-            current: RwLock::new(Arc::new(OpenState { database, place })),
+            current: RwLock::new(Arc::new(OpenState { database, directory })),
             snapshot: Mutex::new(None),
         };
         if let Some(image) = MemoryState::snapshot(disk) {
             let snapshot = states.materialize(image)?;
-            snapshot.place.obsolete.store(false, Ordering::Release);
+            snapshot.directory.obsolete.store(false, Ordering::Release);
             *states.snapshot_guard() = Some(snapshot);
         }
         Ok(states)
     }
 
-    /// A directory from which `image` can be sent.
+    /// Writes `image` to a directory from which it can be sent.
     fn materialize(&self, image: Arc<Image>) -> Result<Arc<SnapshotDirectory>, Error> {
-        let place = place(&self.root, "snapshot", self.number());
-        place.obsolete.store(true, Ordering::Release);
-        fs::create_dir(&place.path).map_err(Error::io("make", &place.path))?;
-        let file = place.path.join(IMAGE_FILE);
+        let directory = numbered_directory(&self.root, "snapshot", self.next_number());
+        directory.obsolete.store(true, Ordering::Release);
+        fs::create_dir(&directory.path).map_err(Error::io("create", &directory.path))?;
+        let file = directory.path.join(IMAGE_FILE);
         fs::write(&file, image.to_bytes()?).map_err(Error::io("write", &file))?;
-        Ok(Arc::new(self.described(place, image)))
+        Ok(Arc::new(self.snapshot_from_image(directory, image)))
     }
 
-    fn described(&self, place: Place, image: Arc<Image>) -> SnapshotDirectory {
+    fn snapshot_from_image(&self, directory: NumberedDirectory, image: Arc<Image>) -> SnapshotDirectory {
         let rows = self.rows.iter().map(|name| image.raft_row(name)).collect();
         SnapshotDirectory {
-            place,
+            directory,
             rows,
             image: Some(image),
         }
     }
 
-    /// Whether its calls may block; see [`super::offload`].
+    /// Whether operations on it may block; see [`super::offload`].
     #[must_use]
     pub fn blocks(&self) -> bool {
-        matches!(self.medium, Medium::Files(_))
+        matches!(self.backend, Backend::Files(_))
     }
 
-    /// Bytes of rows written lately that apply may keep in memory.
+    /// Returns the size limit of the cache of recently written rows.
     #[must_use]
     pub fn recent_bytes(&self) -> usize {
-        let Medium::Files(budget) = &self.medium else {
+        let Backend::Files(budget) = &self.backend else {
             return RECENT_BYTES_IN_MEMORY;
         };
         budget.recent_bytes()
     }
 
-    /// Where everything lies.
     #[must_use]
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// The state as it now is. A caller keeps the database open for as long as it keeps the handle.
+    /// Returns the current state. The database stays open for as long as the caller holds the handle.
     #[must_use]
     pub fn current(&self) -> Arc<OpenState> {
         Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// The current snapshot.
+    /// Returns the current snapshot.
     #[must_use]
     pub fn snapshot(&self) -> Option<Arc<SnapshotDirectory>> {
         self.snapshot_guard().clone()
     }
 
-    /// Makes a checkpoint of the current state. It is neither durable nor the current snapshot until
-    /// [`States::publish`].
-    ///
-    /// # Errors
-    /// When the disk fails.
+    /// Creates a checkpoint of the current state. It is neither durable nor the current snapshot until
+    /// [`States::publish`] is called.
     pub fn checkpoint(&self) -> Result<Arc<SnapshotDirectory>, Error> {
-        let budget = match &self.medium {
-            Medium::Files(budget) => budget,
-            Medium::Memory(_) => return self.checkpoint_in_memory(),
+        let budget = match &self.backend {
+            Backend::Files(budget) => budget,
+            Backend::Memory(_) => return self.checkpoint_in_memory(),
         };
-        let place = place(&self.root, "snapshot", self.number());
-        self.step(Step::CheckpointMake, &place.path)?;
-        // Whatever is there until it is published is rubbish.
-        place.obsolete.store(true, Ordering::Release);
-        self.current().checkpoint(&place.path)?;
-        self.step(Step::CheckpointMade, &place.path)?;
-        let rows = StateDatabase::peek(&place.path, budget, self.rows)?;
+        let directory = numbered_directory(&self.root, "snapshot", self.next_number());
+        self.step(Step::CheckpointMake, &directory.path)?;
+        // The directory is garbage until it is published.
+        directory.obsolete.store(true, Ordering::Release);
+        self.current().checkpoint(&directory.path)?;
+        self.step(Step::CheckpointMade, &directory.path)?;
+        let rows = StateDatabase::read_checkpoint_rows(&directory.path, budget, self.rows)?;
         let image = None;
-        Ok(Arc::new(SnapshotDirectory { place, rows, image }))
+        Ok(Arc::new(SnapshotDirectory {
+            directory,
+            rows,
+            image,
+        }))
     }
 
-    /// A checkpoint flushes, here too.
+    /// Like a real checkpoint, this flushes the state.
     fn checkpoint_in_memory(&self) -> Result<Arc<SnapshotDirectory>, Error> {
         self.step(Step::CheckpointMake, &self.root)?;
         let state = self.current();
         state.flush()?;
         let image = state
             .image()
-            .ok_or_else(|| Error::damaged(&self.root, "a state on a simulated disk is not in memory"))?;
+            .ok_or_else(|| Error::damaged(&self.root, "the state on a simulated disk is not in memory"))?;
         self.step(Step::CheckpointMade, &self.root)?;
         self.materialize(image)
     }
 
-    /// Makes `made` durable, and makes it the current snapshot unless `newer(current, made)` says that the
-    /// current one has overtaken it.
-    ///
-    /// # Errors
-    /// When the disk fails.
+    /// Makes `made` durable, and makes it the current snapshot unless `overtaken(current, made)` reports that
+    /// the current one is newer. Returns whether it became the current snapshot.
     pub fn publish(
         &self,
         made: &Arc<SnapshotDirectory>,
         overtaken: impl FnOnce(&SnapshotDirectory, &SnapshotDirectory) -> bool,
     ) -> Result<bool, Error> {
-        if matches!(self.medium, Medium::Files(_)) {
-            sync_tree(&made.place.path)?;
+        if matches!(self.backend, Backend::Files(_)) {
+            sync_tree(&made.directory.path)?;
         }
-        self.step(Step::CheckpointSynced, &made.place.path)?;
+        self.step(Step::CheckpointSynced, &made.directory.path)?;
         let mut current = self.snapshot_guard();
         if let Some(current) = current.as_deref()
             && overtaken(current, made)
         {
             return Ok(false);
         }
-        self.point(&self.current().place, made)?;
+        self.publish_pointer(&self.current().directory, made)?;
         Self::adopt(&mut current, made);
         Ok(true)
     }
 
-    /// Where a snapshot is received; what an earlier transfer left there is still there. One at a time.
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub fn incoming(&self) -> Result<Incoming, Error> {
-        Incoming::open(self.root.join("incoming"))
+    /// Opens the directory for an incoming snapshot, including any data from an earlier transfer. Only one
+    /// transfer may use it at a time.
+    pub fn incoming(&self) -> Result<IncomingSnapshot, Error> {
+        IncomingSnapshot::open(self.root.join("incoming"))
     }
 
-    /// The snapshot that is completely there, durable, and goes with its last handle unless it is installed.
+    /// Turns a completely received snapshot into a durable one. Unless it is installed, it is deleted with
+    /// its last handle.
     ///
     /// # Errors
-    /// When the disk fails or it is not a state.
-    pub fn received(&self, incoming: Incoming) -> Result<Arc<SnapshotDirectory>, Error> {
-        let place = place(&self.root, "snapshot", self.number());
-        place.obsolete.store(true, Ordering::Release);
-        incoming.finish(&place.path)?;
-        let budget = match &self.medium {
-            Medium::Files(budget) => budget,
-            Medium::Memory(_) => {
-                let file = place.path.join(IMAGE_FILE);
+    /// Fails on a disk error, or if the files are not a state database.
+    pub fn received(&self, incoming: IncomingSnapshot) -> Result<Arc<SnapshotDirectory>, Error> {
+        let directory = numbered_directory(&self.root, "snapshot", self.next_number());
+        directory.obsolete.store(true, Ordering::Release);
+        incoming.finish(&directory.path)?;
+        let budget = match &self.backend {
+            Backend::Files(budget) => budget,
+            Backend::Memory(_) => {
+                let file = directory.path.join(IMAGE_FILE);
                 let bytes = fs::read(&file).map_err(Error::io("read", &file))?;
                 let image = Arc::new(Image::from_bytes(&bytes)?);
-                return Ok(Arc::new(self.described(place, image)));
+                return Ok(Arc::new(self.snapshot_from_image(directory, image)));
             }
         };
-        let rows = StateDatabase::peek(&place.path, budget, self.rows)?;
+        let rows = StateDatabase::read_checkpoint_rows(&directory.path, budget, self.rows)?;
         let image = None;
-        Ok(Arc::new(SnapshotDirectory { place, rows, image }))
+        Ok(Arc::new(SnapshotDirectory {
+            directory,
+            rows,
+            image,
+        }))
     }
 
-    /// Replaces the state by `snapshot`, which becomes the current snapshot in the same step. The old state
-    /// stays whole until then; readers that hold it go on reading it.
+    /// Replaces the state with `snapshot`, which becomes the current snapshot in the same step. The old state
+    /// stays intact until then, and readers that hold it can keep reading it.
     ///
     /// # Errors
-    /// When the disk fails; the old state is still the current one then.
+    /// Fails on a disk error. The old state is still the current one in that case.
     pub fn install(&self, snapshot: &Arc<SnapshotDirectory>) -> Result<Arc<OpenState>, Error> {
         let mut current = self.snapshot_guard();
-        let budget = match &self.medium {
-            Medium::Files(budget) => budget,
-            Medium::Memory(disk) => return self.install_in_memory(disk, &mut current, snapshot),
+        let budget = match &self.backend {
+            Backend::Files(budget) => budget,
+            Backend::Memory(disk) => return self.install_in_memory(disk, &mut current, snapshot),
         };
-        let snapshot = &self.own(snapshot)?;
-        sync_tree(&snapshot.place.path)?;
-        let place = place(&self.root, "db", self.number());
-        place.obsolete.store(true, Ordering::Release);
-        link_database(&snapshot.place.path, &place.path, || {
-            self.step(Step::InstallLinking, &place.path)
+        let snapshot = &self.link_into_root(snapshot)?;
+        sync_tree(&snapshot.directory.path)?;
+        let directory = numbered_directory(&self.root, "db", self.next_number());
+        directory.obsolete.store(true, Ordering::Release);
+        link_database(&snapshot.directory.path, &directory.path, || {
+            self.step(Step::InstallLinking, &directory.path)
         })?;
-        sync_tree(&place.path)?;
-        self.step(Step::InstallSynced, &place.path)?;
-        let database = StateDatabase::open(&place.path, budget, self.steps.clone())?;
-        sync_opened(&place.path)?;
-        self.step(Step::InstallOpened, &place.path)?;
-        let new = Arc::new(OpenState { database, place });
-        self.point(&new.place, snapshot)?;
+        sync_tree(&directory.path)?;
+        self.step(Step::InstallSynced, &directory.path)?;
+        let database = StateDatabase::open(&directory.path, budget, self.steps.clone())?;
+        sync_opened(&directory.path)?;
+        self.step(Step::InstallOpened, &directory.path)?;
+        let new = Arc::new(OpenState { database, directory });
+        self.publish_pointer(&new.directory, snapshot)?;
         self.replace(&mut current, &new, snapshot);
         Ok(new)
     }
@@ -413,18 +408,18 @@ impl States {
         snapshot: &Arc<SnapshotDirectory>,
     ) -> Result<Arc<OpenState>, Error> {
         let image = snapshot.image.as_ref();
-        let image = image.ok_or_else(|| Error::damaged(snapshot.path(), "it is not in memory"))?;
+        let image = image.ok_or_else(|| Error::damaged(snapshot.path(), "the snapshot is not in memory"))?;
         self.step(Step::InstallSynced, &self.root)?;
         let database = StateDatabase::in_memory(MemoryState::install(disk, image), self.steps.clone());
         self.step(Step::InstallOpened, &self.root)?;
-        let place = place(&self.root, "db", self.number());
-        let new = Arc::new(OpenState { database, place });
-        snapshot.place.obsolete.store(false, Ordering::Release);
+        let directory = numbered_directory(&self.root, "db", self.next_number());
+        let new = Arc::new(OpenState { database, directory });
+        snapshot.directory.obsolete.store(false, Ordering::Release);
         self.replace(current, &new, snapshot);
         Ok(new)
     }
 
-    /// Puts what was durably pointed to in the place of what was current.
+    /// Switches to the state and snapshot that the pointer now durably names.
     fn replace(
         &self,
         current: &mut Option<Arc<SnapshotDirectory>>,
@@ -432,7 +427,7 @@ impl States {
         snapshot: &Arc<SnapshotDirectory>,
     ) {
         let mut state = self.current.write().unwrap_or_else(PoisonError::into_inner);
-        state.place.obsolete.store(true, Ordering::Release);
+        state.directory.obsolete.store(true, Ordering::Release);
         *state = Arc::clone(new);
         drop(state);
         Self::adopt(current, snapshot);
@@ -446,39 +441,39 @@ impl States {
         }
     }
 
-    /// Durably points to `state` and `snapshot`. From the first attempt on both stay: after a failure in the
-    /// middle nobody knows which pointer the next start will find.
-    fn point(&self, state: &Place, snapshot: &SnapshotDirectory) -> Result<(), Error> {
-        for place in [state, &snapshot.place] {
-            place.obsolete.store(false, Ordering::Release);
+    /// Durably points to `state` and `snapshot`. Both are kept from the first attempt on, because after a
+    /// failure midway it is unknown which pointer the next start will find.
+    fn publish_pointer(&self, state: &NumberedDirectory, snapshot: &SnapshotDirectory) -> Result<(), Error> {
+        for directory in [state, &snapshot.directory] {
+            directory.obsolete.store(false, Ordering::Release);
         }
-        if let (Medium::Memory(disk), Some(image)) = (&self.medium, &snapshot.image) {
+        if let (Backend::Memory(disk), Some(image)) = (&self.backend, &snapshot.image) {
             MemoryState::publish(disk, image);
             return Ok(());
         }
         let pointer = Pointer {
             state: state.number,
-            snapshot: Some(snapshot.place.number),
+            snapshot: Some(snapshot.directory.number),
         };
         write_pointer(&self.root, pointer, &self.steps)
     }
 
-    /// `snapshot` itself if it lies in this root, else a linked copy that does.
-    fn own(&self, snapshot: &Arc<SnapshotDirectory>) -> Result<Arc<SnapshotDirectory>, Error> {
-        if snapshot.place.path.parent() == Some(&self.root) {
+    /// Returns `snapshot` itself if it is under this root, and otherwise a hard-linked copy that is.
+    fn link_into_root(&self, snapshot: &Arc<SnapshotDirectory>) -> Result<Arc<SnapshotDirectory>, Error> {
+        if snapshot.directory.path.parent() == Some(&self.root) {
             return Ok(Arc::clone(snapshot));
         }
-        let place = place(&self.root, "snapshot", self.number());
-        place.obsolete.store(true, Ordering::Release);
-        link_database(&snapshot.place.path, &place.path, || Ok(()))?;
+        let directory = numbered_directory(&self.root, "snapshot", self.next_number());
+        directory.obsolete.store(true, Ordering::Release);
+        link_database(&snapshot.directory.path, &directory.path, || Ok(()))?;
         Ok(Arc::new(SnapshotDirectory {
-            place,
+            directory,
             rows: snapshot.rows.clone(),
             image: None,
         }))
     }
 
-    fn number(&self) -> u64 {
+    fn next_number(&self) -> u64 {
         self.next.fetch_add(1, Ordering::Relaxed)
     }
 
@@ -487,18 +482,18 @@ impl States {
     }
 
     fn step(&self, step: Step, path: &Path) -> Result<(), Error> {
-        self.steps.at(step).map_err(Error::io("go on with", path))
+        self.steps.at(step).map_err(Error::io("continue writing", path))
     }
 }
 
-/// Makes the entries of an open database's directory durable. Its files are RocksDB's to sync and to delete.
+/// Makes the directory entries of an open database durable. RocksDB syncs and deletes the files itself.
 fn sync_opened(path: &Path) -> Result<(), Error> {
     sync_directory(path)?;
     path.parent().map_or(Ok(()), sync_directory)
 }
 
-fn place(root: &Path, kind: &str, number: u64) -> Place {
-    Place {
+fn numbered_directory(root: &Path, kind: &str, number: u64) -> NumberedDirectory {
+    NumberedDirectory {
         path: root.join(format!("{kind}-{number}")),
         number,
         obsolete: AtomicBool::new(false),
@@ -530,7 +525,7 @@ fn read_pointer(root: &Path) -> Result<Option<Pointer>, Error> {
             state: number(state)?,
             snapshot: Some(number(snapshot)?),
         })),
-        _ => Err(Error::damaged(&path, "it is not a pointer")),
+        _ => Err(Error::damaged(&path, "it is not a valid pointer file")),
     }
 }
 
@@ -539,27 +534,28 @@ fn write_pointer(root: &Path, pointer: Pointer, steps: &Steps) -> Result<(), Err
         return Ok(());
     }
     let path = pointer_path(root);
-    let step = |step| steps.at(step).map_err(Error::io("go on with", &path));
+    let step = |step| steps.at(step).map_err(Error::io("continue writing", &path));
     let snapshot = pointer
         .snapshot
         .map_or_else(|| "none".to_owned(), |number| number.to_string());
     let text = format!("state {}\nsnapshot {snapshot}\n", pointer.state);
-    let beside = write_beside(&path, text.as_bytes())?;
+    let temporary = write_temporary(&path, text.as_bytes())?;
     step(Step::PointerWritten)?;
-    fs::rename(&beside, &path).map_err(Error::io("rename", &beside))?;
+    fs::rename(&temporary, &path).map_err(Error::io("rename", &temporary))?;
     step(Step::PointerRenamed)?;
     sync_directory(root)?;
     step(Step::PointerSynced)
 }
 
-/// The pointer of a directory that has none yet: only a start that was interrupted may have left anything.
+/// Returns the initial pointer for a directory that has none. The directory may only contain leftovers of an
+/// interrupted first start.
 fn first_pointer(root: &Path) -> Result<Pointer, Error> {
     for path in list(root)? {
         let name = path.file_name().unwrap_or_default();
         if name != "db-1" && name != "pointer.new" {
             return Err(Error::damaged(
                 root,
-                format!("it has {} but no pointer", path.display()),
+                format!("it contains {} but no pointer file", path.display()),
             ));
         }
     }
@@ -569,8 +565,8 @@ fn first_pointer(root: &Path) -> Result<Pointer, Error> {
     })
 }
 
-/// Removes what the pointer does not name; returns the first free number.
-fn sweep(root: &Path, pointer: Pointer) -> Result<u64, Error> {
+/// Removes the directories that the pointer does not name. Returns the first unused number.
+fn remove_unreferenced(root: &Path, pointer: Pointer) -> Result<u64, Error> {
     let mut next = pointer.state.max(pointer.snapshot.unwrap_or(0)) + 1;
     for path in list(root)? {
         let name = path.file_name().unwrap_or_default();

@@ -1,5 +1,5 @@
-//! The instants at which a crash or a failing disk matters, so that tests can stop there. In production each
-//! step is one call through an empty hook.
+//! The points at which a crash or a disk failure matters, so that tests can inject one. In production, each
+//! step is a call to an empty hook.
 
 use std::fmt;
 use std::io;
@@ -10,27 +10,27 @@ use std::sync::Arc;
 pub enum Step {
     /// Entries are about to be written to the log, unsynced.
     LogAppend,
-    /// The log's write-ahead file is about to be synced. An error here is a failed sync.
+    /// The log's WAL is about to be synced. An error here counts as a failed sync.
     LogSync,
     /// The vote is about to be written and synced.
     VoteWrite,
     /// The vote is durable.
     VoteWritten,
-    /// The purge mark is about to be written.
+    /// The purge marker is about to be written.
     PurgeWrite,
-    /// It is durable.
+    /// The purge marker is durable.
     PurgeWritten,
     /// The tail of the log is about to be deleted.
     TruncateWrite,
-    /// It is durably gone.
+    /// The truncation is durable.
     TruncateWritten,
     /// A batch of changes is about to be written to the state.
     StateWrite,
-    /// A checkpoint is about to be made.
+    /// A checkpoint is about to be created.
     CheckpointMake,
-    /// Its files exist, but nothing of it is synced yet.
+    /// The checkpoint's files exist but are not synced yet.
     CheckpointMade,
-    /// All its files and its directory are synced.
+    /// The checkpoint's files and directory are synced.
     CheckpointSynced,
     /// The first file of a snapshot has been linked into a new state directory.
     InstallLinking,
@@ -38,7 +38,7 @@ pub enum Step {
     InstallSynced,
     /// The new state has been opened and checked.
     InstallOpened,
-    /// The new pointer lies beside the old one.
+    /// The new pointer file has been written next to the old one.
     PointerWritten,
     /// The new pointer has replaced the old one, but its directory is not synced.
     PointerRenamed,
@@ -53,15 +53,12 @@ type Hook = dyn Fn(Step) -> io::Result<()> + Send + Sync;
 pub struct Steps(Option<Arc<Hook>>);
 
 impl Steps {
-    /// Calls `hook` at each step; its error is taken for the disk's.
+    /// Calls `hook` at each step. An error from it is treated as a disk error.
     pub fn hooked(hook: impl Fn(Step) -> io::Result<()> + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(hook)))
     }
 
-    /// Announces a step.
-    ///
-    /// # Errors
-    /// The hook's.
+    /// Calls the hook for `step` and returns its result.
     pub fn at(&self, step: Step) -> io::Result<()> {
         self.0.as_ref().map_or(Ok(()), |hook| hook(step))
     }

@@ -141,7 +141,7 @@ async fn too_much_is_refused_before_raft_sees_it() {
     let limits = ProposalLimits {
         count: 10,
         bytes: 2000,
-        patience: Duration::from_millis(200),
+        timeout: Duration::from_millis(200),
     };
     let proposer = Proposer::new(Arc::clone(&group), limits);
     let long = Bytes::from(vec![0; COMMAND_BYTES_MAX + 1]);
@@ -207,7 +207,7 @@ async fn a_failed_sync_stops_the_node_and_acknowledges_nothing() {
     });
     let group = Arc::new(start(home.path(), &GroupConfig::default(), steps).await.unwrap());
     let limits = ProposalLimits {
-        patience: Duration::from_secs(5),
+        timeout: Duration::from_secs(5),
         ..ProposalLimits::default()
     };
     let proposer = Proposer::new(Arc::clone(&group), limits);

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use ullage_model::command::SessionCommand;
 use ullage_model::limits::{CHUNK_BYTES_DEFAULT, SESSION_MS};
-use ullage_model::namespace::lookup::Found;
-use ullage_model::query::{Answer, Query};
+use ullage_model::namespace::lookup::ObjectLookup;
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 
 const CHILD_HOME: &str = "ULLAGE_TEST_CHILD_HOME";
@@ -140,7 +140,10 @@ async fn is_there(node: &Node, gateway: &Gateway, key: &str) -> bool {
         version: None,
         range: None,
     };
-    matches!(node.ask(object).await, Answer::Object(Found::Object(_)))
+    matches!(
+        node.ask(object).await,
+        QueryResponse::Object(ObjectLookup::Object(_))
+    )
 }
 
 async fn verify(home: &Path, acknowledged: &Acknowledged) {
@@ -170,7 +173,7 @@ async fn clean_up(home: &Path) {
             after: None,
             limit: 100,
         });
-        let Answer::List(page) = node.ask(list).await else {
+        let QueryResponse::List(page) = node.ask(list).await else {
             panic!("no list")
         };
         if page.objects.is_empty() {

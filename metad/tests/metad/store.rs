@@ -203,10 +203,10 @@ fn scans_stay_fast_after_mass_deletes() {
     let first = list();
     // What the task that also condenses the log does every now and then.
     assert!(
-        state.tidy().unwrap(),
+        state.flush_tombstones_if_needed().unwrap(),
         "so many deletions in memory have it flushed"
     );
-    assert!(!state.tidy().unwrap());
+    assert!(!state.flush_tombstones_if_needed().unwrap());
     let deadline = Instant::now() + Duration::from_secs(30);
     loop {
         let took = list();

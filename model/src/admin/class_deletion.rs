@@ -1,9 +1,11 @@
-//! Deleting a storage class that nothing uses.
+//! Deletion of an unused storage class.
 //!
-//! No counter or index says which rows name a class, and a command may read only a bounded number of rows. So the deletion scans
-//! the tables in several commands, and its cursor is replicated. The class stays usable meanwhile: [`watched`] sees the rows that
-//! every command writes, and discards the cursor if one of them uses the class. The next step then starts over and finds that
-//! use. The step that reaches the end therefore knows that there is no use, and deletes the class.
+//! No counter or index records which rows use a class, and a command may read only a bounded number of rows.
+//! The deletion therefore scans the tables over several commands, with a replicated cursor.
+//!
+//! The class stays usable during the scan. [`invalidate_scans`] inspects the rows that every command writes,
+//! and discards the cursor if one of them uses the class. The next step then starts over and finds that use.
+//! A step that reaches the end has therefore proved that the class is unused, and deletes it.
 
 use crate::cluster_time::ClusterTime;
 use crate::codec::{encode_at, versioned};
@@ -16,17 +18,18 @@ use crate::namespace::lifecycle::{self, BucketLifecycle};
 use crate::namespace::rows::{BucketRow, NullRow, UploadRow, UploadState, VersionEntry};
 use crate::rejection::{AdminProblem, ClassUse, Rejection};
 use crate::reply::Reply;
-use crate::step::{At, ReadRows, Step, Stop, decode_row};
+use crate::step::{LogPosition, ReadRows, Step, TransitionError, decode_row};
 use crate::store::{Change, Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::{Bound, ControlFlow};
 
-/// Rows that one step reads.
+/// The maximum number of rows that one step reads.
 pub const ROWS_PER_STEP: usize = 2048;
-/// A step also ends after so many bytes, because a bucket's lifecycle rules can be large.
+/// A step also ends after this many bytes, because a bucket's lifecycle rules can be large.
 const BYTES_PER_STEP: usize = 4 << 20;
-/// A scan that has not advanced for so long is discarded, so that commands are no longer watched.
+/// A scan that has not advanced for this long is discarded, so that commands do not have to be inspected
+/// forever.
 const ABANDONED_MS: u64 = 600_000;
 /// `Column::System`: the [`ClassScansRow`].
 const SCANS: &[u8] = b"class-scans";
@@ -34,17 +37,13 @@ const SCANS: &[u8] = b"class-scans";
 /// A kind of row that can name a class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Table {
-    /// The lifecycle rules of buckets.
     LifecycleRules,
-    /// Reservations.
     Reservations,
-    /// Multipart uploads.
     Uploads,
-    /// Object versions.
     Versions,
-    /// Chunks, which can keep a class after their version has left it.
+    /// A chunk can keep a class after its version has moved to another one.
     Chunks,
-    /// Leases. They come last because they end without the operator.
+    /// Scanned last, because leases end without operator action.
     Leases,
 }
 
@@ -76,7 +75,7 @@ impl Table {
         })
     }
 
-    /// The classes that a row needs.
+    /// Returns the classes that a row uses.
     fn classes(self, key: &[u8], value: &[u8]) -> Result<Vec<String>, StoreError> {
         let (column, _) = self.column_and_prefix();
         let class = match self {
@@ -151,9 +150,7 @@ impl Table {
 /// The cursor of one deletion. No row up to it uses the class.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClassScan {
-    /// The class's name.
     pub class: String,
-    /// The table being scanned.
     pub table: Table,
     /// The key of the last row that was read.
     pub after: Bytes,
@@ -161,7 +158,8 @@ pub struct ClassScan {
     pub advanced: ClusterTime,
 }
 
-/// The deletions in progress, at most one for each class. The row exists only while there is one.
+/// The deletions in progress, at most one for each class. The row exists only while a deletion is in
+/// progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClassScansRow(pub Vec<ClassScan>);
 
@@ -176,8 +174,8 @@ fn encoded(scans: Vec<ClassScan>, level: u32) -> Option<Bytes> {
     (!scans.is_empty()).then(|| encode_at(&ClassScansRow(scans), level))
 }
 
-/// One bounded step.
-pub(super) fn advance(step: &mut Step<'_>, name: &str) -> Result<Reply, Stop> {
+/// Runs one bounded step of the deletion.
+pub(super) fn advance(step: &mut Step<'_>, name: &str) -> Result<Reply, TransitionError> {
     if name == STANDARD {
         return Err(AdminProblem::DefaultClass.into());
     }
@@ -202,8 +200,13 @@ pub(super) fn advance(step: &mut Step<'_>, name: &str) -> Result<Reply, Stop> {
     Ok(Reply::Progress { more })
 }
 
-/// Reads on from the cursor, and rejects the command at the first use. Returns the new cursor, or `None` after the last table.
-fn find_use(rows: &dyn Read, name: &str, cursor: Option<&ClassScan>) -> Result<Option<(Table, Bytes)>, Stop> {
+/// Resumes the scan at the cursor, and rejects the command at the first use. Returns the new cursor, or
+/// `None` after the last table.
+fn find_use(
+    rows: &dyn Read,
+    name: &str,
+    cursor: Option<&ClassScan>,
+) -> Result<Option<(Table, Bytes)>, TransitionError> {
     let (mut rows_read, mut bytes_read) = (0, 0);
     for table in Table::ALL {
         let (column, prefix) = table.column_and_prefix();
@@ -239,10 +242,11 @@ fn find_use(rows: &dyn Read, name: &str, cursor: Option<&ClassScan>) -> Result<O
     Ok(None)
 }
 
-/// The sorted `changes` of a command, with one more if they invalidate a scan, or if a scan was abandoned.
-pub(crate) fn watched(
+/// Returns the sorted `changes` of a command, plus an update of the scans row if they invalidate a scan or if
+/// a scan was abandoned.
+pub(crate) fn invalidate_scans(
     rows: &dyn Read,
-    at: At,
+    at: LogPosition,
     level: u32,
     mut changes: Vec<Change>,
 ) -> Result<Vec<Change>, StoreError> {
@@ -254,8 +258,8 @@ pub(crate) fn watched(
     if before == 0 {
         return Ok(changes);
     }
-    // A step of a deletion writes the row itself, and nothing that uses a class.
-    let Err(place) = changes.binary_search_by(|it| (it.column, &it.key[..]).cmp(&(Column::System, SCANS)))
+    // Only a deletion step writes this row itself, and it writes nothing that uses a class.
+    let Err(position) = changes.binary_search_by(|it| (it.column, &it.key[..]).cmp(&(Column::System, SCANS)))
     else {
         return Ok(changes);
     };
@@ -272,12 +276,13 @@ pub(crate) fn watched(
             key: Bytes::from_static(SCANS),
             value: encoded(scans, level),
         };
-        changes.insert(place, change);
+        changes.insert(position, change);
     }
     Ok(changes)
 }
 
-/// Every class that a row needs exists, and no row before a deletion's cursor needs that class.
+/// Checks that every class in use exists, and that no row before a deletion's cursor uses the class being
+/// deleted.
 pub(super) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
     let scans = scans(rows)?;
     let mut existing = std::collections::BTreeSet::new();
@@ -294,15 +299,15 @@ pub(super) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
             },
         )?;
         for (key, classes) in found {
-            // Chunks from before format level 3 name no class.
+            // Chunks written before format level 3 have no class name.
             for class in classes?.into_iter().filter(|class| !class.is_empty()) {
                 let was_missed = |scan: &ClassScan| {
                     scan.class == class && (table, &key[..]) <= (scan.table, &scan.after[..])
                 };
                 let is_deleted = existing.insert(class.clone()) && query::class(rows, &class)?.is_none();
                 if is_deleted || scans.iter().any(was_missed) {
-                    let what = format!("a row of {table:?} uses class {class}, which counts as unused");
-                    return Err(StoreError::Inconsistent(what));
+                    let message = format!("a row of {table:?} uses class {class}, which counts as unused");
+                    return Err(StoreError::Inconsistent(message));
                 }
             }
         }

@@ -5,44 +5,48 @@ use crate::fat::rows::majority;
 use crate::fat::{class, query};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use serde::{Deserialize, Serialize};
 
-/// A new value for one field of a `ClassRow`. `None` and the empty list remove a constraint.
+/// A new value for one field of a `ClassRow`. `None` or an empty list removes a constraint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClassChange {
     /// The replication factor.
     Copies(u32),
     /// The write quorum; `None` is a majority of the copies.
     Least(Option<u32>),
-    /// Distinct zones.
+    /// The minimum number of distinct zones.
     Zones(u32),
     /// The required device class.
     DeviceClass(Option<String>),
-    /// In millionths per GiB and month.
+    /// In millionths of the currency per GiB per month.
     MaxPrice(Option<u64>),
     /// The minimum number of pieces per copy.
     Pieces(u32),
-    /// Plaintext bytes of a chunk.
+    /// The chunk size, in plaintext bytes.
     ChunkBytes(u64),
     /// The allowed regions.
     Regions(Vec<String>),
-    /// The round trip from the writing gateway.
+    /// The maximum round-trip time from the writing gateway.
     MaxLatencyMs(Option<u32>),
     /// In parts per million.
     MinAvailability(Option<u32>),
-    /// The most copies of a chunk at vendors of one owner.
+    /// The maximum number of copies of a chunk on vendors with the same owner.
     MaxCopiesPerOwner(Option<u32>),
 }
 
 /// A built-in class without a definition gets one, starting from the rule of `STANDARD`.
-pub(super) fn update(step: &mut Step<'_>, name: &str, changes: &[ClassChange]) -> Result<Reply, Stop> {
+pub(super) fn update(
+    step: &mut Step<'_>,
+    name: &str,
+    changes: &[ClassChange],
+) -> Result<Reply, TransitionError> {
     let mut row = query::class(step, name)?.ok_or_else(|| Rejection::NoSuchClass(name.to_owned()))?;
-    let mut least = Some(row.least);
+    let mut write_quorum = Some(row.least);
     for change in changes.iter().cloned() {
         match change {
             ClassChange::Copies(copies) => row.copies = copies,
-            ClassChange::Least(quorum) => least = quorum,
+            ClassChange::Least(quorum) => write_quorum = quorum,
             ClassChange::Zones(zones) => row.zones = zones,
             ClassChange::DeviceClass(device_class) => row.device_class = device_class,
             ClassChange::MaxPrice(price) => row.max_price = price,
@@ -51,9 +55,9 @@ pub(super) fn update(step: &mut Step<'_>, name: &str, changes: &[ClassChange]) -
             ClassChange::Regions(regions) => row.bounds.regions = regions,
             ClassChange::MaxLatencyMs(ms) => row.bounds.max_latency_ms = ms,
             ClassChange::MinAvailability(parts) => row.bounds.min_availability = parts,
-            ClassChange::MaxCopiesPerOwner(most) => row.bounds.max_copies_per_owner = most,
+            ClassChange::MaxCopiesPerOwner(max) => row.bounds.max_copies_per_owner = max,
         }
     }
-    row.least = least.unwrap_or(majority(row.copies));
+    row.least = write_quorum.unwrap_or(majority(row.copies));
     class::set(step, &row)
 }

@@ -1,7 +1,7 @@
-//! The operator's changes to prices, classes and users, from format level 7 on.
+//! The operator's changes to prices, classes and users, available from format level 7.
 //!
-//! Each precondition is checked in the command that makes the change, so a concurrent request cannot slip in between. Gateways
-//! submit these commands for the root keys alone.
+//! Each precondition is checked in the command that makes the change, so a concurrent request cannot
+//! invalidate it. Gateways submit these commands only for requests signed with the root keys.
 
 pub mod class_deletion;
 pub mod class_update;
@@ -12,7 +12,7 @@ use crate::fat::trust::{self, TrustCommand};
 use crate::fat::{class, prices};
 use crate::ids::{UserId, VendorId};
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Read, StoreError};
 use class_update::ClassChange;
 use serde::{Deserialize, Serialize};
@@ -36,7 +36,7 @@ pub enum AdminCommand {
     Trust(TrustCommand),
 }
 
-pub(crate) fn decide(step: &mut Step<'_>, command: &AdminCommand) -> Result<Reply, Stop> {
+pub(crate) fn decide(step: &mut Step<'_>, command: &AdminCommand) -> Result<Reply, TransitionError> {
     match command {
         AdminCommand::ApprovePrice(vendor, price) => prices::approve(step, *vendor, *price)?,
         AdminCommand::RequirePriceApproval(required) => prices::require_approval(step, *required),

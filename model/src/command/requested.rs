@@ -1,13 +1,14 @@
-//! Wraps a session command together with its origin. The outbox carries the command as bytes; only this layer decodes them.
+//! Wraps a session command together with its origin. The outbox carries the command as bytes; only this layer
+//! decodes them.
 
 use crate::codec::{decode, encode};
 use crate::command::SessionCommand;
-use crate::namespace::outbox::{OutboxCommand, Requested};
+use crate::namespace::outbox::{CommandWithOrigin, OutboxCommand};
 use crate::origin::Origin;
 use crate::rejection::Rejection;
 
-impl Requested {
-    /// `command`, which is none of the outbox's own, from `origin`.
+impl CommandWithOrigin {
+    /// Wraps `command`, which must not itself be an outbox command.
     #[must_use]
     pub fn new(origin: Origin, command: &SessionCommand) -> Self {
         Self {
@@ -27,7 +28,8 @@ impl Requested {
 }
 
 impl OutboxCommand {
-    /// Whether it makes the metadata grow; `other` says so of other commands.
+    /// Returns whether the command makes the metadata grow. `other` makes the same check for a wrapped
+    /// command.
     #[must_use]
     pub fn adds_data(&self, other: fn(&crate::command::SessionCommand) -> bool) -> bool {
         match self {

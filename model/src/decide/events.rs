@@ -5,13 +5,18 @@ use crate::namespace::lock::{LockChange, LockCommand};
 use crate::namespace::outbox::{self, Change, Event};
 use crate::namespace::{FEATURES_LEVEL, LIMITS_LEVEL};
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 
-/// Records what a command has done, as far as it and its reply tell. Other commands call [`outbox::record`] themselves.
-pub(super) fn record(step: &mut Step<'_>, command: &SessionCommand, reply: &Reply) -> Result<(), Stop> {
+/// Records the event that can be derived from a command and its reply. Other commands call [`outbox::record`]
+/// themselves.
+pub(super) fn record(
+    step: &mut Step<'_>,
+    command: &SessionCommand,
+    reply: &Reply,
+) -> Result<(), TransitionError> {
     let version = match *reply {
         _ if step.level < FEATURES_LEVEL => return Ok(()),
-        // An upload that was complete already.
+        // The upload was already complete.
         Reply::Stored { version, .. } if version.order != step.at.index => return Ok(()),
         Reply::Stored { name, .. } | Reply::Changed { name, .. } => name,
         // From level 7 on, every successful delete is an event, even if there was nothing to delete.

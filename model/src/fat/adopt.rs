@@ -1,69 +1,79 @@
-//! Quarantined copies that count again. Copies move while a cluster lives; after a restore the FAT looks for them where they
-//! were when the backup was made, and their vendors keep those that it does not know. A chunk's id never comes back with
-//! other content, so such a copy is as good as any: a chunk that lacks copies takes it up.
+//! Adoption of quarantined copies after a restore.
+//!
+//! Copies move while a cluster runs, so a restored FAT may expect them on vendors that have deleted them
+//! since the backup. The vendors that now store them keep them in quarantine, because the FAT does not
+//! reference them.
+//!
+//! A chunk id is never reused for different content, so a quarantined copy is as good as any other. Vendors
+//! offer their copies of under-replicated chunks, and this module adds them to the chunk rows. An offer is
+//! skipped if the digest does not match, the chunk already has enough copies, or the vendor has another copy
+//! of it that must stay.
 
-use crate::fat::room::{Holder, Rooms};
-use crate::fat::rows::{CopyPlace, CopyRow, CopyState, StoredChunk, VendorState};
+use crate::fat::rows::{ChunkLocation, CopyRow, CopyState, StoredChunk, VendorState};
+use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::{chunks, cluster, epoch, keys, query, vendor};
 use crate::ids::{CopyId, Digest, Epoch, VendorId};
-use crate::limits::{CHUNKS_PER_SURVEY, PIECES_MAX};
+use crate::limits::{CHUNKS_PER_SCAN_STEP, PIECES_MAX};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
-use crate::units::room;
+use crate::units::disk_space;
 use serde::{Deserialize, Serialize};
 
-/// A quarantined copy, whole and of a chunk that lacks copies, as its vendor offers it.
+/// A complete quarantined copy of an under-replicated chunk, as offered by its vendor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OfferedCopy {
-    /// Where the chunk's row is, see [`query::LackingChunk`].
-    pub place: CopyPlace,
-    /// The copy.
+    /// The location of the chunk's row, from [`query::UnderReplicatedChunk`].
+    pub place: ChunkLocation,
     pub copy: CopyId,
     /// BLAKE3 of its stored bytes.
     pub digest: Digest,
-    /// Device class whose room it takes.
+    /// The device class whose space it occupies.
     pub device_class: String,
-    /// Pieces it was cut into.
+    /// The number of pieces that it was split into.
     pub pieces: u32,
 }
 
-/// Names those of `offered` in their chunks' rows that `vendor` keeps in quarantine and that are wanted. All others are passed
-/// over: another vendor may have been faster.
+/// Adds the copies in `offered` to their chunks' rows if they are quarantined and still needed. The others
+/// are skipped, because another vendor may have offered a copy first.
 ///
 /// # Errors
-/// Refused below the format level of backups, when the vendor is away or shut out, or when more than [`CHUNKS_PER_SURVEY`] are
-/// offered.
-pub fn adopt(step: &mut Step<'_>, vendor: VendorId, offered: &[OfferedCopy]) -> Result<Reply, Stop> {
+/// Rejected below the format level of backups, if the vendor is offline or revoked, or if more than
+/// [`CHUNKS_PER_SCAN_STEP`] copies are offered.
+pub fn adopt(
+    step: &mut Step<'_>,
+    vendor: VendorId,
+    offered: &[OfferedCopy],
+) -> Result<Reply, TransitionError> {
     epoch::check_level(step)?;
-    if offered.len() > CHUNKS_PER_SURVEY {
-        return Err(Rejection::Invalid(format!("more than {CHUNKS_PER_SURVEY} copies")).into());
+    if offered.len() > CHUNKS_PER_SCAN_STEP {
+        return Err(Rejection::Invalid(format!("more than {CHUNKS_PER_SCAN_STEP} copies")).into());
     }
     let row = vendor::require_admitted(step, vendor)?;
-    let state = query::vendor_plan(step, vendor)?.copies_are(&row);
+    let state = query::vendor_plan(step, vendor)?.copy_state(&row);
     if row.state == VendorState::Dead || !state.is_readable() {
         return Err(Rejection::Placement(format!("{vendor} is away")).into());
     }
-    // Copies of the epochs before these are being erased.
+    // Copies from earlier epochs than these are being deleted.
     let quarantined = query::quarantine_ends(step)?..cluster::epoch(step)?;
-    let mut rooms = Rooms::default();
+    let mut spaces = SpaceBatch::default();
     for offer in offered {
-        let named = step.get(Column::Copies, &keys::copy(vendor, offer.copy))?;
-        if !quarantined.contains(&Epoch::of(offer.copy.lease.0)) || named.is_some() {
+        let indexed = step.get(Column::Copies, &keys::copy(vendor, offer.copy))?;
+        if !quarantined.contains(&Epoch::of(offer.copy.lease.0)) || indexed.is_some() {
             continue;
         }
-        let Some(mut chunk) = wanted(step, offer)? else {
+        let Some(mut chunk) = under_replicated_chunk(step, offer)? else {
             continue;
         };
-        let has_room_row = rooms.get(step, vendor, &offer.device_class)?.is_some();
-        if !has_room_row || !make_way(step, &mut rooms, vendor, &mut chunk, &quarantined)? {
+        let has_space_row = spaces.get(step, vendor, &offer.device_class)?.is_some();
+        if !has_space_row || !remove_conflicting_copy(step, &mut spaces, vendor, &mut chunk, &quarantined)? {
             continue;
         }
-        // The copy is there already, so that its room is taken, free or not.
-        let bytes = room(chunk.row.plaintext_bytes, offer.pieces);
-        let held = (vendor, offer.device_class.as_str());
-        rooms.shift(step, held, bytes, Holder::Free, Holder::Used)?;
+        // The copy is already on disk, so its space is charged even if none is free.
+        let bytes = disk_space(chunk.row.plaintext_bytes, offer.pieces);
+        let space_key = (vendor, offer.device_class.as_str());
+        spaces.shift(step, space_key, bytes, Holder::Free, Holder::Used)?;
         step.put(Column::Copies, keys::copy(vendor, offer.copy), &offer.place);
         chunk.row.copies.push(CopyRow {
             vendor,
@@ -73,14 +83,14 @@ pub fn adopt(step: &mut Step<'_>, vendor: VendorId, offered: &[OfferedCopy]) -> 
             score: 0,
             state,
         });
-        chunks::tend(step, &mut rooms, offer.place, chunk, None)?;
+        chunks::trim_surplus(step, &mut spaces, offer.place, chunk, None)?;
     }
-    rooms.write(step);
+    spaces.write(step);
     Ok(Reply::Done)
 }
 
-/// The chunk that `offer` is a copy of, if it lacks copies.
-fn wanted(rows: &dyn Read, offer: &OfferedCopy) -> Result<Option<StoredChunk>, StoreError> {
+/// Returns the chunk that `offer` is a copy of, if that chunk is under-replicated.
+fn under_replicated_chunk(rows: &dyn Read, offer: &OfferedCopy) -> Result<Option<StoredChunk>, StoreError> {
     let is_whole = (1..=PIECES_MAX).contains(&offer.pieces);
     let same = |chunk: &StoredChunk| chunk.row.chunk == offer.copy.chunk && chunk.row.digest == offer.digest;
     let chunk = chunks::get(rows, offer.place)?.filter(|chunk| is_whole && same(chunk));
@@ -90,11 +100,12 @@ fn wanted(rows: &dyn Read, offer: &OfferedCopy) -> Result<Option<StoredChunk>, S
     })
 }
 
-/// Sees to it that `vendor` has no other copy of the chunk. A damaged or lost one of an earlier epoch is forgotten: what may be
-/// left of it is quarantined. Answers false if there is one that stays.
-fn make_way(
+/// Ensures that `vendor` has no other copy of the chunk. A damaged or lost copy from an earlier epoch is
+/// removed from the FAT, which leaves any remains of it in quarantine. Returns `false` if the vendor has a
+/// copy that must stay.
+fn remove_conflicting_copy(
     step: &mut Step<'_>,
-    rooms: &mut Rooms,
+    spaces: &mut SpaceBatch,
     vendor: VendorId,
     chunk: &mut StoredChunk,
     quarantined: &std::ops::Range<Epoch>,
@@ -107,9 +118,9 @@ fn make_way(
         return Ok(false);
     }
     let other = chunk.row.copies.remove(at);
-    let held = (vendor, other.device_class.as_str());
-    let bytes = room(chunk.row.plaintext_bytes, other.pieces);
-    rooms.shift(step, held, bytes, Holder::Used, Holder::Free)?;
+    let space_key = (vendor, other.device_class.as_str());
+    let bytes = disk_space(chunk.row.plaintext_bytes, other.pieces);
+    spaces.shift(step, space_key, bytes, Holder::Used, Holder::Free)?;
     step.delete(Column::Copies, keys::copy(vendor, chunk.row.copy_id(&other)));
     Ok(true)
 }

@@ -1,39 +1,46 @@
-//! Provisional FATs: locking room and moving the deadline. Which vendors are named is the leader's choice, see
-//! [`super::choice::choose_rows`]; here it is checked.
+//! Creation and renewal of provisional FATs (leases). The leader chooses the vendors in
+//! [`super::choice::choose_rows`], and this module validates that choice and locks the space.
+//!
+//! Each row of a lease moves bytes on one vendor and device class from free (or reserved) to leased. Every
+//! vendor must satisfy the class, must not be draining, and must have that much space. Together the vendors
+//! must be able to hold the write quorum. That last check is skipped for the leader's own session, whose
+//! leases hold additional copies of existing chunks.
+//!
+//! Renewal only ever moves the deadline later. [`super::close`] ends leases.
 
 use crate::cluster_time::ClusterTime;
-use crate::fat::chunks::UPKEEP_LEVEL;
-use crate::fat::room::{Holder, Rooms};
-use crate::fat::rows::{ClassRow, LeaseRow, LeaseState, LeaseVendorRow, RoomRow, VendorRow};
+use crate::fat::chunks::REPAIR_LEVEL;
+use crate::fat::rows::{ClassRow, LeaseRow, LeaseState, LeaseVendorRow, SpaceRow, VendorRow};
+use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::{cluster, keys, placement, query, session, vendor};
 use crate::ids::{LeaseId, SessionId, VendorId};
 use crate::limits::{LEASE_MS_MAX, LEASES_PER_SESSION, VENDORS_PER_LEASE};
 use crate::planted::{Defect, is_planted};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read};
 
-/// Locks room for `session`: nobody else can use those bytes until the lease is closed.
+/// Locks space for `session`. No other session can use those bytes until the lease is closed.
 ///
 /// # Errors
-/// Refused when the class or a vendor is not there, the rows do not fit the class, or a vendor's free room
-/// does not reach.
+/// Rejected if the class or a vendor does not exist, the rows do not satisfy the class, or a vendor has too
+/// little free space.
 pub fn allocate(
     step: &mut Step<'_>,
     session: SessionId,
     class: &str,
     rows: &[(VendorId, String, u64)],
     duration_ms: u64,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     let class = query::class(step, class)?.ok_or_else(|| Rejection::NoSuchClass(class.to_owned()))?;
     lease(step, session, class, rows, duration_ms, Holder::Free)
 }
 
-/// Makes a lease of room that `from` holds.
+/// Creates a lease from the space that `from` holds.
 ///
 /// # Errors
-/// As [`allocate`].
+/// See [`allocate`].
 pub(crate) fn lease(
     step: &mut Step<'_>,
     session: SessionId,
@@ -41,7 +48,7 @@ pub(crate) fn lease(
     rows: &[(VendorId, String, u64)],
     duration_ms: u64,
     from: Holder,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     let deadline = deadline(step.at.cluster_time, duration_ms)?;
     if rows.len() > VENDORS_PER_LEASE {
         return Err(Rejection::Placement(format!("more than {VENDORS_PER_LEASE} vendors")).into());
@@ -50,20 +57,20 @@ pub(crate) fn lease(
         return Err(Rejection::Invalid(format!("more than {LEASES_PER_SESSION} leases")).into());
     }
     let mut vendors: Vec<VendorRow> = Vec::with_capacity(rows.len());
-    let mut rooms = Rooms::default();
+    let mut spaces = SpaceBatch::default();
     for row in rows {
         if vendors.iter().any(|vendor| vendor.vendor == row.0) {
             return Err(Rejection::Placement(format!("{} is named twice", row.0)).into());
         }
-        vendors.push(lock(step, &mut rooms, &class, row, (from, Holder::Leased))?);
+        vendors.push(lock(step, &mut spaces, &class, row, (from, Holder::Leased))?);
     }
-    // Room for further copies of chunks that are there may lie anywhere.
+    // Space for additional copies of existing chunks does not have to be spread over vendors or zones.
     if !session::is_mover(step, session)? {
-        let least = placement::fewest_copies(&class, step.level);
-        placement::check_spread(&class, least, &vendors)?;
-        placement::check_lease_limits(&class, least as usize, &query::sites(step, &vendors)?)?;
+        let write_quorum = placement::write_quorum(&class, step.level);
+        placement::check_spread(&class, write_quorum, &vendors)?;
+        placement::check_lease_limits(&class, write_quorum as usize, &query::sites(step, &vendors)?)?;
     }
-    rooms.write(step);
+    spaces.write(step);
     let lease = LeaseId(cluster::mint(step, |counters| &mut counters.lease)?);
     for (vendor, device_class, bytes) in rows {
         let row = LeaseVendorRow {
@@ -86,59 +93,59 @@ pub(crate) fn lease(
     Ok(Reply::Lease { lease, deadline })
 }
 
-/// Moves a lease's deadline; never to an earlier time.
+/// Extends a lease's deadline. The deadline never moves earlier.
 ///
 /// # Errors
-/// Refused when the lease is not open or not this session's.
+/// Rejected if the lease is not open or belongs to another session.
 pub fn renew(
     step: &mut Step<'_>,
     session: SessionId,
     lease: LeaseId,
     duration_ms: u64,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     let mut row = open_lease(step, session, lease)?;
     row.deadline = row.deadline.max(deadline(step.at.cluster_time, duration_ms)?);
     step.put(Column::Leases, keys::lease(lease), &row);
     Ok(Reply::Deadline(row.deadline))
 }
 
-/// The lease's row, if it is open and `session`'s.
+/// Returns the lease's row.
 ///
 /// # Errors
-/// Refused otherwise.
-pub fn open_lease(rows: &dyn Read, session: SessionId, lease: LeaseId) -> Result<LeaseRow, Stop> {
+/// Rejected if the lease is not open or belongs to another session.
+pub fn open_lease(rows: &dyn Read, session: SessionId, lease: LeaseId) -> Result<LeaseRow, TransitionError> {
     rows.row::<LeaseRow>(Column::Leases, &keys::lease(lease))?
         .filter(|row| row.session == session)
         .filter(|row| row.state == LeaseState::Open || is_planted(Defect::UnderClosedLease))
         .ok_or_else(|| Rejection::LeaseClosed(lease).into())
 }
 
-/// Moves bytes that `class` may have from one holder to another.
+/// Moves bytes from one holder to another, after checking that `class` may use them.
 ///
 /// # Errors
-/// Refused when the vendor does not fit the class, is being emptied, or does not have so much.
+/// Rejected if the vendor does not satisfy the class, is draining, or has too little space.
 pub(crate) fn lock(
     step: &Step<'_>,
-    rooms: &mut Rooms,
+    spaces: &mut SpaceBatch,
     class: &ClassRow,
     (id, device_class, bytes): &(VendorId, String, u64),
     (from, to): (Holder, Holder),
-) -> Result<VendorRow, Stop> {
+) -> Result<VendorRow, TransitionError> {
     let row = vendor::require(step, *id)?;
     placement::check_row(class, &row, device_class)?;
-    // What is kept for somebody is his, whatever becomes of the vendor's record.
+    // Reserved space stays usable even if the vendor's availability drops.
     if from != Holder::Reserved {
         placement::check_availability(step, class, *id)?
-            .map_err(|unfit| placement::refused(class, format_args!("no room of {id}: {unfit}")))?;
+            .map_err(|unfit| placement::violation(class, format_args!("no room of {id}: {unfit}")))?;
     }
-    if step.level >= UPKEEP_LEVEL && query::vendor_plan(step, *id)?.drain.is_some() {
+    if step.level >= REPAIR_LEVEL && query::vendor_plan(step, *id)?.drain.is_some() {
         return Err(Rejection::Placement(format!("{} is being emptied", row.name)).into());
     }
-    let free = rooms
+    let free = spaces
         .get(step, *id, device_class)?
-        .map_or(0, |room: &mut RoomRow| match from {
-            Holder::Reserved => room.reserved,
-            _ => room.free(),
+        .map_or(0, |space: &mut SpaceRow| match from {
+            Holder::Reserved => space.reserved,
+            _ => space.free(),
         });
     if *bytes == 0 || *bytes > free {
         return Err(Rejection::NoRoom {
@@ -148,7 +155,7 @@ pub(crate) fn lock(
         }
         .into());
     }
-    rooms.shift(step, (*id, device_class), *bytes, from, to)?;
+    spaces.shift(step, (*id, device_class), *bytes, from, to)?;
     Ok(row)
 }
 

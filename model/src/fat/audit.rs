@@ -1,58 +1,66 @@
-//! What follows from an audit: a copy that was not shown counts as damaged, and a vendor that fails again and again is
-//! emptied.
+//! The consequences of storage audits. A copy that a vendor fails to prove is marked damaged, and a vendor
+//! that fails repeatedly is drained.
 //!
-//! A vendor has points: each audit that it fails adds some, each that it passes takes one away. A disk that damages one copy
-//! in a thousand never gets far; a vendor that lacks more than a fiftieth of what it promised, or answers less than nine
-//! times in ten, comes to [`DISTRUST_POINTS`] for certain.
+//! Each failed audit adds penalty points to the vendor, and each passed audit removes one. A disk that
+//! corrupts one copy in a thousand never accumulates many. A vendor that is missing more than 2% of its
+//! copies, or responds to fewer than 90% of audits, is certain to reach [`DISTRUST_POINTS`].
 //!
-//! Neither an excuse nor silence spares a vendor that was asked: it *owes* the copy, and is asked for that one until it shows it or
-//! [`OWED_MS`] are over. So a restart or a device that is away costs next to nothing, and a copy that is not there is wrong in the end.
+//! A vendor cannot avoid an audit by timing out or by returning an inconclusive response. The challenge stays
+//! outstanding, and the vendor is audited for the same copy until it proves it or [`CHALLENGE_TIMEOUT_MS`]
+//! has passed. A restart or a temporarily offline device therefore costs almost nothing, while a missing copy
+//! eventually counts as a failed proof.
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::damage::DamagedCopy;
-use crate::fat::rows::{AuditOutcome, CopyPlace, CopyRow, CopyState, Owed, StandingRow};
-use crate::fat::{account, chunks, damage, keys, plan, query, trust, vendor};
+use crate::fat::rows::{AuditOutcome, ChunkLocation, CopyRow, CopyState, OutstandingChallenge, StandingRow};
+use crate::fat::{chunks, damage, keys, ledger, plan, query, trust, vendor};
 use crate::ids::{CopyId, VendorId};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{ReadRows as _, Step, Stop};
+use crate::step::{ReadRows as _, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 
-/// From this format level on copies are audited.
+/// The format level from which copies are audited.
 pub const AUDITS_LEVEL: u32 = 5;
-/// With so many points a vendor is not trusted any more: three wrong answers with fewer than thirty good ones in between.
+/// A vendor with this many points is distrusted. Three failed proofs with fewer than thirty passed audits in
+/// between reach it.
 pub const DISTRUST_POINTS: u32 = 120;
-/// For a copy that was not there, or not as it was stored.
-const WRONG_POINTS: u32 = 50;
-/// For no answer in time, although the vendor reports.
+/// The penalty for a copy that is missing or corrupted.
+const FAILED_PROOF_POINTS: u32 = 50;
+/// The penalty for a timeout from a vendor that is sending heartbeats.
 const SLOW_POINTS: u32 = 10;
-/// For a copy that the vendor was asked for in vain, and reported lost or damaged then. Of a device that breaks, several may be.
-const GIVEN_UP_POINTS: u32 = 10;
-/// For the first excuse about a copy: now and then there is a reason, always there is none.
-const CANNOT_TELL_POINTS: u32 = 3;
-/// For how long a copy can be owed, in ms of cluster time: longer than any device is away before its copies are reported lost …
-pub const OWED_MS: u64 = 12 * 3_600_000;
-/// … and how often it is asked for at least, so that somebody who is seldom there, or seldom asked, is not wronged.
-const OWED_TIMES: u32 = 12;
+/// The penalty for a copy that the vendor reports as lost or damaged while its challenge is outstanding. One
+/// failing device can cause several of these.
+const REPORTED_LOST_POINTS: u32 = 10;
+/// The penalty for the first inconclusive response about a copy. An occasional one is legitimate, but
+/// constant ones are not.
+const INCONCLUSIVE_POINTS: u32 = 3;
+/// How long a challenge can stay outstanding, in ms of cluster time. This is longer than any device can be
+/// offline before its copies are reported lost.
+pub const CHALLENGE_TIMEOUT_MS: u64 = 12 * 3_600_000;
+/// The minimum number of attempts before an outstanding challenge fails. This protects a vendor that is
+/// rarely online or rarely audited.
+const CHALLENGE_MIN_ATTEMPTS: u32 = 12;
 
-/// Takes the outcome of an audit of `copy` at `vendor`. It counts only if the vendor is still to have the copy: one that was
-/// released or moved away meanwhile cannot be shown by the most honest of them.
+/// Records the outcome of an audit of `copy` on `vendor`. The outcome counts only if the vendor is still
+/// supposed to store the copy, because even an honest vendor cannot prove a copy that has since been deleted
+/// or moved.
 ///
 /// # Errors
-/// Refused when there is no such vendor, it was shut out, or the cluster is below the format level.
-pub fn note(
+/// Rejected if the vendor does not exist or is revoked, or below [`AUDITS_LEVEL`].
+pub fn record(
     step: &mut Step<'_>,
     vendor: VendorId,
     copy: CopyId,
     outcome: AuditOutcome,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     if step.level < AUDITS_LEVEL {
         return Err(
             Rejection::Invalid(format!("copies are audited from format level {AUDITS_LEVEL} on")).into(),
         );
     }
     vendor::require_admitted(step, vendor)?;
-    let Some(device_class) = counted_on(step, vendor, copy)? else {
+    let Some(device_class) = expected_device_class(step, vendor, copy)? else {
         return Ok(Reply::Done);
     };
     let mut standing = query::standing(step, vendor)?;
@@ -62,13 +70,13 @@ pub fn note(
         step.put(Column::Vendors, keys::standing(vendor), &standing);
         return Ok(Reply::Done);
     }
-    let owed = standing.owed.filter(|owed| owed.copy == copy);
-    let in_vain = matches!(outcome, AuditOutcome::Slow | AuditOutcome::CannotTell);
-    let outcome = match owed {
-        Some(owed) if in_vain && is_over(&owed, now) => AuditOutcome::Wrong,
+    let challenge = standing.owed.filter(|challenge| challenge.copy == copy);
+    let is_unproven = matches!(outcome, AuditOutcome::Slow | AuditOutcome::CannotTell);
+    let outcome = match challenge {
+        Some(challenge) if is_unproven && has_timed_out(&challenge, now) => AuditOutcome::Wrong,
         _ => outcome,
     };
-    account::note_audit(step, vendor, &device_class, outcome)?;
+    ledger::record_audit(step, vendor, &device_class, outcome)?;
     standing.audits.count(outcome);
     standing.last = now;
     if outcome != AuditOutcome::Offline {
@@ -77,24 +85,28 @@ pub fn note(
     standing.points = match outcome {
         AuditOutcome::Passed => standing.points.saturating_sub(1),
         AuditOutcome::Slow => standing.points.saturating_add(SLOW_POINTS),
-        AuditOutcome::CannotTell if owed.is_none() => standing.points.saturating_add(CANNOT_TELL_POINTS),
-        AuditOutcome::Wrong => standing.points.saturating_add(WRONG_POINTS),
+        AuditOutcome::CannotTell if challenge.is_none() => {
+            standing.points.saturating_add(INCONCLUSIVE_POINTS)
+        }
+        AuditOutcome::Wrong => standing.points.saturating_add(FAILED_PROOF_POINTS),
         AuditOutcome::Offline | AuditOutcome::CannotTell | AuditOutcome::NoPart => standing.points,
     };
     standing.owed = match outcome {
-        AuditOutcome::Passed | AuditOutcome::Wrong => standing.owed.filter(|owed| owed.copy != copy),
-        AuditOutcome::Slow | AuditOutcome::CannotTell => Some(Owed {
+        AuditOutcome::Passed | AuditOutcome::Wrong => {
+            standing.owed.filter(|challenge| challenge.copy != copy)
+        }
+        AuditOutcome::Slow | AuditOutcome::CannotTell => Some(OutstandingChallenge {
             copy,
-            since: owed.map_or(now, |owed| owed.since),
-            times: owed.map_or(0, |owed| owed.times).saturating_add(1),
+            since: challenge.map_or(now, |challenge| challenge.since),
+            times: challenge.map_or(0, |challenge| challenge.times).saturating_add(1),
         }),
-        // Who is away was not asked.
+        // The vendor was not challenged.
         AuditOutcome::Offline | AuditOutcome::NoPart => standing.owed,
     };
     if outcome == AuditOutcome::Wrong {
         standing.last_wrong = Some(now);
     }
-    follow(step, vendor, standing)?;
+    store_and_enforce(step, vendor, standing)?;
     trust::count_audit(step, vendor, outcome)?;
     if outcome == AuditOutcome::Wrong {
         damage::report(step, vendor, &[DamagedCopy { copy, lost: false }])?;
@@ -102,69 +114,84 @@ pub fn note(
     Ok(Reply::Done)
 }
 
-/// Whether a copy was asked for in vain for long enough.
-fn is_over(owed: &Owed, now: ClusterTime) -> bool {
-    owed.times >= OWED_TIMES && now.since(owed.since) >= OWED_MS
+/// Returns whether a challenge has been outstanding for long enough to count as failed.
+fn has_timed_out(challenge: &OutstandingChallenge, now: ClusterTime) -> bool {
+    challenge.times >= CHALLENGE_MIN_ATTEMPTS && now.since(challenge.since) >= CHALLENGE_TIMEOUT_MS
 }
 
-/// These copies at `vendor` are reported damaged or lost. One that it owes is not asked for any more: it is made again elsewhere.
-pub(crate) fn given_up(step: &mut Step<'_>, vendor: VendorId, copies: &[DamagedCopy]) -> Result<(), Stop> {
+/// Handles a report that `copies` on `vendor` are damaged or lost. An outstanding challenge for one of them
+/// is dropped with a penalty, because that chunk will be re-replicated.
+pub(crate) fn on_copies_lost(
+    step: &mut Step<'_>,
+    vendor: VendorId,
+    copies: &[DamagedCopy],
+) -> Result<(), TransitionError> {
     if step.level < AUDITS_LEVEL {
         return Ok(());
     }
     let standing = query::standing(step, vendor)?;
     match standing.owed {
-        Some(owed) if copies.iter().any(|damaged| damaged.copy == owed.copy) => {
+        Some(challenge) if copies.iter().any(|damaged| damaged.copy == challenge.copy) => {
             let standing = StandingRow {
-                points: standing.points.saturating_add(GIVEN_UP_POINTS),
+                points: standing.points.saturating_add(REPORTED_LOST_POINTS),
                 owed: None,
                 ..standing
             };
-            follow(step, vendor, standing)
+            store_and_enforce(step, vendor, standing)
         }
         _ => Ok(()),
     }
 }
 
-/// Notes how `vendor` stands now, and has it emptied if it is not trusted.
-fn follow(step: &mut Step<'_>, vendor: VendorId, mut standing: StandingRow) -> Result<(), Stop> {
+/// Stores the vendor's audit record, and starts a drain if the vendor is distrusted.
+fn store_and_enforce(
+    step: &mut Step<'_>,
+    vendor: VendorId,
+    mut standing: StandingRow,
+) -> Result<(), TransitionError> {
     if standing.points >= DISTRUST_POINTS {
         standing.distrusted = standing.distrusted.or(Some(step.at.cluster_time));
     }
     step.put(Column::Vendors, keys::standing(vendor), &standing);
     if standing.distrusted.is_some() && query::vendor_plan(step, vendor)?.drain.is_none() {
-        // Where a class could not be kept without it, it stays until there is another: a doubtful copy is better than none.
+        // If a class cannot be satisfied without this vendor, it stays until a replacement is available: a
+        // doubtful copy is better than none.
         match plan::drain(step, vendor, true, false) {
-            Ok(_) | Err(Stop::Rejected(_)) => {}
+            Ok(_) | Err(TransitionError::Rejected(_)) => {}
             Err(error) => return Err(error),
         }
     }
     Ok(())
 }
 
-/// An operator wants `vendor` to keep its copies: it is trusted again, until it fails anew.
-pub(crate) fn forgive(step: &mut Step<'_>, vendor: VendorId) -> Result<(), StoreError> {
+/// Clears the penalty points because an operator wants `vendor` to keep its copies. It is trusted until it
+/// fails again.
+pub(crate) fn reset_penalties(step: &mut Step<'_>, vendor: VendorId) -> Result<(), StoreError> {
     let standing = query::standing(step, vendor)?;
     if standing.points > 0 || standing.distrusted.is_some() {
-        let forgiven = StandingRow {
+        let cleared = StandingRow {
             points: 0,
             distrusted: None,
             ..standing
         };
-        step.put(Column::Vendors, keys::standing(vendor), &forgiven);
+        step.put(Column::Vendors, keys::standing(vendor), &cleared);
     }
     Ok(())
 }
 
-/// The device class of a copy at `vendor`, if it is to have it.
-fn counted_on(rows: &dyn Read, vendor: VendorId, copy: CopyId) -> Result<Option<String>, StoreError> {
-    let Some(place) = rows.row::<CopyPlace>(Column::Copies, &keys::copy(vendor, copy))? else {
+/// Returns the device class of a copy, if `vendor` is still supposed to store it.
+fn expected_device_class(
+    rows: &dyn Read,
+    vendor: VendorId,
+    copy: CopyId,
+) -> Result<Option<String>, StoreError> {
+    let Some(place) = rows.row::<ChunkLocation>(Column::Copies, &keys::copy(vendor, copy))? else {
         return Ok(None);
     };
     let chunk = chunks::require(rows, place)?;
     let mut copies = chunk.row.copies.into_iter();
-    // A damaged one, too: the vendor may have said so when it was asked.
-    let named = |row: &CopyRow| row.vendor == vendor && row.lease == copy.lease;
-    let found = copies.find(|row| named(row) && row.state != CopyState::Erasing);
+    // Damaged copies count too, because the vendor may have reported the damage in response to this audit.
+    let is_this_copy = |row: &CopyRow| row.vendor == vendor && row.lease == copy.lease;
+    let found = copies.find(|row| is_this_copy(row) && row.state != CopyState::Erasing);
     Ok(found.map(|row| row.device_class))
 }

@@ -1,37 +1,38 @@
-//! Objects that their users took back. Their blobs leave by the ordinary way ([`super::release`]); here is noted which vendors
-//! held copies, and what these signed when they had erased them, so that the user can have it as a receipt.
+//! Checkout records, which give a user proof that a checked-out object was deleted.
 //!
-//! A blob or manifest that somebody wants receipts for has a row that names the [`CheckoutId`]. Only while there are such rows
-//! does the way out look for them: what is deleted otherwise costs nothing more.
+//! The object's blobs go through ordinary garbage collection ([`super::garbage`]). This module records which
+//! vendors held copies, and stores the deletion receipts that they sign, so that the user can fetch them.
+//! Bytes that other objects still reference are counted as shared, and copies that no vendor signs for are
+//! counted as forgotten.
+//!
+//! Each blob or manifest that needs receipts has a row that maps it to its [`CheckoutId`]. Garbage collection
+//! looks for these rows only while at least one exists, so ordinary deletions cost nothing extra. Records and
+//! receipts are pruned after `limits::CHECKOUT_KEPT_MS`, and the oldest receipts earlier if there are too
+//! many.
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::keys;
 use crate::fat::rows::{
     CheckoutCounts, CheckoutId, CheckoutReceiptRow, CheckoutRow, CheckoutVendor, ChunkRow, CopyState,
-    ErasureReceipt, ErasureReceiptRow, SharedBytesRow,
+    DeletionReceipt, DeletionReceiptRow, SharedBytesRow,
 };
 use crate::ids::{BlobId, CopyId, ManifestId, VendorId};
 use crate::limits::{CHECKOUT_KEPT_MS, CHECKOUT_RECEIPT_COPIES_MAX, CHECKOUT_ROWS_PER_STEP};
 use crate::rejection;
 use crate::reply::Reply;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-/// The format level from which on objects can be taken back.
+/// The format level from which objects can be checked out.
 pub const CHECKOUT_LEVEL: u32 = 5;
 
-/// Refuses below the format level.
-pub(crate) fn check_level(step: &Step<'_>) -> Result<(), Stop> {
+pub(crate) fn check_level(step: &Step<'_>) -> Result<(), TransitionError> {
     Ok(rejection::check_level(step.level, CHECKOUT_LEVEL)?)
 }
 
-/// How much is kept of released objects.
-///
-/// # Errors
-/// When the store fails.
 pub fn counts(rows: &dyn Read) -> Result<CheckoutCounts, StoreError> {
     let row = rows.row(Column::System, keys::CHECKOUTS)?;
     Ok(row.unwrap_or_default())
@@ -49,15 +50,11 @@ fn change_counts(
     Ok(())
 }
 
-/// A released object.
-///
-/// # Errors
-/// When the store fails.
 pub fn get(rows: &dyn Read, id: CheckoutId) -> Result<Option<CheckoutRow>, StoreError> {
     rows.row(Column::Blobs, &keys::checkout(id))
 }
 
-/// Notes a released object, of which nothing is on its way yet.
+/// Creates a checkout record, before any of its blobs are queued for deletion.
 pub(crate) fn begin(step: &mut Step<'_>, id: CheckoutId, row: &CheckoutRow) -> Result<(), StoreError> {
     step.put(Column::Blobs, keys::checkout(id), row);
     step.put_bytes(Column::Blobs, keys::checkout_since(row.since, id), Bytes::new());
@@ -67,7 +64,7 @@ pub(crate) fn begin(step: &mut Step<'_>, id: CheckoutId, row: &CheckoutRow) -> R
     })
 }
 
-/// Changes a released object's row, if it has not been forgotten.
+/// Updates a checkout record, unless it has been pruned.
 fn change(
     step: &mut Step<'_>,
     id: CheckoutId,
@@ -80,35 +77,32 @@ fn change(
     Ok(())
 }
 
-/// Whose blob this is, if somebody wants receipts for it.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the checkout that needs deletion receipts for this blob, if any.
 pub fn of_blob(rows: &dyn Read, blob: BlobId) -> Result<Option<CheckoutId>, StoreError> {
-    named(rows, &keys::checkout_blob(blob))
+    lookup(rows, &keys::checkout_blob(blob))
 }
 
-/// Whose manifest this is, if somebody wants receipts for it.
+/// Returns the checkout that needs deletion receipts for this manifest, if any.
 pub(crate) fn of_manifest(rows: &dyn Read, manifest: ManifestId) -> Result<Option<CheckoutId>, StoreError> {
-    named(rows, &keys::checkout_manifest(manifest))
+    lookup(rows, &keys::checkout_manifest(manifest))
 }
 
-fn named(rows: &dyn Read, key: &[u8]) -> Result<Option<CheckoutId>, StoreError> {
+fn lookup(rows: &dyn Read, key: &[u8]) -> Result<Option<CheckoutId>, StoreError> {
     if counts(rows)?.leaving == 0 {
         return Ok(None);
     }
     rows.get(Column::Blobs, key)?.map(|id| parse_id(&id)).transpose()
 }
 
-/// The id that a row or a key ends in.
+/// Parses the id at the end of a value or key.
 pub(crate) fn parse_id(bytes: &[u8]) -> Result<CheckoutId, StoreError> {
     let id = keys::tail::<16>(bytes).map(|id| CheckoutId(u128::from_be_bytes(id)));
     id.ok_or_else(|| StoreError::Inconsistent("a checkout's id is too short".to_owned()))
 }
 
-/// A blob is on its way out for `id`.
-pub(crate) fn blob_leaves(step: &mut Step<'_>, id: CheckoutId, blob: BlobId) -> Result<(), StoreError> {
-    // Whatever of it seemed to stay goes after all.
+/// Records that a blob is being deleted for checkout `id`.
+pub(crate) fn track_blob(step: &mut Step<'_>, id: CheckoutId, blob: BlobId) -> Result<(), StoreError> {
+    // Bytes of this blob that were counted as shared are being deleted after all.
     let key = keys::checkout_shared(id, blob);
     if let Some(shared) = step.row::<SharedBytesRow>(Column::Blobs, &key)? {
         step.delete(Column::Blobs, key);
@@ -116,19 +110,19 @@ pub(crate) fn blob_leaves(step: &mut Step<'_>, id: CheckoutId, blob: BlobId) -> 
             row.shared_bytes = row.shared_bytes.saturating_sub(shared.bytes)
         })?;
     }
-    leaves(step, id, keys::checkout_blob(blob))
+    track(step, id, keys::checkout_blob(blob))
 }
 
-/// A manifest is on its way out for `id`.
-pub(crate) fn manifest_leaves(
+/// Records that a manifest is being deleted for checkout `id`.
+pub(crate) fn track_manifest(
     step: &mut Step<'_>,
     id: CheckoutId,
     manifest: ManifestId,
 ) -> Result<(), StoreError> {
-    leaves(step, id, keys::checkout_manifest(manifest))
+    track(step, id, keys::checkout_manifest(manifest))
 }
 
-fn leaves(step: &mut Step<'_>, id: CheckoutId, key: Bytes) -> Result<(), StoreError> {
+fn track(step: &mut Step<'_>, id: CheckoutId, key: Bytes) -> Result<(), StoreError> {
     step.put_bytes(Column::Blobs, key, Bytes::copy_from_slice(&id.0.to_be_bytes()));
     change(step, id, |row| row.open += 1)?;
     change_counts(step, |counts| {
@@ -137,8 +131,8 @@ fn leaves(step: &mut Step<'_>, id: CheckoutId, key: Bytes) -> Result<(), StoreEr
     })
 }
 
-/// Bytes of a released object stay, because something else refers to their blob.
-pub(crate) fn bytes_stay(
+/// Records bytes of a checked-out object that remain stored because something else references their blob.
+pub(crate) fn record_shared_bytes(
     step: &mut Step<'_>,
     id: CheckoutId,
     (blob, bytes): (BlobId, u64),
@@ -152,18 +146,18 @@ pub(crate) fn bytes_stay(
     change(step, id, |row| row.shared_bytes += bytes)
 }
 
-/// The last of a blob's chunks is gone.
-pub(crate) fn blob_gone(step: &mut Step<'_>, blob: BlobId) -> Result<(), StoreError> {
-    gone(step, keys::checkout_blob(blob))
+/// Records that the last of a blob's chunks has been deleted.
+pub(crate) fn on_blob_deleted(step: &mut Step<'_>, blob: BlobId) -> Result<(), StoreError> {
+    untrack(step, keys::checkout_blob(blob))
 }
 
-/// The last page of a manifest was taken.
-pub(crate) fn manifest_gone(step: &mut Step<'_>, manifest: ManifestId) -> Result<(), StoreError> {
-    gone(step, keys::checkout_manifest(manifest))
+/// Records that the last page of a manifest has been collected.
+pub(crate) fn on_manifest_deleted(step: &mut Step<'_>, manifest: ManifestId) -> Result<(), StoreError> {
+    untrack(step, keys::checkout_manifest(manifest))
 }
 
-fn gone(step: &mut Step<'_>, key: Bytes) -> Result<(), StoreError> {
-    let Some(id) = named(step, &key)? else {
+fn untrack(step: &mut Step<'_>, key: Bytes) -> Result<(), StoreError> {
+    let Some(id) = lookup(step, &key)? else {
         return Ok(());
     };
     step.delete(Column::Blobs, key);
@@ -174,31 +168,31 @@ fn gone(step: &mut Step<'_>, key: Bytes) -> Result<(), StoreError> {
     })
 }
 
-/// Copies of a blob that are ordered erased, counted by vendor.
+/// Counts, per vendor, the copies of a blob whose deletion was ordered.
 #[derive(Debug, Default)]
-pub(crate) struct Ordered(BTreeMap<VendorId, CheckoutVendor>);
+pub(crate) struct OrderedDeletions(BTreeMap<VendorId, CheckoutVendor>);
 
-impl Ordered {
-    /// Counts the copies of a chunk whose erasure was ordered just now: `asked` had copies before, and who is not in the
-    /// chunk's row any more is not asked.
-    pub(crate) fn add(&mut self, asked: &[VendorId], chunk: &ChunkRow) {
+impl OrderedDeletions {
+    /// Counts the copies of a chunk whose deletion was just ordered. `holders` had copies before. A holder
+    /// that is missing from the chunk's row got no deletion order, so its copy counts as forgotten.
+    pub(crate) fn add(&mut self, holders: &[VendorId], chunk: &ChunkRow) {
         for copy in &chunk.copies {
-            self.of(copy.vendor).copies += 1;
+            self.entry(copy.vendor).copies += 1;
         }
-        for vendor in asked {
+        for vendor in holders {
             if chunk.copies.iter().all(|copy| copy.vendor != *vendor) {
-                let entry = self.of(*vendor);
+                let entry = self.entry(*vendor);
                 entry.copies += 1;
                 entry.forgotten += 1;
             }
         }
     }
 
-    fn of(&mut self, vendor: VendorId) -> &mut CheckoutVendor {
-        self.0.entry(vendor).or_insert_with(|| nothing_of(vendor))
+    fn entry(&mut self, vendor: VendorId) -> &mut CheckoutVendor {
+        self.0.entry(vendor).or_insert_with(|| empty_entry(vendor))
     }
 
-    /// Adds what was counted to the row of `id`.
+    /// Adds the counts to the record of checkout `id`.
     pub(crate) fn write(self, step: &mut Step<'_>, id: CheckoutId) -> Result<(), StoreError> {
         change(step, id, |row| {
             for more in self.0.into_values() {
@@ -210,7 +204,7 @@ impl Ordered {
     }
 }
 
-fn nothing_of(vendor: VendorId) -> CheckoutVendor {
+fn empty_entry(vendor: VendorId) -> CheckoutVendor {
     CheckoutVendor {
         vendor,
         copies: 0,
@@ -222,102 +216,100 @@ fn nothing_of(vendor: VendorId) -> CheckoutVendor {
 fn entry_of(vendors: &mut Vec<CheckoutVendor>, vendor: VendorId) -> &mut CheckoutVendor {
     let at = vendors.partition_point(|entry| entry.vendor < vendor);
     if vendors.get(at).is_none_or(|entry| entry.vendor != vendor) {
-        vendors.insert(at, nothing_of(vendor));
+        vendors.insert(at, empty_entry(vendor));
     }
     &mut vendors[at]
 }
 
-/// Copies of released objects among those that a vendor has erased, by blob.
+/// The copies that a vendor has deleted and that may belong to checkouts, by blob.
 #[derive(Debug)]
-pub(crate) struct Erased {
-    wanted: bool,
+pub(crate) struct DeletedCopies {
+    has_checkouts: bool,
     copies: BTreeMap<BlobId, Vec<CopyId>>,
 }
 
-impl Erased {
+impl DeletedCopies {
     pub(crate) fn new(rows: &dyn Read) -> Result<Self, StoreError> {
         Ok(Self {
-            wanted: counts(rows)?.leaving > 0,
+            has_checkouts: counts(rows)?.leaving > 0,
             copies: BTreeMap::new(),
         })
     }
 
-    /// A copy was taken out of `chunk`, as it was before. One that had been moved away before the release is not the
-    /// release's.
+    /// Records the removal of a copy. `chunk` is the row before the removal. A copy that was moved away
+    /// before the checkout does not belong to it.
     pub(crate) fn add(&mut self, blob: BlobId, copy: CopyId, chunk: &ChunkRow) {
-        if self.wanted && chunk.copies.iter().all(|copy| copy.state == CopyState::Erasing) {
+        if self.has_checkouts && chunk.copies.iter().all(|copy| copy.state == CopyState::Erasing) {
             self.copies.entry(blob).or_default().push(copy);
         }
     }
 
-    /// Notes them, with the receipt that names them if the vendor has signed.
+    /// Updates the checkout records, and stores the deletion receipt if the vendor signed one that lists
+    /// their copies.
     pub(crate) fn write(
         self,
         step: &mut Step<'_>,
         vendor: VendorId,
-        receipt: Option<&ErasureReceipt>,
+        receipt: Option<&DeletionReceipt>,
     ) -> Result<(), StoreError> {
-        let mut wanted: BTreeMap<CheckoutId, Vec<CopyId>> = BTreeMap::new();
+        let mut by_checkout: BTreeMap<CheckoutId, Vec<CopyId>> = BTreeMap::new();
         for (blob, copies) in self.copies {
             if let Some(id) = of_blob(step, blob)? {
-                wanted.entry(id).or_default().extend(copies);
+                by_checkout.entry(id).or_default().extend(copies);
             }
         }
-        let mut kept = false;
-        for (id, copies) in wanted {
+        let mut is_receipt_needed = false;
+        for (id, copies) in by_checkout {
             if get(step, id)?.is_none() {
                 continue;
             }
-            let places = receipt
-                .map(|receipt| places(receipt, &copies))
+            let positions = receipt
+                .map(|receipt| positions(receipt, &copies))
                 .unwrap_or_default();
-            let (all, signed) = (copies.len() as u64, places.len() as u64);
+            let (all, signed) = (copies.len() as u64, positions.len() as u64);
             change(step, id, |row| {
                 let entry = entry_of(&mut row.vendors, vendor);
                 entry.signed += signed;
                 entry.forgotten += all - signed;
             })?;
-            if !places.is_empty() {
+            if !positions.is_empty() {
                 let key = keys::checkout_receipt(id, step.at.index);
-                step.put(Column::Blobs, key, &CheckoutReceiptRow { places });
-                kept = true;
+                step.put(Column::Blobs, key, &CheckoutReceiptRow { places: positions });
+                is_receipt_needed = true;
             }
         }
-        match receipt.filter(|_| kept) {
-            Some(receipt) => keep(step, vendor, receipt),
+        match receipt.filter(|_| is_receipt_needed) {
+            Some(receipt) => store_receipt(step, vendor, receipt),
             None => Ok(()),
         }
     }
 }
 
-/// Where `copies` are in a receipt's list.
-fn places(receipt: &ErasureReceipt, copies: &[CopyId]) -> Vec<u16> {
+/// Returns the sorted positions of `copies` in a receipt's list.
+fn positions(receipt: &DeletionReceipt, copies: &[CopyId]) -> Vec<u16> {
     let by_copy: BTreeMap<CopyId, u16> = receipt.copies.iter().copied().zip(0..).collect();
-    let mut places: Vec<u16> = copies
+    let mut positions: Vec<u16> = copies
         .iter()
         .filter_map(|copy| by_copy.get(copy).copied())
         .collect();
-    places.sort_unstable();
-    places
+    positions.sort_unstable();
+    positions
 }
 
-fn keep(step: &mut Step<'_>, vendor: VendorId, receipt: &ErasureReceipt) -> Result<(), StoreError> {
-    let row = ErasureReceiptRow {
+fn store_receipt(step: &mut Step<'_>, vendor: VendorId, receipt: &DeletionReceipt) -> Result<(), StoreError> {
+    let row = DeletionReceiptRow {
         vendor,
         since: step.at.cluster_time,
         receipt: receipt.clone(),
     };
-    step.put(Column::Blobs, keys::erasure_receipt(step.at.index), &row);
+    step.put(Column::Blobs, keys::deletion_receipt(step.at.index), &row);
     change_counts(step, |counts| {
         counts.receipt_copies += receipt.copies.len() as u64;
         Some(())
     })
 }
 
-/// Whether something of released objects is to be forgotten at `now`.
-///
-/// # Errors
-/// When the store fails.
+/// Returns whether any checkout record or receipt is due to be pruned at `now`.
 pub fn is_due(rows: &dyn Read, now: ClusterTime) -> Result<bool, StoreError> {
     let counts = counts(rows)?;
     if counts.kept == 0 && counts.receipt_copies == 0 {
@@ -326,11 +318,11 @@ pub fn is_due(rows: &dyn Read, now: ClusterTime) -> Result<bool, StoreError> {
     Ok(oldest_due(rows, now)?.is_some() || receipt_due(rows, now)?.is_some())
 }
 
-fn is_over(since: ClusterTime, now: ClusterTime) -> bool {
+fn is_expired(since: ClusterTime, now: ClusterTime) -> bool {
     since.plus(CHECKOUT_KEPT_MS) <= now
 }
 
-/// The released object that was released first, if it is to be forgotten.
+/// Returns the oldest checkout record, if it is due to be pruned.
 fn oldest_due(rows: &dyn Read, now: ClusterTime) -> Result<Option<(Bytes, CheckoutId)>, StoreError> {
     let range = KeyRange::prefix(keys::CHECKOUTS_SINCE);
     let key = first_key(rows, &range)?;
@@ -339,16 +331,16 @@ fn oldest_due(rows: &dyn Read, now: ClusterTime) -> Result<Option<(Bytes, Checko
     let since = since.map(u64::from_be_bytes).map(ClusterTime);
     let since = since.ok_or_else(|| StoreError::Inconsistent("a checkout without a time".to_owned()))?;
     let id = parse_id(&key)?;
-    Ok(is_over(since, now).then_some((key, id)))
+    Ok(is_expired(since, now).then_some((key, id)))
 }
 
-/// The oldest receipt, if it is to be forgotten.
+/// Returns the oldest receipt, if it is due to be pruned.
 fn receipt_due(rows: &dyn Read, now: ClusterTime) -> Result<Option<(Bytes, u64)>, StoreError> {
-    let range = KeyRange::prefix(keys::ERASURE_RECEIPTS);
-    let first = rows.rows::<ErasureReceiptRow>(Column::Blobs, &range, 1)?.pop();
+    let range = KeyRange::prefix(keys::DELETION_RECEIPTS);
+    let first = rows.rows::<DeletionReceiptRow>(Column::Blobs, &range, 1)?.pop();
     let too_many = counts(rows)?.receipt_copies > CHECKOUT_RECEIPT_COPIES_MAX;
     Ok(first
-        .filter(|(_, row)| too_many || is_over(row.since, now))
+        .filter(|(_, row)| too_many || is_expired(row.since, now))
         .map(|(key, row)| (key, row.receipt.copies.len() as u64)))
 }
 
@@ -369,12 +361,9 @@ fn keys_of(rows: &dyn Read, range: &KeyRange, limit: usize) -> Result<Vec<Bytes>
     Ok(found)
 }
 
-/// One bounded step of forgetting released objects and receipts: those that were kept for long enough, and the oldest receipts
+/// Runs one bounded step of pruning: removes expired checkout records and receipts, and the oldest receipts
 /// if there are too many.
-///
-/// # Errors
-/// When the store fails.
-pub fn forget(step: &mut Step<'_>) -> Result<Reply, Stop> {
+pub fn prune(step: &mut Step<'_>) -> Result<Reply, TransitionError> {
     check_level(step)?;
     let now = step.at.cluster_time;
     let mut budget = CHECKOUT_ROWS_PER_STEP;
@@ -392,9 +381,9 @@ pub fn forget(step: &mut Step<'_>) -> Result<Reply, Stop> {
     while budget > 0
         && let Some((key, id)) = oldest_due(step, now)?
     {
-        let below = keys_of(step, &KeyRange::prefix(&keys::of_checkout(id)), budget)?;
-        budget -= below.len();
-        for row in below {
+        let children = keys_of(step, &KeyRange::prefix(&keys::of_checkout(id)), budget)?;
+        budget -= children.len();
+        for row in children {
             step.delete(Column::Blobs, row);
         }
         if budget == 0 {

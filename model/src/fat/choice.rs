@@ -1,9 +1,18 @@
-//! The leader's choice of whose room a provisional FAT locks, by the rules of [`super::placement`]. The choice
-//! is pure: what the leader knows beyond the FAT enters with it, and `decide` checks its result again.
+//! The leader's choice of the vendors whose space a provisional FAT locks, following the rules of
+//! [`super::placement`].
+//!
+//! Vendors that the class excludes, that are offline, draining or in maintenance, or that are full or near
+//! their traffic limit are filtered out. The rest are ranked by free space, with distrusted vendors last, and
+//! interleaved by zone and owner. A lease lists several vendors for each copy, so that the gateway can avoid
+//! slow or failed ones. If the eligible vendors cannot hold enough copies, the result is a [`Shortage`] that
+//! explains why.
+//!
+//! The choice is a pure function. Anything that the leader knows beyond the FAT is passed in as a
+//! [`VendorLoad`], and `decide` validates the result again.
 
-use crate::fat::placement::{self, Unfit};
-use crate::fat::rows::{ClassRow, ReservedRoom, RoomRow, TrustRow, VendorRow};
-use crate::fat::shortage::{LeftOut, Shortage};
+use crate::fat::placement::{self, ExclusionReason};
+use crate::fat::rows::{ClassRow, SpaceRow, TrustRow, VendorReservation, VendorRow};
+use crate::fat::shortage::{ExcludedVendors, Shortage};
 use crate::fat::site::Site;
 use crate::fat::trust::{Limit, Limits};
 use crate::fat::{query, reservation};
@@ -13,56 +22,55 @@ use crate::store::{Read, StoreError};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// A lease starts with at most this part of what is free, divided by the number of gateways.
-const SHARE_OF_FREE: u64 = 8;
-/// Vendors that a provisional FAT names for each copy, if there are so many: enough to leave out the slow
-/// ones, few enough that a lease closes fast.
+/// A new lease takes at most a vendor's free space divided by this number and by the number of gateways.
+const FREE_SPACE_DIVISOR: u64 = 8;
+/// The number of vendors per copy in a provisional FAT, if that many exist. It is enough to avoid slow
+/// vendors, and small enough for a lease to close quickly.
 const VENDORS_PER_COPY: usize = 4;
-/// Vendors that a provisional FAT names at least, if there are so many.
-const VENDORS_LEAST: usize = 8;
+/// The minimum number of vendors in a provisional FAT, if that many exist.
+const VENDORS_PER_LEASE_MIN: usize = 8;
 
-// Two vendors of each zone where there are as many zones as copies, so that a gateway that loses any one of
-// them still finds as many vendors in as many zones as the class asks.
-const _: () = assert!(VENDORS_PER_COPY >= 2 && VENDORS_LEAST >= 2);
+// With as many zones as copies, a lease has two vendors in each zone. A gateway that loses any one of them
+// can then still satisfy the class's copies and zones.
+const _: () = assert!(VENDORS_PER_COPY >= 2 && VENDORS_PER_LEASE_MIN >= 2);
 const _: () = assert!(COPIES_MAX as usize * VENDORS_PER_COPY <= VENDORS_PER_LEASE);
 
-/// What a provisional FAT is wanted for.
+/// The requirements for a provisional FAT.
 #[derive(Clone, Copy, Debug)]
-pub struct Choice<'a> {
-    /// Name of the class.
+pub struct SpaceRequest<'a> {
     pub class: &'a str,
-    /// Bytes wanted at each vendor.
+    /// The desired bytes on each vendor.
     pub bytes: u64,
-    /// Bytes at each vendor without which the lease is of no use.
-    pub least_bytes: u64,
-    /// Vendors not to be named.
+    /// The minimum useful bytes on each vendor.
+    pub min_bytes: u64,
+    /// Vendors to exclude.
     pub avoid: &'a [VendorId],
-    /// The room is for further copies of chunks that are there: any vendor helps, be it one.
+    /// The space is for additional copies of existing chunks, so even a single vendor is useful.
     pub for_moves: bool,
 }
 
-impl Choice<'_> {
-    fn least(&self) -> u64 {
-        self.least_bytes.max(1)
+impl SpaceRequest<'_> {
+    fn required_bytes(&self) -> u64 {
+        self.min_bytes.max(1)
     }
 }
 
-/// What the leader knows of a vendor from its last heartbeat.
+/// A vendor's load, as reported to the leader in its last heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VendorLoad {
-    /// Free bytes of its working devices, by device class. Empty if it has not reported to this leader yet:
-    /// then the FAT's word stands alone.
+    /// The free bytes on its working devices, by device class. Empty if it has not reported to this leader
+    /// yet, in which case only the FAT's figures are used.
     pub reported_free: BTreeMap<String, u64>,
-    /// Bytes it was receiving or writing.
+    /// The bytes that it was receiving or writing.
     pub in_flight_bytes: u64,
     /// It is near its monthly traffic limit, so it takes no new data.
     pub near_traffic_limit: bool,
 }
 
-/// Room chosen: (vendor, device class, bytes).
+/// The chosen space, as (vendor, device class, bytes).
 pub type ChosenRows = Vec<(VendorId, String, u64)>;
 
-/// A vendor that may be named, with its best devices.
+/// An eligible vendor, with its best device class.
 #[derive(Debug)]
 struct Candidate {
     row: VendorRow,
@@ -76,11 +84,11 @@ fn sites(candidates: &[Candidate]) -> Vec<Site<'_>> {
     candidates.iter().map(|it| Site::new(&it.row, it.trust)).collect()
 }
 
-/// All vendors, by whether their space may be leased.
+/// All vendors, grouped by whether their space may be leased.
 #[derive(Debug, Default)]
 struct Eligible {
-    found: Vec<Candidate>,
-    left_out: LeftOut,
+    candidates: Vec<Candidate>,
+    left_out: ExcludedVendors,
     full: Vec<VendorRow>,
     near_traffic_limit: Vec<VendorRow>,
     offline: Vec<VendorRow>,
@@ -88,11 +96,12 @@ struct Eligible {
 }
 
 impl Eligible {
-    /// With how many copies writes may go on. Vendors that are away excuse the copies that they would have; vendors that are
-    /// full, near their traffic limits, or were never there, do not.
+    /// Returns the number of copies that a write must store. Vendors that are offline or leaving lower the
+    /// requirement, down to the write quorum. Vendors that are full, are near their traffic limits or never
+    /// existed do not.
     fn copies_needed(&self, rows: &dyn Read, class: &ClassRow) -> Result<usize, StoreError> {
         let (copies, limits) = (class.copies as usize, Limits::of(class));
-        let mut sites = sites(&self.found);
+        let mut sites = sites(&self.candidates);
         sites.extend(query::sites(
             rows,
             self.full.iter().chain(&self.near_traffic_limit),
@@ -103,117 +112,122 @@ impl Eligible {
             return Ok(copies);
         }
         let level = query::cluster(rows)?.map_or(0, |row| row.format_level);
-        Ok(online.max(placement::fewest_copies(class, level) as usize))
+        Ok(online.max(placement::write_quorum(class, level) as usize))
     }
 }
 
-/// Chooses the rows of a provisional FAT: of each vendor the allowed device class with most room, the vendors
-/// with most room (less what they are busy with) first, zones in turn. Each gives what is wanted, but at most
-/// its free bytes / (8 × gateways), so that one gateway cannot lock everything, and never less than
-/// `least_bytes`: room counts as full only when not even that is there. If there are enough vendors to bear
-/// the loss of any one, so has the choice. The same state and loads give the same choice.
+/// Chooses the rows of a provisional FAT.
 ///
-/// # Errors
-/// When the store fails.
+/// For each vendor it picks the allowed device class with the most free space. Vendors are ranked by free
+/// space minus bytes in flight, and interleaved by zone. Each row gets the desired bytes, capped at free
+/// bytes / (8 × gateways) so that one gateway cannot lock everything. A row never gets less than `min_bytes`,
+/// and a vendor counts as full only if it has less than that.
+///
+/// If the cluster has enough vendors to tolerate the loss of any one, so does the result. The same state and
+/// loads always produce the same result.
 pub fn choose_rows(
     rows: &dyn Read,
-    choice: &Choice<'_>,
+    request: &SpaceRequest<'_>,
     load: &dyn Fn(VendorId) -> VendorLoad,
 ) -> Result<Result<ChosenRows, Shortage>, StoreError> {
-    let Some(class) = query::class(rows, choice.class)? else {
-        return Ok(Err(Shortage::NoSuchClass(choice.class.to_owned())));
+    let Some(class) = query::class(rows, request.class)? else {
+        return Ok(Err(Shortage::NoSuchClass(request.class.to_owned())));
     };
-    choose_from(rows, &class, choice, load, Seen::Free)
+    choose_from(rows, &class, request, load, SpaceView::Free)
 }
 
-/// As [`choose_rows`], of what vendors keep for a reservation of `class`.
-///
-/// # Errors
-/// When the store fails.
+/// Like [`choose_rows`], but chooses from the space that is held for a reservation of `class`.
 pub fn choose_reserved_rows(
     rows: &dyn Read,
     class: &ClassRow,
-    kept: &[ReservedRoom],
-    choice: &Choice<'_>,
+    reserved: &[VendorReservation],
+    request: &SpaceRequest<'_>,
     load: &dyn Fn(VendorId) -> VendorLoad,
 ) -> Result<Result<ChosenRows, Shortage>, StoreError> {
-    choose_from(rows, class, choice, load, Seen::Kept(kept))
+    choose_from(rows, class, request, load, SpaceView::Reserved(reserved))
 }
 
 fn choose_from(
     rows: &dyn Read,
     class: &ClassRow,
-    choice: &Choice<'_>,
+    request: &SpaceRequest<'_>,
     load: &dyn Fn(VendorId) -> VendorLoad,
-    seen: Seen<'_>,
+    view: SpaceView<'_>,
 ) -> Result<Result<ChosenRows, Shortage>, StoreError> {
-    let mut candidates = match candidates(rows, class, choice, load, seen)? {
+    let mut candidates = match candidates(rows, class, request, load, view)? {
         Ok(candidates) => candidates,
         Err(shortage) => return Ok(Err(shortage)),
     };
-    distrusted_last(rows, class, choice, &mut candidates)?;
-    let wanted = (class.copies as usize * VENDORS_PER_COPY).clamp(VENDORS_LEAST, VENDORS_PER_LEASE);
+    distrusted_last(rows, class, request, &mut candidates)?;
+    let wanted = (class.copies as usize * VENDORS_PER_COPY).clamp(VENDORS_PER_LEASE_MIN, VENDORS_PER_LEASE);
     let gateways = query::live_sessions(rows)?.max(1);
-    let chosen = in_turn(class, &candidates).into_iter().take(wanted);
+    let chosen = interleave_by_zone(class, &candidates).into_iter().take(wanted);
     let row = |candidate: &Candidate| {
-        let share = candidate.free / SHARE_OF_FREE / gateways;
-        let bytes = choice.bytes.min(share).max(choice.least());
+        let share = candidate.free / FREE_SPACE_DIVISOR / gateways;
+        let bytes = request.bytes.min(share).max(request.required_bytes());
         (candidate.row.vendor, candidate.device_class.clone(), bytes)
     };
     Ok(Ok(chosen.map(row).collect()))
 }
 
-/// Whether the choice could be made if nothing were leased but what is reserved: then it may help to ask for leases back.
-///
-/// # Errors
-/// When the store fails.
+/// Returns whether the request could be met if only leases of reserved space existed, in which case recalling
+/// leases may help.
 pub fn recalling_helps(
     rows: &dyn Read,
-    choice: &Choice<'_>,
+    request: &SpaceRequest<'_>,
     load: &dyn Fn(VendorId) -> VendorLoad,
 ) -> Result<bool, StoreError> {
-    let Some(class) = query::class(rows, choice.class)? else {
+    let Some(class) = query::class(rows, request.class)? else {
         return Ok(false);
     };
-    let kept = reservation::leased_of_all(rows)?;
-    Ok(candidates(rows, &class, choice, load, Seen::Unlocked(&kept))?.is_ok())
+    let leased_reserves = reservation::leased_of_all(rows)?;
+    Ok(candidates(
+        rows,
+        &class,
+        request,
+        load,
+        SpaceView::AfterRecall(&leased_reserves),
+    )?
+    .is_ok())
 }
 
-/// Which room of vendors is looked at.
+/// Selects which part of a vendor's space counts as available.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Seen<'a> {
-    /// What is free.
+pub(super) enum SpaceView<'a> {
+    /// The space that is currently free.
     Free,
-    /// What would be free if nothing were leased but this, which goes back to reservations.
-    Unlocked(&'a [ReservedRoom]),
-    /// What is kept for a reservation. Vendors that keep nothing for it are not looked at.
-    Kept(&'a [ReservedRoom]),
+    /// The space that would be free if all leases were recalled. The listed space is excluded, because it
+    /// would return to reservations.
+    AfterRecall(&'a [VendorReservation]),
+    /// The space that is held for one reservation. Vendors that hold none of it are ignored.
+    Reserved(&'a [VendorReservation]),
 }
 
-impl Seen<'_> {
-    fn names(self, vendor: VendorId) -> bool {
+impl SpaceView<'_> {
+    fn includes(self, vendor: VendorId) -> bool {
         match self {
-            Self::Free | Self::Unlocked(_) => true,
-            Self::Kept(kept) => kept.iter().any(|room| room.vendor == vendor),
+            Self::Free | Self::AfterRecall(_) => true,
+            Self::Reserved(reserved) => reserved.iter().any(|space| space.vendor == vendor),
         }
     }
 
-    /// `room` of a vendor's devices of one class as it is looked at.
-    pub(super) fn room(self, vendor: VendorId, device_class: &str, room: RoomRow) -> RoomRow {
-        let here = |kept: &[ReservedRoom]| {
-            let mut here = kept.iter();
-            let here = here.find(|kept| kept.vendor == vendor && kept.device_class == device_class);
-            here.map_or(0, |kept| kept.bytes)
+    /// Returns the space row of one vendor and device class as this view sees it.
+    pub(super) fn space(self, vendor: VendorId, device_class: &str, space: SpaceRow) -> SpaceRow {
+        let here = |reserved: &[VendorReservation]| {
+            let mut here = reserved.iter();
+            let here =
+                here.find(|reserved| reserved.vendor == vendor && reserved.device_class == device_class);
+            here.map_or(0, |reserved| reserved.bytes)
         };
         match self {
-            Self::Free => room,
-            Self::Unlocked(kept) => RoomRow {
-                leased: here(kept).min(room.leased),
-                ..room
+            Self::Free => space,
+            Self::AfterRecall(reserved) => SpaceRow {
+                leased: here(reserved).min(space.leased),
+                ..space
             },
-            Self::Kept(kept) => RoomRow {
-                capacity: here(kept),
-                ..RoomRow::default()
+            Self::Reserved(reserved) => SpaceRow {
+                capacity: here(reserved),
+                ..SpaceRow::default()
             },
         }
     }
@@ -226,103 +240,109 @@ pub struct Outlook {
     pub is_writable: bool,
     /// Eligible vendors with space for a chunk.
     pub vendors: usize,
-    /// Their distinct zones.
+    /// The number of distinct zones among them.
     pub zones: usize,
-    /// The other vendors.
-    pub left_out: LeftOut,
-    /// The limit that keeps the eligible vendors from holding the write quorum, or else all copies.
+    /// The excluded vendors, counted by reason.
+    pub left_out: ExcludedVendors,
+    /// The limit that prevents the eligible vendors from holding the write quorum or, failing that, all
+    /// copies.
     pub limit: Option<Limit>,
 }
 
 /// Evaluates a write of one chunk by the rules of [`choose_rows`].
-///
-/// # Errors
-/// When the store fails.
 pub fn outlook(
     rows: &dyn Read,
     class: &ClassRow,
     load: &dyn Fn(VendorId) -> VendorLoad,
 ) -> Result<Outlook, StoreError> {
-    let bytes = crate::fat::fits::chunk_room(class);
-    let choice = Choice {
+    let bytes = crate::fat::capacity::chunk_space(class);
+    let request = SpaceRequest {
         class: &class.name,
         bytes,
-        least_bytes: bytes,
+        min_bytes: bytes,
         avoid: &[],
         for_moves: false,
     };
-    let kept = reservation::leased_of_all(rows)?;
-    let eligible = eligible(rows, class, &choice, load, Seen::Unlocked(&kept))?;
-    let least = eligible.copies_needed(rows, class)?;
-    let (limits, sites) = (Limits::of(class), sites(&eligible.found));
-    let obstacle = |copies: usize| limits.obstacle(&sites, copies, placement::fewest_zones(class, copies));
-    let least_zones = placement::fewest_zones(class, least);
+    let leased_reserves = reservation::leased_of_all(rows)?;
+    let eligible = eligible(
+        rows,
+        class,
+        &request,
+        load,
+        SpaceView::AfterRecall(&leased_reserves),
+    )?;
+    let min_copies = eligible.copies_needed(rows, class)?;
+    let (limits, sites) = (Limits::of(class), sites(&eligible.candidates));
+    let obstacle =
+        |copies: usize| limits.obstacle(&sites, copies, placement::required_zones_for(class, copies));
+    let min_zones = placement::required_zones_for(class, min_copies);
     Ok(Outlook {
-        is_writable: limits.select(&[], &sites, least, least_zones).is_some(),
+        is_writable: limits.select(&[], &sites, min_copies, min_zones).is_some(),
         vendors: sites.len(),
-        zones: placement::zones(eligible.found.iter().map(|candidate| &candidate.row)),
+        zones: placement::zones(eligible.candidates.iter().map(|candidate| &candidate.row)),
         left_out: eligible.left_out,
-        limit: obstacle(least).or_else(|| obstacle(sites.len().min(class.copies as usize))),
+        limit: obstacle(min_copies).or_else(|| obstacle(sites.len().min(class.copies as usize))),
     })
 }
 
-/// The vendors whose space may be leased, and why the others' may not.
+/// Finds the vendors whose space may be leased, and counts the reasons why the others are excluded.
 fn eligible(
     rows: &dyn Read,
     class: &ClassRow,
-    choice: &Choice<'_>,
+    request: &SpaceRequest<'_>,
     load: &dyn Fn(VendorId) -> VendorLoad,
-    seen: Seen<'_>,
+    view: SpaceView<'_>,
 ) -> Result<Eligible, StoreError> {
     let mut all = Eligible::default();
     let left_out = &mut all.left_out;
     let now = query::cluster_time(rows)?;
     for row in query::vendor_rows(rows)? {
-        if !seen.names(row.vendor) {
+        if !view.includes(row.vendor) {
             continue;
         }
-        if choice.avoid.contains(&row.vendor) {
+        if request.avoid.contains(&row.vendor) {
             left_out.avoided += 1;
             continue;
         }
         if let Err(unfit) = placement::check_vendor(class, &row) {
             left_out.count(&unfit);
             all.offline
-                .extend(matches!(unfit, Unfit::State(_)).then_some(row));
+                .extend(matches!(unfit, ExclusionReason::State(_)).then_some(row));
             continue;
         }
-        if !query::vendor_plan(rows, row.vendor)?.takes_copies(now) {
+        if !query::vendor_plan(rows, row.vendor)?.accepts_copies(now) {
             left_out.leaving += 1;
             all.leaving.push(row);
             continue;
         }
-        // What is kept for somebody is his, whatever becomes of the vendor's record.
-        if !matches!(seen, Seen::Kept(_))
+        // Reserved space stays usable even if the vendor's availability drops.
+        if !matches!(view, SpaceView::Reserved(_))
             && let Err(unfit) = placement::check_availability(rows, class, row.vendor)?
         {
             left_out.count(&unfit);
             continue;
         }
-        let rooms = query::rooms(rows, row.vendor)?.into_iter();
-        let rooms = rooms.map(|(device_class, room)| {
-            let room = seen.room(row.vendor, &device_class, room);
-            (device_class, room)
+        let spaces = query::spaces(rows, row.vendor)?.into_iter();
+        let spaces = spaces.map(|(device_class, space)| {
+            let space = view.space(row.vendor, &device_class, space);
+            (device_class, space)
         });
         let load = load(row.vendor);
-        // The leader has chosen the targets of a move already, and an urgent one may use a vendor's reserve.
-        if load.near_traffic_limit && !choice.for_moves {
+        // The leader has already chosen the targets of a move, and an urgent move may use a vendor's traffic
+        // reserve.
+        if load.near_traffic_limit && !request.for_moves {
             left_out.traffic += 1;
             all.near_traffic_limit.push(row);
             continue;
         }
-        match best_devices(class, &row, rooms, &load) {
-            // Devices that are empty and have no free space have no row.
+        match best_devices(class, &row, spaces, &load) {
+            // Devices that are empty and have no free space have no space row.
             Err(_) if placement::has_devices_for(class, &row) => all.full.push(row),
             Err(unfit) => left_out.count(&unfit),
-            Ok((free, _)) if free < choice.least() => all.full.push(row),
+            Ok((free, _)) if free < request.required_bytes() => all.full.push(row),
             Ok((free, device_class)) => {
                 let rank = (Reverse(free.saturating_sub(load.in_flight_bytes)), row.vendor);
-                all.found.push(Candidate {
+                all.candidates.push(Candidate {
                     trust: query::vendor_trust(rows, row.vendor)?,
                     row,
                     device_class,
@@ -336,112 +356,116 @@ fn eligible(
     Ok(all)
 }
 
-/// The vendors whose room may be locked, if they are enough.
+/// Returns the vendors whose space may be locked, or a shortage if there are too few.
 fn candidates(
     rows: &dyn Read,
     class: &ClassRow,
-    choice: &Choice<'_>,
+    request: &SpaceRequest<'_>,
     load: &dyn Fn(VendorId) -> VendorLoad,
-    seen: Seen<'_>,
+    view: SpaceView<'_>,
 ) -> Result<Result<Vec<Candidate>, Shortage>, StoreError> {
-    let eligible = eligible(rows, class, choice, load, seen)?;
-    let (least, least_zones) = match choice.for_moves {
+    let eligible = eligible(rows, class, request, load, view)?;
+    let (min_copies, min_zones) = match request.for_moves {
         // The leader has already applied the limits when it chose the targets of the move.
-        true if !eligible.found.is_empty() => return Ok(Ok(eligible.found)),
+        true if !eligible.candidates.is_empty() => return Ok(Ok(eligible.candidates)),
         true => (1, 0),
         false => {
-            let least = eligible.copies_needed(rows, class)?;
-            (least, placement::fewest_zones(class, least))
+            let min_copies = eligible.copies_needed(rows, class)?;
+            (min_copies, placement::required_zones_for(class, min_copies))
         }
     };
     let limits = Limits::of(class);
-    let mut sites = sites(&eligible.found);
-    if limits.select(&[], &sites, least, least_zones).is_some() {
-        return Ok(Ok(eligible.found));
+    let mut sites = sites(&eligible.candidates);
+    if limits.select(&[], &sites, min_copies, min_zones).is_some() {
+        return Ok(Ok(eligible.candidates));
     }
-    let limit = limits.obstacle(&sites, least, least_zones);
+    let limit = limits.obstacle(&sites, min_copies, min_zones);
     sites.extend(query::sites(rows, &eligible.offline)?);
-    Ok(Err(Shortage::Room {
+    Ok(Err(Shortage::InsufficientSpace {
         class: Box::new(class.clone()),
-        least,
-        least_bytes: choice.least(),
-        vendors: eligible.found.len(),
-        zones: placement::zones(eligible.found.iter().map(|candidate| &candidate.row)),
-        left_out: eligible.left_out,
-        absence: limits.select(&[], &sites, least, least_zones).is_some(),
+        required_vendors: min_copies,
+        min_bytes: request.required_bytes(),
+        vendors: eligible.candidates.len(),
+        zones: placement::zones(eligible.candidates.iter().map(|candidate| &candidate.row)),
+        excluded: eligible.left_out,
+        vendors_offline: limits.select(&[], &sites, min_copies, min_zones).is_some(),
         limit,
     }))
 }
 
-/// Of the vendor's device classes that the class allows, the one with most free bytes.
+/// Returns the allowed device class with the most free bytes on this vendor.
 pub(super) fn best_devices(
     class: &ClassRow,
     vendor: &VendorRow,
-    rooms: impl Iterator<Item = (String, RoomRow)>,
+    spaces: impl Iterator<Item = (String, SpaceRow)>,
     load: &VendorLoad,
-) -> Result<(u64, String), Unfit> {
+) -> Result<(u64, String), ExclusionReason> {
     let mut best: Option<(u64, String)> = None;
-    // Said if no device class is allowed: what came closest.
-    let mut why = Unfit::DeviceClass {
-        wanted: class.device_class.clone().unwrap_or_default(),
+    // The reason to report if no device class is allowed. The closest match takes precedence.
+    let mut reason = ExclusionReason::DeviceClass {
+        required: class.device_class.clone().unwrap_or_default(),
     };
-    for (device_class, room) in rooms {
+    for (device_class, space) in spaces {
         if let Err(unfit) = placement::check_devices(class, vendor, &device_class) {
-            if matches!(unfit, Unfit::Devices { .. }) {
-                why = unfit;
+            if matches!(unfit, ExclusionReason::Devices { .. }) {
+                reason = unfit;
             }
             continue;
         }
-        // What is leased and not settled, and what is kept for others, will be written to the same free bytes.
+        // Uncommitted leases and reservations will be written to the same free bytes that the vendor
+        // reported.
         let reported = match load.reported_free.get(&device_class) {
-            Some(reported) => reported.saturating_sub(room.leased.saturating_add(room.reserved)),
+            Some(reported) => reported.saturating_sub(space.leased.saturating_add(space.reserved)),
             None if load.reported_free.is_empty() => u64::MAX,
             None => 0,
         };
-        let free = room.free().min(reported);
+        let free = space.free().min(reported);
         if best.as_ref().is_none_or(|best| free > best.0) {
             best = Some((free, device_class));
         }
     }
-    best.ok_or(why)
+    best.ok_or(reason)
 }
 
-/// Ranks the candidates: those that have failed their audits behind all others, or not at all if the others are enough. For copies that
-/// a chunk lacks they are not left out: the others may have one already.
+/// Ranks the candidates. Distrusted vendors are placed last, or dropped if there are enough others. They are
+/// never dropped for moves, because the others may already have a copy of the chunk.
 fn distrusted_last(
     rows: &dyn Read,
     class: &ClassRow,
-    choice: &Choice<'_>,
+    request: &SpaceRequest<'_>,
     candidates: &mut Vec<Candidate>,
 ) -> Result<(), StoreError> {
     let distrusted = query::distrusted(rows)?;
     let is_trusted = |candidate: &Candidate| !distrusted.contains(&candidate.row.vendor);
     candidates.sort_by_key(|candidate| (!is_trusted(candidate), candidate.rank));
     let trusted = candidates.partition_point(is_trusted);
-    let (copies, zones) = (class.copies as usize, placement::least_zones(class));
+    let (copies, zones) = (class.copies as usize, placement::required_zones(class));
     let enough = Limits::of(class).select(&[], &sites(&candidates[..trusted]), copies, zones);
-    if !choice.for_moves && enough.is_some() {
+    if !request.for_moves && enough.is_some() {
         candidates.truncate(trusted);
     }
     Ok(())
 }
 
-/// The best of each zone, then the second of each zone, and so on: any beginning of it that has enough vendors
-/// stands in as many zones as it can. Those without a zone take turns as if they shared one.
+/// Orders the candidates round-robin by zone: the best of each zone, then the second best, and so on. Any
+/// sufficiently long prefix therefore covers as many zones as possible. Vendors without a zone are treated as
+/// one zone.
 ///
-/// Where limits apply, owners take turns too, and the list begins with vendors that can hold a chunk together.
-fn in_turn<'a>(class: &ClassRow, ranked: &'a [Candidate]) -> Vec<&'a Candidate> {
+/// If limits apply, owners are interleaved too, and the list starts with vendors that can hold a chunk
+/// together.
+fn interleave_by_zone<'a>(class: &ClassRow, ranked: &'a [Candidate]) -> Vec<&'a Candidate> {
     let (limits, sites) = (Limits::of(class), sites(ranked));
-    let select = |copies: usize| limits.select(&[], &sites, copies, placement::fewest_zones(class, copies));
+    let select =
+        |copies: usize| limits.select(&[], &sites, copies, placement::required_zones_for(class, copies));
     let first = match limits.apply_to(&sites) {
         true => (1..=class.copies as usize).rev().find_map(select),
         false => None,
     };
     let first = first.unwrap_or_default();
-    let mut seen: BTreeMap<Option<(&str, &str)>, usize> = BTreeMap::new();
+    let mut zone_counts: BTreeMap<Option<(&str, &str)>, usize> = BTreeMap::new();
     let mut turns = Vec::with_capacity(ranked.len());
     for (at, round) in limits.rounds(&sites).into_iter().enumerate() {
-        let turn = seen.entry(sites[at].zone).or_default();
+        let turn = zone_counts.entry(sites[at].zone).or_default();
         turns.push((!first.contains(&at), round, *turn, at));
         *turn += 1;
     }

@@ -1,69 +1,86 @@
-//! Chunk rows. Each is written here, so that three things always agree: how a chunk does, its place among those that need
-//! something, and how many there are of each kind. And each is judged here: what its class wants, what it has too much.
+//! Writing and evaluating chunk rows.
+//!
+//! All chunk rows are written through this module, so that three things always agree: a chunk's health, its
+//! entry in the repair queue, and the cluster's chunk counts by health.
+//!
+//! The module also evaluates a chunk against its class. The health depends first on the number of readable
+//! copies, and then on whether they are correctly placed. A copy is surplus only if the remaining copies
+//! satisfy the class by themselves, including its zones and limits. Chunks whose class is unknown are not
+//! evaluated.
 
 use crate::cluster_time::ClusterTime;
-use crate::fat::room::{Holder, Rooms};
 use crate::fat::rows::{
-    ChunkRow, ClassRow, CopyPlace, CopyRow, CopyState, EraseOrderRow, Health, StoredChunk, UnhealthyRow,
-    VendorRow, VendorState,
+    ChunkLocation, ChunkRow, ClassRow, CopyRow, CopyState, DeletionOrderRow, Health, StoredChunk,
+    UnhealthyRow, VendorRow, VendorState,
 };
+use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::trust::Limits;
-use crate::fat::{keys, past, placement, query};
+use crate::fat::{history, keys, placement, query};
 use crate::ids::VendorId;
 use crate::planted::{Defect, is_planted};
 use crate::step::{ReadRows, Step};
 use crate::store::{Column, Read, StoreError};
-use crate::units::room;
+use crate::units::disk_space;
 use bytes::Bytes;
 use std::cmp::Reverse;
 
-/// The format level from which on chunks are counted and kept up.
-pub const UPKEEP_LEVEL: u32 = 3;
+/// The format level from which chunks are counted by health, repaired and rebalanced.
+pub const REPAIR_LEVEL: u32 = 3;
 
-/// The chunk row at `place`.
-///
-/// # Errors
-/// When the store fails.
-pub fn get(rows: &dyn Read, place: CopyPlace) -> Result<Option<StoredChunk>, StoreError> {
+pub fn get(rows: &dyn Read, place: ChunkLocation) -> Result<Option<StoredChunk>, StoreError> {
     rows.row(Column::Chunks, &keys::chunk(place.blob, place.index))
 }
 
-/// The chunk row at `place`, which something refers to.
-pub(crate) fn require(rows: &dyn Read, place: CopyPlace) -> Result<StoredChunk, StoreError> {
+/// Returns the chunk row at `place`. The row is referenced, so its absence is an inconsistency.
+pub(crate) fn require(rows: &dyn Read, place: ChunkLocation) -> Result<StoredChunk, StoreError> {
     get(rows, place)?.ok_or_else(|| {
         StoreError::Inconsistent(format!("chunk {} of {} is not there", place.index, place.blob))
     })
 }
 
-/// Writes a chunk row whose copies, class or vendors have changed, and has the past note what became of its copies.
-pub(crate) fn put(step: &mut Step<'_>, place: CopyPlace, mut chunk: StoredChunk) -> Result<(), StoreError> {
-    past::note(step, place, &mut chunk, false)?;
-    write(step, place, chunk)
-}
-
-/// As [`put`], for one of which a copy is lost.
-pub(crate) fn put_after_loss(
+/// Writes a chunk row whose copies, class or vendors have changed, and records the changes to its copies in
+/// the placement history.
+pub(crate) fn put(
     step: &mut Step<'_>,
-    place: CopyPlace,
+    place: ChunkLocation,
     mut chunk: StoredChunk,
 ) -> Result<(), StoreError> {
-    past::note(step, place, &mut chunk, true)?;
+    history::record_chunk_change(step, place, &mut chunk, false)?;
     write(step, place, chunk)
 }
 
-/// Writes a chunk row: a new one, of which there is no past.
-pub(crate) fn write(step: &mut Step<'_>, place: CopyPlace, mut chunk: StoredChunk) -> Result<(), StoreError> {
+/// Like [`put`], but records newly damaged copies as lost.
+pub(crate) fn put_after_loss(
+    step: &mut Step<'_>,
+    place: ChunkLocation,
+    mut chunk: StoredChunk,
+) -> Result<(), StoreError> {
+    history::record_chunk_change(step, place, &mut chunk, true)?;
+    write(step, place, chunk)
+}
+
+/// Writes a chunk row without recording placement history, as is needed for a new chunk.
+pub(crate) fn write(
+    step: &mut Step<'_>,
+    place: ChunkLocation,
+    mut chunk: StoredChunk,
+) -> Result<(), StoreError> {
     let before = chunk.health;
-    if step.level >= UPKEEP_LEVEL {
+    if step.level >= REPAIR_LEVEL {
         chunk.health = health(step, &chunk)?;
-        note(step, place, before, chunk.health)?;
+        update_health_index(step, place, before, chunk.health)?;
     }
     step.put(Column::Chunks, keys::chunk(place.blob, place.index), &chunk);
     Ok(())
 }
 
-/// Counts a chunk as what it is now, and queues it or takes it out of the queue.
-fn note(step: &mut Step<'_>, place: CopyPlace, before: Health, now: Health) -> Result<(), StoreError> {
+/// Updates the chunk counts and the repair queue after a change in a chunk's health.
+fn update_health_index(
+    step: &mut Step<'_>,
+    place: ChunkLocation,
+    before: Health,
+    now: Health,
+) -> Result<(), StoreError> {
     if before == now {
         return Ok(());
     }
@@ -97,10 +114,7 @@ fn note(step: &mut Step<'_>, place: CopyPlace, before: Health, now: Health) -> R
     Ok(())
 }
 
-/// How a chunk does by its class. One that names none is not judged.
-///
-/// # Errors
-/// When the store fails.
+/// Evaluates a chunk's health against its class. A chunk without a known class is not evaluated.
 pub fn health(rows: &dyn Read, chunk: &StoredChunk) -> Result<Health, StoreError> {
     let copies = &chunk.row.copies;
     if copies.iter().all(|copy| copy.state == CopyState::Erasing) {
@@ -114,10 +128,10 @@ pub fn health(rows: &dyn Read, chunk: &StoredChunk) -> Result<Health, StoreError
         0 => Health::Lost,
         1 if class.copies > 1 => Health::Last,
         _ if readable < class.copies as usize => Health::Degraded,
-        // As nearly every chunk is: no vendor's row has to be read for it.
+        // Fast path for almost all chunks, which avoids reading vendor rows.
         _ if copies.len() == class.copies as usize
             && copies.iter().all(|copy| copy.state == CopyState::Good)
-            && is_plain(&class)
+            && is_unconstrained(&class)
             && !any_on_probation(rows, copies)? =>
         {
             Health::Full
@@ -129,13 +143,13 @@ pub fn health(rows: &dyn Read, chunk: &StoredChunk) -> Result<Health, StoreError
     })
 }
 
-/// Whether a good copy at any vendor counts for `class`.
-fn is_plain(class: &ClassRow) -> bool {
+/// Returns whether a good copy on any vendor counts towards `class`.
+fn is_unconstrained(class: &ClassRow) -> bool {
     class.device_class.is_none()
         && class.max_price.is_none()
         && class.bounds.regions.is_empty()
         && class.bounds.max_copies_per_owner.is_none()
-        && placement::least_zones(class) == 0
+        && placement::required_zones(class) == 0
 }
 
 fn any_on_probation(rows: &dyn Read, copies: &[CopyRow]) -> Result<bool, StoreError> {
@@ -147,8 +161,13 @@ fn any_on_probation(rows: &dyn Read, copies: &[CopyRow]) -> Result<bool, StoreEr
     Ok(false)
 }
 
-/// Vendors of the copies that `class` counts: good ones, on such devices, at such a price, in such regions.
-fn counted(rows: &dyn Read, class: &ClassRow, chunk: &ChunkRow) -> Result<Vec<VendorRow>, StoreError> {
+/// Returns the vendors of the copies that count towards `class`: good copies that meet its device class,
+/// price and region constraints.
+fn qualifying_vendors(
+    rows: &dyn Read,
+    class: &ClassRow,
+    chunk: &ChunkRow,
+) -> Result<Vec<VendorRow>, StoreError> {
     let mut vendors = Vec::with_capacity(chunk.copies.len());
     for copy in &chunk.copies {
         if copy.state != CopyState::Good || !placement::allows_device_class(class, &copy.device_class) {
@@ -156,45 +175,45 @@ fn counted(rows: &dyn Read, class: &ClassRow, chunk: &ChunkRow) -> Result<Vec<Ve
         }
         let vendor = query::vendor(rows, copy.vendor)?
             .ok_or_else(|| StoreError::Inconsistent(format!("{} has copies, but no row", copy.vendor)))?;
-        if placement::check_terms(class, &vendor).is_ok() {
+        if placement::check_price_and_region(class, &vendor).is_ok() {
             vendors.push(vendor);
         }
     }
     Ok(vendors)
 }
 
-/// Vendors whose copies of a chunk are not needed, because the others are all that `class` wants; `None` if the chunk
-/// needs another copy first. Of those with too many the first to go are those that are not heard now: they may never come back.
-/// Then `instead_of`, then the vendor with least space. The copies that stay are within the class's [`Limits`].
+/// Returns the vendors whose copies of a chunk are surplus, because the other copies satisfy `class`. Returns
+/// `None` if the chunk needs another copy first.
 ///
-/// # Errors
-/// When the store fails.
+/// If there are too many copies, those on unresponsive vendors are dropped first, because these vendors may
+/// never return. Next comes `instead_of`, and then the vendor with the least space. The remaining copies are
+/// within the class's [`Limits`].
 pub fn surplus(
     rows: &dyn Read,
     class: &ClassRow,
     chunk: &ChunkRow,
     instead_of: Option<VendorId>,
 ) -> Result<Option<Vec<VendorId>>, StoreError> {
-    let mut counted = counted(rows, class, chunk)?;
-    let (wanted, zones) = (class.copies as usize, placement::least_zones(class));
+    let mut qualifying = qualifying_vendors(rows, class, chunk)?;
+    let (wanted, zones) = (class.copies as usize, placement::required_zones(class));
     let wanted = if is_planted(Defect::RetiredTooEarly) {
         1
     } else {
         wanted
     };
-    if counted.len() < wanted || (zones > 0 && placement::zones(counted.iter()) < zones) {
+    if qualifying.len() < wanted || (zones > 0 && placement::zones(qualifying.iter()) < zones) {
         return Ok(None);
     }
-    if counted.len() > wanted {
-        counted = first_to_go(rows, counted, instead_of)?;
+    if qualifying.len() > wanted {
+        qualifying = sort_for_deletion(rows, qualifying, instead_of)?;
     }
-    let mut kept: Vec<&VendorRow> = counted.iter().collect();
-    for vendor in counted.iter().map(|row| row.vendor) {
+    let mut kept: Vec<&VendorRow> = qualifying.iter().collect();
+    for vendor in qualifying.iter().map(|row| row.vendor) {
         if kept.len() == wanted {
             break;
         }
         let rest = kept.iter().copied().filter(|row| row.vendor != vendor);
-        if zones == 0 || placement::zones(rest) >= zones || is_planted(Defect::ZoneForgotten) {
+        if zones == 0 || placement::zones(rest) >= zones || is_planted(Defect::ZoneIgnored) {
             kept.retain(|row| row.vendor != vendor);
         }
     }
@@ -203,7 +222,7 @@ pub fn surplus(
         .exceeded_by(&query::sites(rows, kept.iter().copied())?)
         .is_some()
     {
-        let preferred: Vec<&VendorRow> = counted.iter().rev().collect();
+        let preferred: Vec<&VendorRow> = qualifying.iter().rev().collect();
         let sites = query::sites(rows, preferred.iter().copied())?;
         let Some(chosen) = limits.select(&[], &sites, wanted, zones) else {
             return Ok(None);
@@ -222,32 +241,33 @@ pub fn surplus(
     ))
 }
 
-/// Sorts `vendors` in the order in which they give up a surplus copy.
-fn first_to_go(
+/// Sorts `vendors` in the order in which their surplus copies are deleted.
+fn sort_for_deletion(
     rows: &dyn Read,
     vendors: Vec<VendorRow>,
     instead_of: Option<VendorId>,
 ) -> Result<Vec<VendorRow>, StoreError> {
     let mut order = Vec::with_capacity(vendors.len());
     for vendor in vendors {
-        let free: u64 = query::rooms(rows, vendor.vendor)?
+        let free: u64 = query::spaces(rows, vendor.vendor)?
             .iter()
-            // What is being erased there is as good as free: else one vendor would give up all that is too much.
-            .map(|(_, room)| room.capacity.saturating_sub(room.used + room.leased))
+            // Count space that is being deleted as free. Otherwise the same vendor would lose every surplus
+            // copy.
+            .map(|(_, space)| space.capacity.saturating_sub(space.used + space.leased))
             .sum();
-        let heard = vendor.state == VendorState::Healthy;
+        let is_healthy = vendor.state == VendorState::Healthy;
         let first = Reverse(Some(vendor.vendor) == instead_of);
-        order.push(((heard, first, free, vendor.vendor), vendor));
+        order.push(((is_healthy, first, free, vendor.vendor), vendor));
     }
     order.sort_unstable_by_key(|(key, _)| *key);
     Ok(order.into_iter().map(|(_, vendor)| vendor).collect())
 }
 
-/// Takes from a chunk what it does not need, if it has all that its class wants, and writes it.
-pub(crate) fn tend(
+/// Deletes a chunk's surplus copies if its class is satisfied, and writes the row.
+pub(crate) fn trim_surplus(
     step: &mut Step<'_>,
-    rooms: &mut Rooms,
-    place: CopyPlace,
+    spaces: &mut SpaceBatch,
+    place: ChunkLocation,
     mut chunk: StoredChunk,
     instead_of: Option<VendorId>,
 ) -> Result<(), StoreError> {
@@ -256,49 +276,50 @@ pub(crate) fn tend(
     {
         let now = (step.at.index, step.at.cluster_time);
         for vendor in surplus {
-            retire(step, rooms, now, place, &mut chunk.row, vendor)?;
+            retire(step, spaces, now, place, &mut chunk.row, vendor)?;
         }
     }
     put(step, place, chunk)
 }
 
-/// Orders the copy of `chunk` at `vendor` erased, released at `released` (log index, cluster time). A vendor that was shut
-/// out is not asked: its copy is forgotten. The caller writes the chunk's row.
+/// Orders the deletion of the copy of `chunk` on `vendor`. `released` is the (log index, cluster time) at
+/// which it became garbage. A revoked vendor gets no order, and its copy is simply removed from the FAT. The
+/// caller writes the chunk's row.
 pub(crate) fn retire(
     step: &mut Step<'_>,
-    rooms: &mut Rooms,
+    spaces: &mut SpaceBatch,
     released: (u64, ClusterTime),
-    place: CopyPlace,
+    place: ChunkLocation,
     chunk: &mut ChunkRow,
     vendor: VendorId,
 ) -> Result<(), StoreError> {
-    let kept = |copy: &CopyRow| copy.vendor == vendor && copy.state != CopyState::Erasing;
-    let Some(at) = chunk.copies.iter().position(kept) else {
+    let is_live_here = |copy: &CopyRow| copy.vendor == vendor && copy.state != CopyState::Erasing;
+    let Some(at) = chunk.copies.iter().position(is_live_here) else {
         return Ok(());
     };
     let copy = chunk.copies[at].clone();
     let name = chunk.copy_id(&copy);
-    let bytes = room(chunk.plaintext_bytes, copy.pieces);
-    let held = (vendor, copy.device_class.as_str());
-    let forgotten = step.level >= UPKEEP_LEVEL
+    let bytes = disk_space(chunk.plaintext_bytes, copy.pieces);
+    let space_key = (vendor, copy.device_class.as_str());
+    let is_revoked = step.level >= REPAIR_LEVEL
         && query::vendor(step, vendor)?.is_some_and(|row| row.state == VendorState::Revoked);
-    if forgotten {
-        rooms.shift(step, held, bytes, Holder::Used, Holder::Free)?;
+    if is_revoked {
+        spaces.shift(step, space_key, bytes, Holder::Used, Holder::Free)?;
         step.delete(Column::Copies, keys::copy(vendor, name));
         chunk.copies.remove(at);
         return Ok(());
     }
-    rooms.shift(step, held, bytes, Holder::Used, Holder::Erasing)?;
+    spaces.shift(step, space_key, bytes, Holder::Used, Holder::Erasing)?;
     chunk.copies[at].state = CopyState::Erasing;
-    let order = EraseOrderRow {
+    let order = DeletionOrderRow {
         room: bytes,
         device_class: copy.device_class,
         place,
         released: released.1,
     };
     step.put(
-        Column::EraseOrders,
-        keys::erase_order(vendor, released.0, name),
+        Column::DeletionOrders,
+        keys::deletion_order(vendor, released.0, name),
         &order,
     );
     Ok(())

@@ -1,18 +1,20 @@
-//! Classes: named placement rules. What a rule asks of vendors is in [`super::placement`].
+//! Storage classes, which are named placement rules. [`super::placement`] defines what a rule requires of
+//! vendors.
 //!
-//! Amazon's class names are built in from [`BUILT_IN_LEVEL`] on. Until the operator defines such a class it has no row, and
-//! [`query::class`] returns the rule of `STANDARD` under its name. Objects, chunks and leases store that name like any other, so
-//! they follow every change of `STANDARD`, and later the class's own definition.
+//! Amazon's class names are built in from [`BUILT_IN_LEVEL`] on. Until the operator defines such a class it
+//! has no row, and [`query::class`] returns the rule of `STANDARD` under its name. Objects, chunks and leases
+//! store that name like any other, so they follow every change of `STANDARD`, and later the class's own
+//! definition.
 
-use crate::fat::chunks::UPKEEP_LEVEL;
+use crate::fat::chunks::REPAIR_LEVEL;
 use crate::fat::rows::{ClassRow, ClassRow3};
-use crate::fat::{cluster, keys, query, survey};
+use crate::fat::{cluster, keys, placement_scan, query};
 use crate::limits::{
     CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, CLASSES_MAX, COPIES_MAX, FRAME_BYTES, PIECES_MAX, REGIONS_PER_CLASS,
 };
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use crate::units::PARTS;
 
@@ -41,11 +43,11 @@ pub fn built_in(name: &str, standard: &ClassRow) -> ClassRow {
     }
 }
 
-/// Makes or changes a class. One that says what it said before keeps its settings version.
+/// Creates or changes a class. If the rule is unchanged, so is its settings version.
 ///
 /// # Errors
-/// Refused when a value is out of bounds or there are too many classes.
-pub fn set(step: &mut Step<'_>, class: &ClassRow) -> Result<Reply, Stop> {
+/// Rejected if a value is out of range or there are too many classes.
+pub fn set(step: &mut Step<'_>, class: &ClassRow) -> Result<Reply, TransitionError> {
     check(class)?;
     let before = query::class(step, &class.name)?;
     let previous = before.as_ref().map_or(0, |row| row.settings_version);
@@ -62,16 +64,14 @@ pub fn set(step: &mut Step<'_>, class: &ClassRow) -> Result<Reply, Stop> {
     }
     row.settings_version = cluster::next_settings_version(step, previous)?;
     step.put(Column::Classes, keys::class(&row.name), &row);
-    if before.is_some() && step.level >= UPKEEP_LEVEL {
-        survey::begin(step)?;
+    if before.is_some() && step.level >= REPAIR_LEVEL {
+        placement_scan::begin(step)?;
     }
     Ok(Reply::Done)
 }
 
-/// The rule that a request without a limit per owner describes. Older gateways do not know the limit, so the stored one stays.
-///
-/// # Errors
-/// When the store fails.
+/// Converts a request that has no limit per owner into a rule. Older gateways do not send the limit, so the
+/// stored value is kept.
 pub fn with_stored_owner_limit(rows: &dyn Read, class: &ClassRow3) -> Result<ClassRow, StoreError> {
     let mut row = ClassRow::from(class.clone());
     let stored = query::class(rows, &row.name)?;
@@ -79,11 +79,11 @@ pub fn with_stored_owner_limit(rows: &dyn Read, class: &ClassRow3) -> Result<Cla
     Ok(row)
 }
 
-/// The class named `class.0`, if it still has the settings version `class.1`.
+/// Returns the class called `name` if it still has the given settings version.
 ///
 /// # Errors
-/// Refused when there is no such class, or it has changed.
-pub fn current(rows: &dyn Read, (name, version): &(String, u64)) -> Result<ClassRow, Stop> {
+/// Rejected if the class does not exist or has changed.
+pub fn current(rows: &dyn Read, (name, version): &(String, u64)) -> Result<ClassRow, TransitionError> {
     let row = query::class(rows, name)?.ok_or_else(|| Rejection::NoSuchClass(name.clone()))?;
     if row.settings_version != *version {
         return Err(Rejection::StaleSettings.into());
@@ -91,10 +91,10 @@ pub fn current(rows: &dyn Read, (name, version): &(String, u64)) -> Result<Class
     Ok(row)
 }
 
-/// The format level from which on classes have bounds for more than price and devices.
+/// The format level from which classes have constraints other than price and device class.
 pub const BOUNDS_LEVEL: u32 = 5;
 
-/// Refuses what only a cluster does that stores the bounds of classes.
+/// Rejects the command below [`BOUNDS_LEVEL`].
 pub(crate) fn check_bounds_level(step: &Step<'_>) -> Result<(), Rejection> {
     if step.level < BOUNDS_LEVEL {
         return Err(Rejection::Invalid(format!(
@@ -155,7 +155,7 @@ fn check(class: &ClassRow) -> Result<(), Rejection> {
     }
     if bounds
         .max_copies_per_owner
-        .is_some_and(|most| !(1..=COPIES_MAX).contains(&most))
+        .is_some_and(|max| !(1..=COPIES_MAX).contains(&max))
     {
         return invalid(format!(
             "the maximum number of copies per owner must be 1 to {COPIES_MAX}"
@@ -164,7 +164,7 @@ fn check(class: &ClassRow) -> Result<(), Rejection> {
     if bounds.max_latency_ms == Some(0) {
         return invalid("the greatest latency must be at least 1 ms".to_owned());
     }
-    if bounds.min_availability.is_some_and(|least| least > PARTS) {
+    if bounds.min_availability.is_some_and(|min| min > PARTS) {
         return invalid("the least availability must be at most 100 %".to_owned());
     }
     Ok(())

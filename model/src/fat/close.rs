@@ -1,25 +1,30 @@
-//! The end of provisional FATs: recall, shrink, return, expiry, and the vendors' confirmations that make the
-//! unsettled room free again.
+//! The end of a provisional FAT (lease): recall, shrinking, return, expiry and confirmation.
+//!
+//! Uncommitted space cannot simply be freed when a lease ends, because a gateway may still be sending chunks
+//! under it. The lease first becomes closing, after which nothing can be committed under it. Each vendor then
+//! persists the close, rejects further chunks under the lease, and confirms. Only then is the uncommitted
+//! space on that vendor freed, or returned to the reservation that it came from. The lease's rows are deleted
+//! after the last confirmation. Revoked vendors never confirm, so they are not waited for.
+//!
+//! Shrinking is the exception: space for which no access token was passed on is freed immediately. A recall
+//! only sets a flag, which asks the session to return such space.
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::allocate::open_lease;
-use crate::fat::chunks::UPKEEP_LEVEL;
-use crate::fat::room::{Holder, Rooms};
+use crate::fat::chunks::REPAIR_LEVEL;
 use crate::fat::rows::{LeaseRow, LeaseState, LeaseVendorRow, VendorState};
+use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::{keys, query, reservation, session};
 use crate::ids::{LeaseId, SessionId, VendorId};
 use crate::limits::{ROWS_PER_TICK, VENDORS_PER_LEASE};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, StoreError};
 
-/// Asks the lease's session to give back what it has not granted. A lease that is closing or closed needs no
-/// asking.
-///
-/// # Errors
-/// When the store fails.
-pub fn recall(step: &mut Step<'_>, lease: LeaseId) -> Result<Reply, Stop> {
+/// Requests that the lease's session return the space that it has not yet handed out in access tokens. Does
+/// nothing if the lease is closing or closed.
+pub fn recall(step: &mut Step<'_>, lease: LeaseId) -> Result<Reply, TransitionError> {
     if let Some(mut row) = query::lease(step, lease)?
         && row.state == LeaseState::Open
         && !row.recalled
@@ -30,11 +35,11 @@ pub fn recall(step: &mut Step<'_>, lease: LeaseId) -> Result<Reply, Stop> {
     Ok(Reply::Done)
 }
 
-/// Sets a lease to closing because it is due: its deadline passed, or its session does not live.
+/// Sets a lease to closing because its deadline has passed or its session has ended.
 ///
 /// # Errors
-/// Refused when it is not due; its session may have renewed it since the leader looked.
-pub fn expire(step: &mut Step<'_>, lease: LeaseId) -> Result<Reply, Stop> {
+/// Rejected if the lease has not expired. Its session may have renewed it since the leader checked.
+pub fn expire(step: &mut Step<'_>, lease: LeaseId) -> Result<Reply, TransitionError> {
     let Some(row) = query::lease(step, lease)? else {
         return Ok(Reply::Done);
     };
@@ -45,12 +50,13 @@ pub fn expire(step: &mut Step<'_>, lease: LeaseId) -> Result<Reply, Stop> {
     Ok(Reply::Done)
 }
 
-/// Takes a vendor's word that it has persisted the close of a lease and refuses chunks under it from now on:
-/// what it did not settle there is free. With the last vendor's word the lease's rows go.
+/// Records a vendor's confirmation that it has persisted the close of a lease and now rejects chunks under
+/// it. This frees the lease's uncommitted space on that vendor. The last confirmation deletes the lease's
+/// rows.
 ///
 /// # Errors
-/// Refused when the lease is open, or does not name the vendor.
-pub fn confirm(step: &mut Step<'_>, lease: LeaseId, vendor: VendorId) -> Result<Reply, Stop> {
+/// Rejected if the lease is open or does not include the vendor.
+pub fn confirm(step: &mut Step<'_>, lease: LeaseId, vendor: VendorId) -> Result<Reply, TransitionError> {
     let Some(row) = query::lease(step, lease)? else {
         return Ok(Reply::Done);
     };
@@ -69,22 +75,23 @@ pub fn confirm(step: &mut Step<'_>, lease: LeaseId, vendor: VendorId) -> Result<
         step,
         (lease, vendor),
         &leased.device_class,
-        unsettled(&leased)?,
+        uncommitted(&leased)?,
         leased.settled,
     )?;
     step.put(Column::Leases, key, &leased);
     let mut rows = query::lease_rows(step, lease)?;
-    if step.level >= UPKEEP_LEVEL {
-        // Of a vendor that was shut out no word comes any more.
+    if step.level >= REPAIR_LEVEL {
+        // A revoked vendor will never confirm.
         for (vendor, row) in rows.iter_mut().filter(|(_, row)| !row.confirmed) {
-            let gone = query::vendor(step, *vendor)?.is_none_or(|row| row.state == VendorState::Revoked);
-            if gone {
+            let is_revoked =
+                query::vendor(step, *vendor)?.is_none_or(|row| row.state == VendorState::Revoked);
+            if is_revoked {
                 row.confirmed = true;
                 free(
                     step,
                     (lease, *vendor),
                     &row.device_class,
-                    unsettled(row)?,
+                    uncommitted(row)?,
                     row.settled,
                 )?;
                 step.put(Column::Leases, keys::lease_vendor(lease, *vendor), row);
@@ -96,21 +103,21 @@ pub fn confirm(step: &mut Step<'_>, lease: LeaseId, vendor: VendorId) -> Result<
             step.delete(Column::Leases, keys::lease_vendor(lease, vendor));
         }
         step.delete(Column::Leases, keys::lease(lease));
-        reservation::draw::forget(step, lease)?;
+        reservation::draw::unlink_lease(step, lease)?;
     }
     Ok(Reply::Done)
 }
 
-/// Gives back room for which no grant was passed on: free at once.
+/// Immediately frees space for which no access token was passed on.
 ///
 /// # Errors
-/// Refused when the lease is not open or not this session's, or has not so much unsettled room.
+/// Rejected if the lease is not open, belongs to another session, or has too little uncommitted space.
 pub fn shrink(
     step: &mut Step<'_>,
     session: SessionId,
     lease: LeaseId,
     rows: &[(VendorId, u64)],
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     open_lease(step, session, lease)?;
     if rows.len() > VENDORS_PER_LEASE {
         return Err(Rejection::Invalid(format!("more than {VENDORS_PER_LEASE} rows")).into());
@@ -119,8 +126,13 @@ pub fn shrink(
         let key = keys::lease_vendor(lease, vendor);
         let row = step.row::<LeaseVendorRow>(Column::Leases, &key)?;
         let Some(mut row) = row.filter(|row| row.locked.saturating_sub(row.settled) >= bytes) else {
-            let asked = bytes;
-            return Err(Rejection::LeaseExceeded { lease, vendor, asked }.into());
+            let requested = bytes;
+            return Err(Rejection::LeaseExceeded {
+                lease,
+                vendor,
+                asked: requested,
+            }
+            .into());
         };
         row.locked -= bytes;
         free(step, (lease, vendor), &row.device_class, bytes, 0)?;
@@ -129,18 +141,22 @@ pub fn shrink(
     Ok(Reply::Done)
 }
 
-/// Returns a lease: closing from now on.
+/// Returns a lease, which sets it to closing.
 ///
 /// # Errors
-/// Refused when it is not open or not this session's.
-pub fn give_back(step: &mut Step<'_>, session: SessionId, lease: LeaseId) -> Result<Reply, Stop> {
+/// Rejected if the lease is not open or belongs to another session.
+pub fn return_lease(
+    step: &mut Step<'_>,
+    session: SessionId,
+    lease: LeaseId,
+) -> Result<Reply, TransitionError> {
     let row = open_lease(step, session, lease)?;
     set_closing(step, row);
     Ok(Reply::Done)
 }
 
-/// Sets open leases whose deadline has passed at `now` to closing, a bounded number.
-pub(crate) fn close_overdue(step: &mut Step<'_>, now: ClusterTime) -> Result<(), Stop> {
+/// Sets a bounded number of open leases whose deadline has passed at `now` to closing.
+pub(crate) fn close_overdue(step: &mut Step<'_>, now: ClusterTime) -> Result<(), TransitionError> {
     let due = |row: &LeaseRow| row.deadline <= now;
     for row in query::open_leases(step, due, ROWS_PER_TICK)? {
         set_closing(step, row);
@@ -148,8 +164,12 @@ pub(crate) fn close_overdue(step: &mut Step<'_>, now: ClusterTime) -> Result<(),
     Ok(())
 }
 
-/// Sets a session's open leases to closing, a bounded number; whether there are more.
-pub(crate) fn close_of_session(step: &mut Step<'_>, session: SessionId, limit: usize) -> Result<bool, Stop> {
+/// Sets up to `limit` of a session's open leases to closing, and returns whether more remain.
+pub(crate) fn close_of_session(
+    step: &mut Step<'_>,
+    session: SessionId,
+    limit: usize,
+) -> Result<bool, TransitionError> {
     let rows = query::open_leases(step, |row| row.session == session, limit + 1)?;
     let more = rows.len() > limit;
     for row in rows.into_iter().take(limit) {
@@ -169,23 +189,24 @@ fn put(step: &mut Step<'_>, row: &LeaseRow) {
     step.put(Column::Leases, keys::lease(row.lease), row);
 }
 
-/// Gives `bytes` that a lease locked back to where they came from; `settled` others stay used.
+/// Returns `bytes` that a lease locked to their reservation or to free space. Another `committed` bytes of
+/// the lease stay in use.
 fn free(
     step: &mut Step<'_>,
     (lease, vendor): (LeaseId, VendorId),
     device_class: &str,
     bytes: u64,
-    settled: u64,
+    committed: u64,
 ) -> Result<(), StoreError> {
-    let place = (vendor, device_class);
-    let to = reservation::draw::returned(step, lease, place, bytes, settled)?;
-    let mut rooms = Rooms::default();
-    rooms.shift(step, place, bytes, Holder::Leased, to)?;
-    rooms.write(step);
+    let space_key = (vendor, device_class);
+    let to = reservation::draw::return_unused(step, lease, space_key, bytes, committed)?;
+    let mut spaces = SpaceBatch::default();
+    spaces.shift(step, space_key, bytes, Holder::Leased, to)?;
+    spaces.write(step);
     Ok(())
 }
 
-fn unsettled(row: &LeaseVendorRow) -> Result<u64, StoreError> {
+fn uncommitted(row: &LeaseVendorRow) -> Result<u64, StoreError> {
     let contradiction = || StoreError::Inconsistent("a lease settled more than it locked".to_owned());
     row.locked.checked_sub(row.settled).ok_or_else(contradiction)
 }

@@ -1,4 +1,4 @@
-//! The cluster's own rows: identity, cluster time, KEK check values, inline settings, id counters.
+//! Cluster-wide rows: identity, cluster time, KEK check values, inline settings and id counters.
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::rows::{ClassRow, ClassRow1, ClusterRow, CountersRow, InlineRow};
@@ -7,26 +7,26 @@ use crate::ids::{COUNTER_BITS, ClusterId, Epoch, KekId};
 use crate::limits::{CLASSES_MAX, INLINE_BYTES_MAX, KEK_VALUE_BYTES_MAX, NAME_BYTES_MAX};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 
-/// Format level that a cluster begins with, whatever release makes it: a later one may apply the same log. Who has made
-/// a cluster raises it at once.
+/// The format level at which every cluster starts, whichever release creates it, because a different release
+/// may apply the same log. The node that creates the cluster raises the level immediately.
 pub(crate) const FIRST_FORMAT_LEVEL: u32 = 1;
-/// Name of the class every cluster has.
+/// The class that exists in every cluster.
 pub const STANDARD: &str = "STANDARD";
 
-/// First command of a cluster: its name, its counters, its first classes.
+/// Applies the first command of a cluster, which stores its id, its counters and its initial classes.
 ///
 /// # Errors
-/// Refused when there is a cluster already, or a class or the inline settings are out of bounds.
+/// Rejected if the cluster is already initialised, or if a class or the inline settings are out of range.
 pub fn initialise(
     step: &mut Step<'_>,
     cluster: ClusterId,
     classes: &[ClassRow1],
     inline: &InlineRow,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     if query::cluster(step)?.is_some() {
         return Err(Rejection::Cluster("initialised already".to_owned()).into());
     }
@@ -40,7 +40,7 @@ pub fn initialise(
     };
     step.put(Column::System, Bytes::from_static(keys::CLUSTER), &row);
     let counters = CountersRow {
-        // Number 0 of each kind is nobody: the default of an id names nothing, and user 0 is the root user.
+        // Ids start at 1, because a default id must not refer to anything, and user 0 is the root user.
         vendor: 1,
         bucket: 1,
         user: 1,
@@ -65,8 +65,8 @@ pub fn initialise(
     Ok(Reply::Done)
 }
 
-/// Advances cluster time to `to` unless it is later already, and returns the new time.
-pub(crate) fn advance_time(step: &mut Step<'_>, to: ClusterTime) -> Result<ClusterTime, Stop> {
+/// Advances cluster time to `to` unless it is already later, and returns the new time.
+pub(crate) fn advance_time(step: &mut Step<'_>, to: ClusterTime) -> Result<ClusterTime, TransitionError> {
     epoch(step)?;
     let before = query::cluster_time(step)?;
     if to > before {
@@ -75,11 +75,11 @@ pub(crate) fn advance_time(step: &mut Step<'_>, to: ClusterTime) -> Result<Clust
     Ok(before.max(to))
 }
 
-/// Registers the check value of a KEK, once; answers the one that is stored.
+/// Registers the check value of a KEK on first use, and returns the stored value.
 ///
 /// # Errors
-/// Refused when the value is empty or too long, or before the cluster is initialised.
-pub fn check_kek(step: &mut Step<'_>, kek: KekId, value: &Bytes) -> Result<Reply, Stop> {
+/// Rejected if the value is empty or too long, or before the cluster is initialised.
+pub fn check_kek(step: &mut Step<'_>, kek: KekId, value: &Bytes) -> Result<Reply, TransitionError> {
     epoch(step)?;
     let key = keys::kek_check(kek);
     if let Some(stored) = query::kek_value(step, kek)? {
@@ -92,11 +92,11 @@ pub fn check_kek(step: &mut Step<'_>, kek: KekId, value: &Bytes) -> Result<Reply
     Ok(Reply::KekValue(value.clone()))
 }
 
-/// Changes cap and budget of inlining. What is inlined already stays.
+/// Changes the size cap and the total budget for inline blobs. Existing inline blobs are not affected.
 ///
 /// # Errors
-/// Refused when the cap is above its bound, or before the cluster is initialised.
-pub fn set_inline(step: &mut Step<'_>, settings: &InlineRow) -> Result<Reply, Stop> {
+/// Rejected if the cap is above its limit, or before the cluster is initialised.
+pub fn set_inline(step: &mut Step<'_>, settings: &InlineRow) -> Result<Reply, TransitionError> {
     epoch(step)?;
     check_inline(settings)?;
     let used_bytes = query::inline(step)?.used_bytes;
@@ -110,12 +110,12 @@ pub fn set_inline(step: &mut Step<'_>, settings: &InlineRow) -> Result<Reply, St
     Ok(Reply::Done)
 }
 
-/// Mints an id: takes the next number of `counter` and puts the epoch in front. Counters are one small row;
-/// the store keeps it in memory and writes it once per batch.
+/// Allocates an id from the next value of `counter`, prefixed with the epoch. The counters are one small row,
+/// which the store keeps in memory and writes once per batch.
 ///
 /// # Errors
-/// Refused before the cluster is initialised.
-pub fn mint(step: &mut Step<'_>, counter: fn(&mut CountersRow) -> &mut u64) -> Result<u64, Stop> {
+/// Rejected before the cluster is initialised.
+pub fn mint(step: &mut Step<'_>, counter: fn(&mut CountersRow) -> &mut u64) -> Result<u64, TransitionError> {
     let epoch = epoch(step)?;
     let mut counters = query::counters(step)?
         .ok_or_else(|| StoreError::Inconsistent("a cluster without counters".to_owned()))?;
@@ -126,31 +126,29 @@ pub fn mint(step: &mut Step<'_>, counter: fn(&mut CountersRow) -> &mut u64) -> R
     Ok(id)
 }
 
-/// The version that settings get when they change: greater than `previous` (0 for new ones), and with the
-/// epoch in front, so that a version never comes back after a restore.
+/// Returns the version for changed settings. It is greater than `previous` (0 for new settings), and is
+/// prefixed with the epoch so that no version is reused after a restore.
 ///
 /// # Errors
-/// Refused before the cluster is initialised.
-pub fn next_settings_version(step: &Step<'_>, previous: u64) -> Result<u64, Stop> {
+/// Rejected before the cluster is initialised.
+pub fn next_settings_version(step: &Step<'_>, previous: u64) -> Result<u64, TransitionError> {
     let counter = previous & ((1 << COUNTER_BITS) - 1);
     Ok(epoch(step)?.id(counter + 1))
 }
 
-/// The epoch in which ids are minted now.
+/// Returns the current epoch.
 ///
 /// # Errors
-/// Refused before the cluster is initialised.
-pub fn epoch(rows: &dyn Read) -> Result<Epoch, Stop> {
+/// Rejected before the cluster is initialised.
+pub fn epoch(rows: &dyn Read) -> Result<Epoch, TransitionError> {
     match query::cluster(rows)? {
         Some(cluster) => Ok(cluster.epoch),
         None => Err(Rejection::Cluster("not initialised yet".to_owned()).into()),
     }
 }
 
-/// Refuses a name or another short text that is longer than names may be.
-///
-/// # Errors
-/// `Rejection::Invalid`, saying `what` it was.
+/// Rejects a name or other short text that is too long or contains control characters. `what` describes the
+/// text in the error message.
 pub fn check_text(what: &str, text: &str) -> Result<(), Rejection> {
     if text.len() > NAME_BYTES_MAX || text.chars().any(char::is_control) {
         return Err(Rejection::Invalid(format!(
@@ -160,10 +158,7 @@ pub fn check_text(what: &str, text: &str) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// As [`check_text`], and refuses the empty text too.
-///
-/// # Errors
-/// `Rejection::Invalid`, saying `what` it was.
+/// Like [`check_text`], but also rejects empty text.
 pub fn check_name(what: &str, text: &str) -> Result<(), Rejection> {
     if text.is_empty() {
         return Err(Rejection::Invalid(format!("{what} is empty")));

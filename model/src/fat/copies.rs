@@ -1,19 +1,28 @@
-//! Copies that a chunk gets or loses while it lives: what a move is made of, whatever it is for. Who decides that one is
-//! wanted, and where, is the leader; here it is checked, and room is settled.
+//! Adding and removing copies of a live chunk. Every move is built from these commands, whether it is for
+//! repair, a drain, placement, offloading or rebalancing.
+//!
+//! The leader decides that a copy is needed, chooses its target, and has a vendor send it. The state may have
+//! changed by the time the receipt arrives, so this module validates the move again before it commits the
+//! space. The chunk must still be referenced, the source copy must still be readable, and the target must not
+//! be dead or already have a copy.
+//!
+//! The command that adds a copy also deletes any copy that becomes surplus. A rejected copy is deleted by its
+//! vendor when the lease closes. A needed copy is dropped without a replacement only if it is damaged or its
+//! vendor is under a forced drain.
 
-use crate::fat::chunks::{self, UPKEEP_LEVEL};
-use crate::fat::room::Rooms;
+use crate::fat::chunks::{self, REPAIR_LEVEL};
+use crate::fat::commit::ChunkCommit;
 use crate::fat::rows::{
-    CopyPlace, CopyRow, CopyState, MoveNote, MoveReason, Selection, StoredChunk, VendorState,
+    ChunkLocation, CopyRow, CopyState, MoveReason, MoveRecord, Selection, StoredChunk, VendorState,
 };
-use crate::fat::settle::Settling;
-use crate::fat::{account, query, vendor};
+use crate::fat::space::SpaceBatch;
+use crate::fat::{ledger, query, vendor};
 use crate::ids::{CopyId, SessionId, VendorId};
-use crate::limits::{CHUNKS_PER_SURVEY, MOVER_INSTANCE, MOVES_KEPT};
+use crate::limits::{CHUNKS_PER_SCAN_STEP, MOVER_INSTANCE, MOVES_KEPT};
 use crate::planted::{Defect, is_planted};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::StoreError;
 use crate::units::stored_bytes;
 use serde::{Deserialize, Serialize};
@@ -21,38 +30,42 @@ use serde::{Deserialize, Serialize};
 /// See [`crate::command::Command::AddCopy`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddCopy {
-    /// The leader's session, under whose lease the copy was placed.
+    /// The leader's session, which holds the lease for the new copy.
     pub session: SessionId,
-    /// Where the chunk's row is.
-    pub place: CopyPlace,
-    /// The copy that was read, and its vendor.
+    /// The location of the chunk's row.
+    pub place: ChunkLocation,
+    /// The source copy and its vendor.
     pub source: (CopyId, VendorId),
-    /// The new one.
+    /// The new copy.
     pub copy: CopyRow,
-    /// Why.
     pub why: MoveReason,
-    /// Whose copy is not needed any more if the chunk has enough.
+    /// The vendor whose copy should be deleted if the chunk then has enough copies.
     pub instead_of: Option<VendorId>,
 }
 
-/// Refuses what only a cluster at the level of upkeep does.
+/// Rejects the command below [`REPAIR_LEVEL`].
 pub(crate) fn check_level(step: &Step<'_>) -> Result<(), Rejection> {
-    if step.level < UPKEEP_LEVEL {
+    if step.level < REPAIR_LEVEL {
         return Err(Rejection::Invalid(format!(
-            "the cluster is at format level {}, this needs {UPKEEP_LEVEL}: `ullage admin upgrade finalize`",
+            "the cluster is at format level {}, this needs {REPAIR_LEVEL}: `ullage admin upgrade finalize`",
             step.level
         )));
     }
     Ok(())
 }
 
-/// Adds a copy that its vendor has signed for, and retires what the chunk does not need any more. How the vendor was
-/// selected is remembered as long as the copy is there.
+/// Adds a copy for which its vendor has signed a receipt, and deletes the copies that become surplus. How the
+/// vendor was selected is recorded for as long as the copy exists.
 ///
 /// # Errors
-/// Refused when the chunk or the copy that was read is gone, the vendor has a copy of it, is away or is not to have one, or the
-/// lease is closed or has too little left: the copy is erased when its lease has closed.
-pub fn add(step: &mut Step<'_>, add: &AddCopy, selection: Option<&Selection>) -> Result<Reply, Stop> {
+/// Rejected if the chunk or the source copy is gone, if the target already has a copy, is offline or is not
+/// eligible, or if the lease is closed or has too little space left. The vendor then deletes the copy when
+/// the lease closes.
+pub fn add(
+    step: &mut Step<'_>,
+    add: &AddCopy,
+    selection: Option<&Selection>,
+) -> Result<Reply, TransitionError> {
     check_level(step)?;
     if let Some(selection) = selection {
         selection.check()?;
@@ -61,15 +74,15 @@ pub fn add(step: &mut Step<'_>, add: &AddCopy, selection: Option<&Selection>) ->
     if session.is_none() {
         return Err(Rejection::SessionGone.into());
     }
-    let mut chunk = living(step, add.place, add.source.0)?;
+    let mut chunk = live_chunk(step, add.place, add.source.0)?;
     let class =
         query::class(step, &chunk.class)?.ok_or_else(|| Rejection::NoSuchClass(chunk.class.clone()))?;
     let source = |copy: &crate::fat::rows::CopyRow| {
         copy.vendor == add.source.1
             && copy.lease == add.source.0.lease
             && (copy.state.is_readable()
-                || is_planted(Defect::MadeFromDamaged)
-                || is_planted(Defect::AddedToReleased))
+                || is_planted(Defect::CopiedFromDamaged)
+                || is_planted(Defect::AddedToGarbage))
     };
     if !chunk.row.copies.iter().any(source) {
         return Err(Rejection::Invalid(format!("{} is no good copy any more", add.source.0)).into());
@@ -84,28 +97,28 @@ pub fn add(step: &mut Step<'_>, add: &AddCopy, selection: Option<&Selection>) ->
         return Err(Rejection::Placement(format!("{to} is away")).into());
     }
     let mut copy = add.copy.clone();
-    copy.state = query::vendor_plan(step, to)?.copies_are(&row);
-    let mut settling = Settling::default();
-    settling.copy(step, (add.session, &class), &chunk.row, &copy, add.place)?;
-    account_move(step, add, &chunk, &copy)?;
+    copy.state = query::vendor_plan(step, to)?.copy_state(&row);
+    let mut settling = ChunkCommit::default();
+    settling.commit_copy(step, (add.session, &class), &chunk.row, &copy, add.place)?;
+    record_move_in_ledgers(step, add, &chunk, &copy)?;
     chunk.row.copies.push(copy);
     if chunk.moves.len() >= MOVES_KEPT {
         chunk.moves.drain(..=chunk.moves.len() - MOVES_KEPT);
     }
-    chunk.moves.push(MoveNote {
+    chunk.moves.push(MoveRecord {
         at: step.at.cluster_time,
         from: add.source.1,
         to,
         why: add.why,
     });
-    remember(&mut chunk, to, selection);
-    chunks::tend(step, &mut settling.rooms, add.place, chunk, add.instead_of)?;
+    record_selection(&mut chunk, to, selection);
+    chunks::trim_surplus(step, &mut settling.space_rows, add.place, chunk, add.instead_of)?;
     settling.write(step);
     Ok(Reply::Done)
 }
 
-/// Has what goes from vendor to vendor counted for both.
-fn account_move(
+/// Records the transfer in the ledgers of both vendors.
+fn record_move_in_ledgers(
     step: &mut Step<'_>,
     add: &AddCopy,
     chunk: &StoredChunk,
@@ -114,7 +127,7 @@ fn account_move(
     let source = chunk.row.copies.iter().find(|it| it.vendor == add.source.1);
     let from = source.map_or("", |source| &source.device_class);
     let bytes = stored_bytes(chunk.row.plaintext_bytes);
-    account::note_move(
+    ledger::record_move(
         step,
         (add.source.1, from),
         (copy.vendor, &copy.device_class),
@@ -122,10 +135,10 @@ fn account_move(
     )
 }
 
-/// Notes how `to` was selected, and forgets how vendors were that have no copy any more.
-fn remember(chunk: &mut StoredChunk, to: VendorId, selection: Option<&Selection>) {
+/// Records how `to` was selected, and drops the records for vendors that have lost their copy.
+fn record_selection(chunk: &mut StoredChunk, to: VendorId, selection: Option<&Selection>) {
     let copies = &chunk.row.copies;
-    chunk.selections.retain(|known| match known.moved_to {
+    chunk.selections.retain(|existing| match existing.moved_to {
         None => true,
         Some(vendor) => vendor != to && copies.iter().any(|copy| copy.vendor == vendor),
     });
@@ -135,32 +148,37 @@ fn remember(chunk: &mut StoredChunk, to: VendorId, selection: Option<&Selection>
     }));
 }
 
-/// Takes from chunks what they do not need. One that is gone, or needs all it has, is passed over.
+/// Deletes the surplus copies of chunks. Chunks that are gone or have no surplus are skipped.
 ///
 /// # Errors
-/// Refused when there are more than [`CHUNKS_PER_SURVEY`].
-pub fn tend(step: &mut Step<'_>, places: &[CopyPlace]) -> Result<Reply, Stop> {
+/// Rejected if there are more than [`CHUNKS_PER_SCAN_STEP`] chunks.
+pub fn trim_surplus(step: &mut Step<'_>, places: &[ChunkLocation]) -> Result<Reply, TransitionError> {
     check_level(step)?;
-    if places.len() > CHUNKS_PER_SURVEY {
-        return Err(Rejection::Invalid(format!("more than {CHUNKS_PER_SURVEY} chunks")).into());
+    if places.len() > CHUNKS_PER_SCAN_STEP {
+        return Err(Rejection::Invalid(format!("more than {CHUNKS_PER_SCAN_STEP} chunks")).into());
     }
-    let mut rooms = Rooms::default();
+    let mut spaces = SpaceBatch::default();
     for &place in places {
         if let Some(chunk) = chunks::get(step, place)? {
-            chunks::tend(step, &mut rooms, place, chunk, None)?;
+            chunks::trim_surplus(step, &mut spaces, place, chunk, None)?;
         }
     }
-    rooms.write(step);
+    spaces.write(step);
     Ok(Reply::Done)
 }
 
-/// Gives up a copy that stands in the way of a good one.
+/// Drops a copy that blocks repair or a drain.
 ///
 /// # Errors
-/// Refused when it is needed; see `Command::DropCopy`.
-pub fn give_up(step: &mut Step<'_>, place: CopyPlace, name: CopyId, vendor: VendorId) -> Result<Reply, Stop> {
+/// Rejected if the copy is still needed; see `Command::DropCopy`.
+pub fn drop_copy(
+    step: &mut Step<'_>,
+    place: ChunkLocation,
+    name: CopyId,
+    vendor: VendorId,
+) -> Result<Reply, TransitionError> {
     check_level(step)?;
-    let mut chunk = living(step, place, name)?;
+    let mut chunk = live_chunk(step, place, name)?;
     let here = |copy: &&crate::fat::rows::CopyRow| copy.vendor == vendor && copy.lease == name.lease;
     let Some(state) = chunk.row.copies.iter().find(here).map(|copy| copy.state) else {
         return Err(Rejection::Invalid(format!("{name} is not at {vendor}")).into());
@@ -168,16 +186,16 @@ pub fn give_up(step: &mut Step<'_>, place: CopyPlace, name: CopyId, vendor: Vend
     let others = chunk.row.copies.iter().filter(|copy| copy.vendor != vendor);
     let dispensable = match state {
         CopyState::Damaged => {
-            others.filter(|copy| copy.state.is_readable()).count() > 0 || is_planted(Defect::LastGivenUp)
+            others.filter(|copy| copy.state.is_readable()).count() > 0 || is_planted(Defect::LastCopyDropped)
         }
         CopyState::Leaving => {
-            let least = query::class(step, &chunk.class)?.map_or(u32::MAX, |class| class.least);
+            let write_quorum = query::class(step, &chunk.class)?.map_or(u32::MAX, |class| class.least);
             let mut good = 0;
             for copy in others.filter(|copy| copy.state == CopyState::Good) {
                 let row = query::vendor(step, copy.vendor)?;
                 good += u32::from(row.is_some_and(|row| row.state == VendorState::Healthy));
             }
-            let enough = good >= least || is_planted(Defect::BelowLeast);
+            let enough = good >= write_quorum || is_planted(Defect::BelowWriteQuorum);
             query::vendor_plan(step, vendor)?.forced && enough
         }
         CopyState::Good | CopyState::Erasing | CopyState::Away => false,
@@ -185,23 +203,23 @@ pub fn give_up(step: &mut Step<'_>, place: CopyPlace, name: CopyId, vendor: Vend
     if !dispensable {
         return Err(Rejection::Placement(format!("{name} at {vendor} is needed")).into());
     }
-    let mut rooms = Rooms::default();
+    let mut spaces = SpaceBatch::default();
     let now = (step.at.index, step.at.cluster_time);
-    chunks::retire(step, &mut rooms, now, place, &mut chunk.row, vendor)?;
-    rooms.write(step);
+    chunks::retire(step, &mut spaces, now, place, &mut chunk.row, vendor)?;
+    spaces.write(step);
     chunks::put(step, place, chunk)?;
     Ok(Reply::Done)
 }
 
-/// The chunk of `copy` at `place`, if something still refers to it.
-fn living(step: &Step<'_>, place: CopyPlace, copy: CopyId) -> Result<StoredChunk, Stop> {
-    let kept = |chunk: &StoredChunk| {
+/// Returns the chunk of `copy` at `place`, if it is still referenced.
+fn live_chunk(step: &Step<'_>, place: ChunkLocation, copy: CopyId) -> Result<StoredChunk, TransitionError> {
+    let is_live = |chunk: &StoredChunk| {
         let copies = &chunk.row.copies;
-        let lives = copies.iter().any(|copy| copy.state != CopyState::Erasing);
-        chunk.row.chunk == copy.chunk && (lives || is_planted(Defect::AddedToReleased))
+        let has_live_copy = copies.iter().any(|copy| copy.state != CopyState::Erasing);
+        chunk.row.chunk == copy.chunk && (has_live_copy || is_planted(Defect::AddedToGarbage))
     };
     let found: Result<_, StoreError> = chunks::get(step, place);
     found?
-        .filter(kept)
+        .filter(is_live)
         .ok_or_else(|| Rejection::Invalid(format!("{} is gone", copy.chunk)).into())
 }

@@ -1,8 +1,9 @@
-//! A vendor that leaves at its owner's request: it is drained, and removed when it is empty.
+//! A vendor that leaves at its owner's request is drained, and is removed when it is empty.
 //!
-//! The request is a row of its own beside the vendor's plan, because an owner may do less than an operator. The drain is
-//! never forced, so it starts only when the storage classes can be satisfied without the vendor. Cancelling the request
-//! ends a drain only if the request started it, and never resets the vendor's audit record.
+//! The request is stored in its own row alongside the vendor's plan, because an owner has fewer rights than
+//! an operator. The drain is never forced, so it starts only when the storage classes can be satisfied
+//! without the vendor. Cancelling the request ends a drain only if the request started it, and never resets
+//! the vendor's audit record.
 
 use crate::codec::versioned;
 use crate::fat::rows::{LeaseState, VendorRow, VendorState};
@@ -10,12 +11,12 @@ use crate::fat::{keys, plan, query, vendor};
 use crate::ids::VendorId;
 use crate::rejection::check_level;
 use crate::reply::Reply;
-use crate::step::{ReadRows as _, Step, Stop};
+use crate::step::{ReadRows as _, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// Vendors can leave by themselves from this format level on.
+/// The format level from which owners can request a departure.
 pub const DEPARTURE_LEVEL: u32 = 7;
 /// `Column::Vendors`: this prefix, then the vendor's id.
 const DEPARTURES: &[u8] = b"X";
@@ -33,10 +34,10 @@ pub struct DepartureRow {
 
 versioned!(DepartureRow);
 
-/// A change to a vendor's departure. Each can be repeated.
+/// A change to a vendor's departure. Each is idempotent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DepartureChange {
-    /// The owner asks to leave.
+    /// The owner requests to leave.
     Request,
     /// The owner withdraws the request.
     Cancel,
@@ -48,18 +49,12 @@ fn key(vendor: VendorId) -> Bytes {
     [DEPARTURES, &vendor.0.to_be_bytes()].concat().into()
 }
 
-/// The departure of `vendor`, if its owner has requested one.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the departure of `vendor`, if its owner has requested one.
 pub fn get(rows: &dyn Read, vendor: VendorId) -> Result<Option<DepartureRow>, StoreError> {
     rows.row(Column::Vendors, &key(vendor))
 }
 
-/// The vendors that have asked to leave and are still members.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the vendors that have requested to leave and are still members.
 pub fn pending(rows: &dyn Read) -> Result<Vec<VendorRow>, StoreError> {
     let found = rows.rows::<DepartureRow>(Column::Vendors, &KeyRange::prefix(DEPARTURES), usize::MAX)?;
     let mut pending = Vec::new();
@@ -72,32 +67,29 @@ pub fn pending(rows: &dyn Read) -> Result<Vec<VendorRow>, StoreError> {
     Ok(pending)
 }
 
-/// Whether the drain of a departing vendor can start, or has finished.
-///
-/// # Errors
-/// When the store fails.
+/// Returns whether the drain of a departing vendor can start, or has finished.
 pub fn can_advance(rows: &dyn Read, row: &VendorRow) -> Result<bool, StoreError> {
     if query::vendor_plan(rows, row.vendor)?.drain.is_some() {
         return is_empty(rows, row);
     }
     match plan::check_classes(rows, row) {
         Ok(()) => Ok(true),
-        Err(Stop::Rejected(_)) => Ok(false),
-        Err(Stop::Store(error)) => Err(error),
+        Err(TransitionError::Rejected(_)) => Ok(false),
+        Err(TransitionError::Store(error)) => Err(error),
     }
 }
 
-/// Whether the vendor holds no copy and can get none. A dead vendor confirms neither deletions nor closed leases, so
-/// those are not waited for.
+/// Returns whether the vendor holds no copies and cannot receive any. A dead vendor confirms neither
+/// deletions nor closed leases, so those are not waited for.
 fn is_empty(rows: &dyn Read, row: &VendorRow) -> Result<bool, StoreError> {
-    let rooms = query::rooms(rows, row.vendor)?;
-    if rooms.iter().any(|(_, room)| room.used > 0) {
+    let spaces = query::spaces(rows, row.vendor)?;
+    if spaces.iter().any(|(_, space)| space.used > 0) {
         return Ok(false);
     }
     if row.state != VendorState::Dead {
-        return Ok(rooms
+        return Ok(spaces
             .iter()
-            .all(|(_, room)| room.leased == 0 && room.erasing == 0));
+            .all(|(_, space)| space.leased == 0 && space.erasing == 0));
     }
     let leases = query::leases(rows)?;
     let open = leases.iter().filter(|(lease, _)| lease.state == LeaseState::Open);
@@ -108,14 +100,14 @@ fn is_empty(rows: &dyn Read, row: &VendorRow) -> Result<bool, StoreError> {
 /// Applies `change` to the departure of the vendor `id`.
 ///
 /// # Errors
-/// Refused below [`DEPARTURE_LEVEL`], and when the vendor does not exist or is revoked.
-pub fn change(step: &mut Step<'_>, id: VendorId, change: DepartureChange) -> Result<Reply, Stop> {
+/// Rejected below [`DEPARTURE_LEVEL`], or if the vendor does not exist or is revoked.
+pub fn change(step: &mut Step<'_>, id: VendorId, change: DepartureChange) -> Result<Reply, TransitionError> {
     check_level(step.level, DEPARTURE_LEVEL)?;
     let row = vendor::require_admitted(step, id)?;
     match (change, get(step, id)?) {
         (DepartureChange::Request, None) => {
             let departure = DepartureRow {
-                initial_bytes: query::rooms(step, id)?.iter().map(|(_, room)| room.used).sum(),
+                initial_bytes: query::spaces(step, id)?.iter().map(|(_, space)| space.used).sum(),
                 owns_drain: false,
                 completed: false,
             };
@@ -137,7 +129,7 @@ pub fn change(step: &mut Step<'_>, id: VendorId, change: DepartureChange) -> Res
     Ok(Reply::Done)
 }
 
-fn advance(step: &mut Step<'_>, row: &VendorRow, mut departure: DepartureRow) -> Result<(), Stop> {
+fn advance(step: &mut Step<'_>, row: &VendorRow, mut departure: DepartureRow) -> Result<(), TransitionError> {
     if !can_advance(step, row)? {
         return Ok(());
     }
@@ -152,16 +144,17 @@ fn advance(step: &mut Step<'_>, row: &VendorRow, mut departure: DepartureRow) ->
     Ok(())
 }
 
-/// An operator starts or ends a drain. Starting takes the drain over from the owner, and ending cancels the departure.
+/// Starts or ends a drain on behalf of an operator. Starting takes the drain over from the owner, and ending
+/// cancels the departure.
 ///
 /// # Errors
-/// As [`plan::drain`].
+/// See [`plan::drain`].
 pub fn drain_by_operator(
     step: &mut Step<'_>,
     id: VendorId,
     drain: bool,
     forced: bool,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     let reply = plan::drain(step, id, drain, forced)?;
     match get(step, id)? {
         Some(departure) if drain => {

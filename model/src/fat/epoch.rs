@@ -1,68 +1,73 @@
-//! The table in other hands: after a restore, or when a cluster goes on without the majority of its metadata nodes. What
-//! the lost nodes acknowledged later is not known, so a new epoch begins: no id of it was ever minted, and no word of an
-//! older one is obeyed.
+//! Starting a new epoch after a restore from backup, or after recovery from the loss of a majority of the
+//! metadata nodes.
 //!
-//! Copies of earlier epochs that the FAT does not name are *quarantined*: they may be all that is left of what was stored
-//! after the backup, so their vendors keep them until an operator has them erased.
+//! The restored table does not contain what the lost nodes acknowledged later, so ids that look unused may
+//! already be in use. Every id carries the epoch in its top bits, so a new epoch guarantees fresh ids, and
+//! vendors reject orders from older epochs. Several restores may start from the same backup and briefly share
+//! an epoch. The id counters therefore also jump to a value derived from the wall clock, and [`raise`] moves
+//! the epoch above any that a vendor has seen.
+//!
+//! Copies from earlier epochs that the FAT does not reference are *quarantined*. They may be all that remains
+//! of data written after the backup, so their vendors keep them until an operator has them deleted.
 
 use crate::cluster_time::WallTime;
-use crate::fat::rows::{BackupRow, ClusterRow, CountersRow, FoundedRow, QuarantineRow};
+use crate::fat::rows::{BackupRow, ClusterRow, CountersRow, IncarnationRow, QuarantineRow};
 use crate::fat::{cluster, keys, query, session};
 use crate::ids::{COUNTER_BITS, ClusterId, Epoch};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{At, Step, Stop};
+use crate::step::{LogPosition, Step, TransitionError};
 use crate::store::{Change, Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::ops::ControlFlow;
 
-/// What the first rows of an epoch say.
+/// The start of a new epoch, with the row changes that establish it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Begun {
-    /// The cluster, which keeps its name.
+pub struct NewEpoch {
+    /// The cluster keeps its id.
     pub cluster: ClusterId,
-    /// The new epoch.
     pub epoch: Epoch,
-    /// The log index that the table stands at from now on: greater than any of earlier epochs, so that versions and
-    /// releases, which are ordered by it, come after all that were ever made.
+    /// The table's new log index. It is greater than any index of an earlier epoch, so new versions and
+    /// garbage entries, which are ordered by index, sort after all existing ones.
     pub index: u64,
-    /// The rows to be written, before anybody reads the table.
+    /// These rows must be written before the table is read.
     pub changes: Vec<Change>,
 }
 
 /// The format level from which a restored cluster can add targets and queue events and replicas.
 const RESTORED_INDEX_LEVEL: u32 = 7;
 
-/// Numbers that a life of the table may mint in each second of its own, on average, before they run into those of a life that
-/// was founded later.
-const NUMBERS_A_SECOND_BITS: u32 = 16;
-/// 2020-01-01, in seconds since 1970: from then on numbers are counted.
+/// An incarnation may allocate 2 to this power ids per second on average before they can collide with those
+/// of a later incarnation.
+const IDS_PER_SECOND_BITS: u32 = 16;
+/// 2020-01-01 in seconds since 1970, the origin for time-derived id counters.
 pub(crate) const FIRST_SECOND: u64 = 1_577_836_800;
 
-/// Where the numbers of a life begin that was founded at `now`: two lives that began with one backup have none in common,
-/// though their epochs may be the same for a while.
-fn first_number(now: WallTime) -> u64 {
+/// Returns the first id counter of an incarnation that starts at `now`. Two incarnations restored from the
+/// same backup therefore share no ids, even though their epochs may be equal for a while.
+fn first_counter(now: WallTime) -> u64 {
     let seconds = (now.0 / 1000).saturating_sub(FIRST_SECOND);
-    seconds.min(u64::from(u32::MAX)) << NUMBERS_A_SECOND_BITS
+    seconds.min(u64::from(u32::MAX)) << IDS_PER_SECOND_BITS
 }
 
-/// Begins a new epoch of the table `rows`, which stands at log `index`, at the time `now`, or right after the table's last
-/// beginning if the clock is behind that. The old metadata nodes are forgotten, and with them what their grants are signed
-/// with; sessions end, invitations are not good any more. Who abandons what the sessions had begun is the next leader, as
-/// always.
+/// Starts a new epoch for the table `rows`, which is at log `index`. The new incarnation is dated `now`, or
+/// just after the previous one if the clock is behind that.
+///
+/// The old metadata nodes are removed, together with the keys that verify their access tokens. All sessions
+/// end and all invitations are deleted. As usual, the next leader cleans up the sessions' unfinished work.
 ///
 /// # Errors
-/// When the store fails, there is no cluster in it, or there have been as many epochs as there can be.
-pub fn begin(rows: &dyn Read, index: u64, now: WallTime) -> Result<Begun, StoreError> {
-    let wrong = |words: &str| StoreError::Inconsistent(words.to_owned());
-    let cluster = query::cluster(rows)?.ok_or_else(|| wrong("it holds no cluster"))?;
+/// Fails if the store fails or holds no cluster, or if the epoch counter is exhausted.
+pub fn begin(rows: &dyn Read, index: u64, now: WallTime) -> Result<NewEpoch, StoreError> {
+    let inconsistent = |message: &str| StoreError::Inconsistent(message.to_owned());
+    let cluster = query::cluster(rows)?.ok_or_else(|| inconsistent("it holds no cluster"))?;
     let epoch = cluster.epoch.0.checked_add(1).map(Epoch);
-    let epoch = epoch.ok_or_else(|| wrong("there have been as many epochs as there can be"))?;
-    let founded = query::life(rows)?.founded;
+    let epoch = epoch.ok_or_else(|| inconsistent("there have been as many epochs as there can be"))?;
+    let founded = query::incarnation(rows)?.founded;
     let now = WallTime(now.0.max(founded.saturating_add(u64::from(founded > 0))));
-    let first = first_number(now);
+    let first = first_counter(now);
     let index = index.max(epoch.id(first));
-    let at = At {
+    let at = LogPosition {
         index,
         cluster_time: query::cluster_time(rows)?,
     };
@@ -73,26 +78,26 @@ pub fn begin(rows: &dyn Read, index: u64, now: WallTime) -> Result<Begun, StoreE
         }
     }
     session::end_all(&mut step)?;
-    let counters = query::counters(rows)?.ok_or_else(|| wrong("a cluster without counters"))?;
-    let from = |next: u64| next.max(first);
+    let counters = query::counters(rows)?.ok_or_else(|| inconsistent("a cluster without counters"))?;
+    let advance = |next: u64| next.max(first);
     let counters = CountersRow {
-        vendor: from(counters.vendor),
-        bucket: from(counters.bucket),
-        user: from(counters.user),
-        session: from(counters.session),
-        lease: from(counters.lease),
-        manifest: from(counters.manifest),
-        upload: from(counters.upload),
+        vendor: advance(counters.vendor),
+        bucket: advance(counters.bucket),
+        user: advance(counters.user),
+        session: advance(counters.session),
+        lease: advance(counters.lease),
+        manifest: advance(counters.manifest),
+        upload: advance(counters.upload),
     };
     step.put(Column::System, Bytes::from_static(keys::COUNTERS), &counters);
     step.put(
         Column::System,
-        Bytes::from_static(keys::FOUNDED),
-        &FoundedRow { time: now },
+        Bytes::from_static(keys::INCARNATION_START),
+        &IncarnationRow { time: now },
     );
     let row = ClusterRow { epoch, ..cluster };
     step.put(Column::System, Bytes::from_static(keys::CLUSTER), &row);
-    Ok(Begun {
+    Ok(NewEpoch {
         cluster: row.cluster,
         epoch,
         index,
@@ -100,11 +105,12 @@ pub fn begin(rows: &dyn Read, index: u64, now: WallTime) -> Result<Begun, StoreE
     })
 }
 
-/// Returns an id that only this command has, and that is greater than those of earlier commands.
+/// Returns an id that is unique to this command and greater than those of earlier commands.
 ///
-/// After a restore, the log index has an epoch in its high bits. Earlier releases do not remove it and reject the command, so
-/// every replica must do the same until the format level shows that none of them is left.
-pub(crate) fn id_of_command(step: &Step<'_>) -> Result<u64, Stop> {
+/// After a restore, the log index has an epoch in its high bits. Earlier releases do not mask it and reject
+/// the command, so every replica must do the same until the format level shows that none of those releases is
+/// left.
+pub(crate) fn id_of_command(step: &Step<'_>) -> Result<u64, TransitionError> {
     let counter = if step.level >= RESTORED_INDEX_LEVEL {
         step.at.index % (1 << COUNTER_BITS)
     } else {
@@ -113,18 +119,18 @@ pub(crate) fn id_of_command(step: &Step<'_>) -> Result<u64, Stop> {
     Ok(cluster::epoch(step)?.id(counter))
 }
 
-/// Raises the epoch above one that a vendor has heard of from another life of the cluster, founded earlier. Sessions end:
-/// their grants are of the epoch before.
+/// Raises the epoch above one that a vendor has seen in an earlier incarnation of the cluster. All sessions
+/// end, because their access tokens belong to the previous epoch.
 ///
 /// # Errors
-/// Refused before the cluster is initialised, or when there have been as many epochs as there can be.
-pub fn raise(step: &mut Step<'_>, above: Epoch) -> Result<Reply, Stop> {
+/// Rejected before the cluster is initialised, or if the epoch counter is exhausted.
+pub fn raise(step: &mut Step<'_>, above: Epoch) -> Result<Reply, TransitionError> {
     check_level(step)?;
     if cluster::epoch(step)? > above {
         return Ok(Reply::Done);
     }
-    let last = || Rejection::Cluster("there have been as many epochs as there can be".to_owned());
-    let epoch = above.0.checked_add(1).map(Epoch).ok_or_else(last)?;
+    let exhausted = || Rejection::Cluster("there have been as many epochs as there can be".to_owned());
+    let epoch = above.0.checked_add(1).map(Epoch).ok_or_else(exhausted)?;
     session::end_all(step)?;
     if let Some(row) = query::cluster(step)? {
         let row = ClusterRow { epoch, ..row };
@@ -133,34 +139,34 @@ pub fn raise(step: &mut Step<'_>, above: Epoch) -> Result<Reply, Stop> {
     Ok(Reply::Done)
 }
 
-/// Format level from which on operators may end the quarantine, and backups are noted.
+/// The format level from which operators may end the quarantine and backups are recorded.
 pub const BACKUP_LEVEL: u32 = 4;
 
-/// Lets vendors erase the copies that are quarantined now.
+/// Allows vendors to delete the copies that are currently quarantined.
 ///
 /// # Errors
-/// Refused before the cluster is initialised, or below the format level; while chunks are lost, too, unless it is `forced`: a
-/// vendor that is still to come back may keep the last copy of one.
-pub fn end_quarantine(step: &mut Step<'_>, forced: bool) -> Result<Reply, Stop> {
+/// Rejected before the cluster is initialised or below [`BACKUP_LEVEL`]. Unless `forced`, it is also rejected
+/// while chunks are lost, because a vendor that has yet to return may hold the last copy of one.
+pub fn end_quarantine(step: &mut Step<'_>, forced: bool) -> Result<Reply, TransitionError> {
     check_level(step)?;
     let ends = cluster::epoch(step)?;
     let lost = query::chunk_counts(step)?.lost;
     if lost > 0 && !forced {
-        let words = format!(
+        let message = format!(
             "{lost} chunks are lost, and their last copies may be among what is quarantined: `--force` has it erased all the same"
         );
-        return Err(Rejection::Invalid(words).into());
+        return Err(Rejection::Invalid(message).into());
     }
     let row = QuarantineRow { ends };
     step.put(Column::System, Bytes::from_static(keys::QUARANTINE_ENDS), &row);
     Ok(Reply::Done)
 }
 
-/// Notes that a backup is complete that was begun at `time`. The newest stays.
+/// Records the completion of a backup that started at `time`. Only the newest is kept.
 ///
 /// # Errors
-/// Refused before the cluster is initialised, or below the format level.
-pub fn note_backup(step: &mut Step<'_>, time: WallTime) -> Result<Reply, Stop> {
+/// Rejected before the cluster is initialised, or below [`BACKUP_LEVEL`].
+pub fn record_backup(step: &mut Step<'_>, time: WallTime) -> Result<Reply, TransitionError> {
     check_level(step)?;
     cluster::epoch(step)?;
     if query::backup_time(step)?.is_none_or(|before| before < time) {
@@ -173,10 +179,10 @@ pub fn note_backup(step: &mut Step<'_>, time: WallTime) -> Result<Reply, Stop> {
     Ok(Reply::Done)
 }
 
-pub(crate) fn check_level(step: &Step<'_>) -> Result<(), Stop> {
+pub(crate) fn check_level(step: &Step<'_>) -> Result<(), TransitionError> {
     if step.level < BACKUP_LEVEL {
-        let words = format!("this needs format level {BACKUP_LEVEL}: see `ullage admin upgrade status`");
-        return Err(Rejection::Invalid(words).into());
+        let message = format!("this needs format level {BACKUP_LEVEL}: see `ullage admin upgrade status`");
+        return Err(Rejection::Invalid(message).into());
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! How a vendor comes into the cluster: an operator's invitation, used up by the registration that it lets in.
+//! Vendor enrolment. An operator creates an invitation, and the vendor's first registration consumes it.
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::rows::{InviteRow, Terms};
@@ -8,18 +8,18 @@ use crate::ids::Digest;
 use crate::limits::{INVITE_MS_MAX, INVITES_MAX, ROWS_PER_TICK};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::Column;
 
-/// Notes an invitation by the digest of its secret.
+/// Stores an invitation under the digest of its secret.
 ///
 /// # Errors
-/// Refused when its life is none or too long, it is there already, there are too many, or before the cluster is
-/// initialised.
-pub fn invite(step: &mut Step<'_>, secret: &Digest, life_ms: u64) -> Result<Reply, Stop> {
+/// Rejected if the TTL is zero or too long, the invitation already exists, there are too many invitations, or
+/// the cluster is not initialised.
+pub fn invite(step: &mut Step<'_>, secret: &Digest, ttl_ms: u64) -> Result<Reply, TransitionError> {
     cluster::epoch(step)?;
-    if !(1..=INVITE_MS_MAX).contains(&life_ms) {
-        return Err(Rejection::Invalid(format!("an invitation for {life_ms} ms")).into());
+    if !(1..=INVITE_MS_MAX).contains(&ttl_ms) {
+        return Err(Rejection::Invalid(format!("an invitation for {ttl_ms} ms")).into());
     }
     if query::invite(step, secret)?.is_some() {
         return Err(Rejection::Invalid("an invitation that is there already".to_owned()).into());
@@ -28,26 +28,31 @@ pub fn invite(step: &mut Step<'_>, secret: &Digest, life_ms: u64) -> Result<Repl
         return Err(Rejection::Invalid(format!("more than {INVITES_MAX} invitations")).into());
     }
     let row = InviteRow {
-        expires: step.at.cluster_time.plus(life_ms),
+        expires: step.at.cluster_time.plus(ttl_ms),
         terms: Terms::default(),
     };
     step.put(Column::System, keys::invite(secret), &row);
     Ok(Reply::Done)
 }
 
-/// Registers a vendor that shows an invitation, which goes with it; one whose key is registered already needs
-/// none, and uses none up. The terms of the invitation apply to the new vendor.
+/// Registers a vendor and consumes its invitation, whose terms then apply to the vendor. A vendor whose key
+/// is already registered needs no invitation and consumes none.
 ///
 /// # Errors
-/// Refused without an invitation that is good still, when the vendor is revoked, and as [`vendor::register`].
-pub fn enrol(step: &mut Step<'_>, request: &RegisterRequest, secret: Option<&Digest>) -> Result<Reply, Stop> {
+/// Rejected without a valid invitation, if the vendor is revoked, or for the same reasons as
+/// [`vendor::register`].
+pub fn enrol(
+    step: &mut Step<'_>,
+    request: &RegisterRequest,
+    secret: Option<&Digest>,
+) -> Result<Reply, TransitionError> {
     if query::vendor_by_key(step, &request.public_key)?.is_some() {
         return vendor::register(step, request);
     }
     let secret = secret.ok_or(Rejection::NotInvited)?;
-    let good = |row: &InviteRow| row.expires > step.at.cluster_time;
+    let is_valid = |row: &InviteRow| row.expires > step.at.cluster_time;
     let InviteRow { terms, .. } = query::invite(step, secret)?
-        .filter(good)
+        .filter(is_valid)
         .ok_or(Rejection::NotInvited)?;
     step.delete(Column::System, keys::invite(secret));
     let mut request = request.clone();
@@ -61,8 +66,8 @@ pub fn enrol(step: &mut Step<'_>, request: &RegisterRequest, secret: Option<&Dig
     Ok(reply)
 }
 
-/// Forgets invitations that have expired at `now`, a bounded number.
-pub(crate) fn forget_expired(step: &mut Step<'_>, now: ClusterTime) -> Result<(), Stop> {
+/// Deletes a bounded number of invitations that have expired at `now`.
+pub(crate) fn prune_expired(step: &mut Step<'_>, now: ClusterTime) -> Result<(), TransitionError> {
     for (key, _) in query::invites(step, |row| row.expires <= now, ROWS_PER_TICK)? {
         step.delete(Column::System, key);
     }

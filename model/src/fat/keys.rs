@@ -1,7 +1,7 @@
-//! Row keys of the FAT's columns: big-endian numbers, so that byte order is number order.
+//! Row keys for the FAT's columns. Numbers are big-endian, so that byte order matches numeric order.
 
 use crate::cluster_time::{ClusterTime, WallTime};
-use crate::fat::rows::{CheckoutId, CopyPlace, Health, PastOf};
+use crate::fat::rows::{CheckoutId, ChunkLocation, Health, HistorySubject};
 use crate::ids::{BlobId, CopyId, LeaseId, ManifestId, SessionId, VendorId};
 use crate::signature::PublicKey;
 use bytes::Bytes;
@@ -14,46 +14,46 @@ pub const COUNTERS: &[u8] = b"counters";
 pub const CLUSTER_TIME: &[u8] = b"time";
 /// `Column::System`: inline settings and usage.
 pub const INLINE: &[u8] = b"inline";
-/// `Column::System`: how far the release queue is drained: a key of `Column::Releases` before which nothing is
-/// left, nor will be, because what is released later has a greater index.
-pub const DRAINED: &[u8] = b"drained";
+/// `Column::System`: the garbage collection cursor, a key of `Column::Releases`. No entries exist before it
+/// and none can be added, because later garbage has a greater index.
+pub const GARBAGE_CURSOR: &[u8] = b"drained";
 /// `Column::System`: prefix of KEK check values, followed by the KEK id.
 pub const KEK_CHECK: &[u8] = b"kek/";
 /// `Column::System`: prefix of members, followed by the node's id.
 pub const MEMBERS: &[u8] = b"member/";
 /// `Column::System`: prefix of invitations, followed by the digest of the secret.
 pub const INVITES: &[u8] = b"invite/";
-/// `Column::System`: when the last backup was made.
+/// `Column::System`: the time of the last backup.
 pub const BACKUP: &[u8] = b"backup";
 /// `Column::System`: when the table was last restored or recovered.
-pub const FOUNDED: &[u8] = b"founded";
-/// `Column::System`: the epoch below which quarantined copies may be erased.
+pub const INCARNATION_START: &[u8] = b"founded";
+/// `Column::System`: the epoch below which quarantined copies may be deleted.
 pub const QUARANTINE_ENDS: &[u8] = b"quarantine";
-/// `Column::System`: numbers of chunks by how they do.
+/// `Column::System`: chunk counts by health.
 pub const CHUNK_COUNTS: &[u8] = b"chunks";
-/// `Column::System`: the survey of all chunks that is going on.
-pub const SURVEY: &[u8] = b"survey";
+/// `Column::System`: the placement scan in progress.
+pub const PLACEMENT_SCAN: &[u8] = b"survey";
 /// `Column::System`: the pause and the rate limit of repair and of rebalancing.
 pub const MOVE_CONTROLS: &[u8] = b"move-controls";
-/// `Column::System`: the wall clock as replicated.
-pub const WALL: &[u8] = b"wall";
-/// `Column::Blobs`: prefix of settled accounts.
-pub const SETTLED: &[u8] = b"d";
-/// `Column::System`: how much of the past is kept.
-pub const PAST: &[u8] = b"past";
-/// `Column::Blobs`: prefix of events.
+/// `Column::System`: the replicated wall clock.
+pub const WALL_CLOCK: &[u8] = b"wall";
+/// `Column::Blobs`: prefix of closed ledger periods.
+pub const CLOSED_PERIODS: &[u8] = b"d";
+/// `Column::System`: the size and start of the retained placement history.
+pub const HISTORY: &[u8] = b"past";
+/// `Column::Blobs`: prefix of placement history events.
 pub const EVENTS: &[u8] = b"h";
-/// `Column::System`: how much is kept of objects that users took back.
+/// `Column::System`: counts of the retained checkout records and receipts.
 pub const CHECKOUTS: &[u8] = b"checkouts";
-/// `Column::Blobs`: prefix of released objects by age, followed by time and id.
+/// `Column::Blobs`: prefix of the index of checkouts by age, followed by time and id.
 pub const CHECKOUTS_SINCE: &[u8] = b"to";
-/// `Column::Blobs`: prefix of erasure receipts, followed by the log index that brought them.
-pub const ERASURE_RECEIPTS: &[u8] = b"te";
-/// `Column::Vendors`: prefix of what is planned for vendors.
+/// `Column::Blobs`: prefix of deletion receipts, followed by the log index at which each was stored.
+pub const DELETION_RECEIPTS: &[u8] = b"te";
+/// `Column::Vendors`: prefix of vendor plans.
 pub const VENDOR_PLANS: &[u8] = b"p";
-/// `Column::Vendors`: prefix of how vendors stand in audits.
+/// `Column::Vendors`: prefix of vendors' audit records.
 pub const STANDINGS: &[u8] = b"s";
-/// `Column::Vendors`: prefix of the releases of vendors.
+/// `Column::Vendors`: prefix of vendors' software releases.
 pub const VENDOR_RELEASES: &[u8] = b"r";
 /// `Column::Vendors`: prefix of assigned owners and probation.
 pub const VENDOR_TRUST: &[u8] = b"T";
@@ -86,7 +86,7 @@ pub fn vendor(vendor: VendorId) -> Bytes {
     join(&[b"i", &vendor.0.to_be_bytes()])
 }
 
-/// `Column::Vendors`: how far a vendor is trusted.
+/// `Column::Vendors`: a vendor's assigned owner and probation.
 #[must_use]
 pub fn vendor_trust(vendor: VendorId) -> Bytes {
     join(&[VENDOR_TRUST, &vendor.0.to_be_bytes()])
@@ -124,7 +124,7 @@ pub fn vendor_release(vendor: VendorId) -> Bytes {
 
 /// `Column::Vendors`: `a` then the id.
 #[must_use]
-pub fn account(vendor: VendorId) -> Bytes {
+pub fn open_period(vendor: VendorId) -> Bytes {
     join(&[b"a", &vendor.0.to_be_bytes()])
 }
 
@@ -134,32 +134,37 @@ pub fn vendor_event(vendor: VendorId) -> Bytes {
     join(&[b"h", &vendor.0.to_be_bytes()])
 }
 
-/// `Column::Blobs`: [`EVENTS`], then a log index: before all events of that command and later ones.
+/// `Column::Blobs`: [`EVENTS`], then a log index. Sorts before all events of that command and of later ones.
 #[must_use]
 pub fn events_from(index: u64) -> Bytes {
     join(&[EVENTS, &index.to_be_bytes()])
 }
 
-/// `Column::Blobs`: as [`events_from`], then the chunk's blob and index, or the vendor.
+/// `Column::Blobs`: [`events_from`], then the chunk's blob and index, or the vendor.
 #[must_use]
-pub fn event(index: u64, of: PastOf) -> Bytes {
-    let of = match of {
-        PastOf::Chunk(place) => chunk(place.blob, place.index),
-        PastOf::Vendor(vendor) => Bytes::copy_from_slice(&vendor.0.to_be_bytes()),
+pub fn event(index: u64, subject: HistorySubject) -> Bytes {
+    let subject = match subject {
+        HistorySubject::Chunk(place) => chunk(place.blob, place.index),
+        HistorySubject::Vendor(vendor) => Bytes::copy_from_slice(&vendor.0.to_be_bytes()),
     };
-    join(&[&events_from(index), &of])
+    join(&[&events_from(index), &subject])
 }
 
-/// `Column::Blobs`: `d` then when the account was opened: before all those that were opened then or later.
+/// `Column::Blobs`: `d` then a start time. Sorts before all ledger periods that started then or later.
 #[must_use]
-pub fn settled_from(from: WallTime) -> Bytes {
-    join(&[SETTLED, &from.0.to_be_bytes()])
+pub fn closed_periods_from(from: WallTime) -> Bytes {
+    join(&[CLOSED_PERIODS, &from.0.to_be_bytes()])
 }
 
-/// `Column::Blobs`: as [`settled_from`], then the vendor, and the log index at which the account was closed.
+/// `Column::Blobs`: [`closed_periods_from`], then the vendor, then the log index at which the period was
+/// closed.
 #[must_use]
-pub fn settled(from: WallTime, vendor: VendorId, index: u64) -> Bytes {
-    join(&[&settled_from(from), &vendor.0.to_be_bytes(), &index.to_be_bytes()])
+pub fn closed_period(from: WallTime, vendor: VendorId, index: u64) -> Bytes {
+    join(&[
+        &closed_periods_from(from),
+        &vendor.0.to_be_bytes(),
+        &index.to_be_bytes(),
+    ])
 }
 
 /// `Column::Blobs`: `r` then a number for the health, the most urgent first.
@@ -170,13 +175,13 @@ pub fn unhealthy_of(health: Health) -> Bytes {
     join(&[b"r", &[urgency]])
 }
 
-/// `Column::Blobs`: as [`unhealthy_of`], then blob and index of the chunk.
+/// `Column::Blobs`: [`unhealthy_of`], then the chunk's blob and index.
 #[must_use]
-pub fn unhealthy(health: Health, place: CopyPlace) -> Bytes {
+pub fn unhealthy(health: Health, place: ChunkLocation) -> Bytes {
     join(&[&unhealthy_of(health), &chunk(place.blob, place.index)])
 }
 
-/// `Column::Blobs`: `tc` then the id: an object that its user took back.
+/// `Column::Blobs`: `tc` then the id of a checkout record.
 #[must_use]
 pub fn checkout(id: CheckoutId) -> Bytes {
     join(&[b"tc", &id.0.to_be_bytes()])
@@ -188,13 +193,13 @@ pub fn checkout_since(since: ClusterTime, id: CheckoutId) -> Bytes {
     join(&[CHECKOUTS_SINCE, &since.0.to_be_bytes(), &id.0.to_be_bytes()])
 }
 
-/// `Column::Blobs`: `tb` then the blob; the value is the id of the checkout that it leaves for, 16 bytes.
+/// `Column::Blobs`: `tb` then the blob; the value is the id of the checkout that is deleting it, 16 bytes.
 #[must_use]
 pub fn checkout_blob(blob: BlobId) -> Bytes {
     join(&[b"tb", &blob.to_bytes()])
 }
 
-/// `Column::Blobs`: `tm` then the manifest; the value as of [`checkout_blob`].
+/// `Column::Blobs`: `tm` then the manifest; the value is the same as for [`checkout_blob`].
 #[must_use]
 pub fn checkout_manifest(manifest: ManifestId) -> Bytes {
     join(&[b"tm", &manifest.0.to_be_bytes()])
@@ -212,27 +217,27 @@ pub fn checkout_receipts(id: CheckoutId) -> Bytes {
     join(&[&of_checkout(id), b"r"])
 }
 
-/// `Column::Blobs`: as [`checkout_receipts`], then the log index of the receipt.
+/// `Column::Blobs`: [`checkout_receipts`], then the log index of the receipt.
 #[must_use]
 pub fn checkout_receipt(id: CheckoutId, index: u64) -> Bytes {
     join(&[&checkout_receipts(id), &index.to_be_bytes()])
 }
 
-/// `Column::Blobs`: as [`of_checkout`], `s`, then a blob that stays.
+/// `Column::Blobs`: [`of_checkout`], `s`, then a blob that other objects still reference.
 #[must_use]
 pub fn checkout_shared(id: CheckoutId, blob: BlobId) -> Bytes {
     join(&[&of_checkout(id), b"s", &blob.to_bytes()])
 }
 
-/// `Column::Blobs`: [`ERASURE_RECEIPTS`], then the log index that brought it.
+/// `Column::Blobs`: [`DELETION_RECEIPTS`], then the log index at which the receipt was stored.
 #[must_use]
-pub fn erasure_receipt(index: u64) -> Bytes {
-    join(&[ERASURE_RECEIPTS, &index.to_be_bytes()])
+pub fn deletion_receipt(index: u64) -> Bytes {
+    join(&[DELETION_RECEIPTS, &index.to_be_bytes()])
 }
 
 /// `Column::Rooms`: vendor, then device class.
 #[must_use]
-pub fn room(vendor: VendorId, device_class: &str) -> Bytes {
+pub fn space(vendor: VendorId, device_class: &str) -> Bytes {
     join(&[&vendor.0.to_be_bytes(), device_class.as_bytes()])
 }
 
@@ -282,7 +287,7 @@ pub fn lease_vendors(lease: LeaseId) -> Bytes {
 
 /// `Column::Leases`: prefix of reservations.
 pub const RESERVATIONS: &[u8] = b"r";
-/// `Column::Leases`: prefix of the reservations that leases take their room from.
+/// `Column::Leases`: prefix of the rows that map a lease to the reservation that its space came from.
 pub const LEASE_ORIGINS: &[u8] = b"o";
 
 /// `Column::Leases`: `r` then the id.
@@ -297,12 +302,12 @@ pub fn lease_origin(lease: LeaseId) -> Bytes {
     join(&[LEASE_ORIGINS, &lease.0.to_be_bytes()])
 }
 
-/// `Column::EraseOrders`: vendor, release index, copy.
+/// `Column::DeletionOrders`: vendor, garbage index, copy.
 #[must_use]
-pub fn erase_order(vendor: VendorId, release_index: u64, copy: CopyId) -> Bytes {
+pub fn deletion_order(vendor: VendorId, garbage_index: u64, copy: CopyId) -> Bytes {
     join(&[
         &vendor.0.to_be_bytes(),
-        &release_index.to_be_bytes(),
+        &garbage_index.to_be_bytes(),
         &copy.to_bytes(),
     ])
 }
@@ -325,13 +330,14 @@ pub fn blob(blob: BlobId) -> Bytes {
     Bytes::copy_from_slice(&blob.to_bytes())
 }
 
-/// `Column::Releases`: release index, then a number within it.
+/// `Column::Releases`: the garbage index (the log index at which the entry was queued), then a sequence
+/// number within that command.
 #[must_use]
-pub fn release(release_index: u64, number: u32) -> Bytes {
-    join(&[&release_index.to_be_bytes(), &number.to_be_bytes()])
+pub fn garbage_entry(garbage_index: u64, number: u32) -> Bytes {
+    join(&[&garbage_index.to_be_bytes(), &number.to_be_bytes()])
 }
 
-/// The last `N` bytes of `key` as an array: ids at the end of index keys.
+/// Returns the last `N` bytes of `key`, which is where index keys store an id.
 #[must_use]
 pub fn tail<const N: usize>(key: &[u8]) -> Option<[u8; N]> {
     key.len().checked_sub(N).and_then(|at| key[at..].try_into().ok())

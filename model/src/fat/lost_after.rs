@@ -1,9 +1,9 @@
-//! The operator's setting that a particular vendor may be offline for longer before it is declared lost.
+//! A per-vendor setting that lets a vendor be offline for longer before it is declared lost.
 //!
-//! Such a vendor goes through the same steps as any other: after the cluster's usual timeout its copies stop counting, and
-//! its chunks enter the repair queue. The setting only makes the leader postpone the repair of those chunks that still
-//! have two available copies. A chunk on its last copy is therefore never repaired later than it would be without the
-//! setting, whichever vendors fail in whichever order.
+//! Such a vendor goes through the same steps as any other: after the cluster's usual timeout its copies stop
+//! counting, and its chunks enter the repair queue. The setting only makes the leader postpone the repair of
+//! those chunks that still have two available copies. A chunk on its last copy is therefore never repaired
+//! later than it would be without the setting, whichever vendors fail in whichever order.
 
 use crate::cluster_time::ClusterTime;
 use crate::codec::versioned;
@@ -12,14 +12,14 @@ use crate::fat::vendor;
 use crate::ids::VendorId;
 use crate::rejection::{Rejection, check_level};
 use crate::reply::Reply;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// The format level from which the setting is stored.
 pub const LOST_AFTER_LEVEL: u32 = 7;
-/// The longest time that can be set, in ms: 30 days.
+/// The maximum setting: 30 days.
 pub const LOST_AFTER_MS_MAX: u64 = 30 * 24 * 3_600_000;
 
 /// A vendor's setting. Without this row, the cluster's timeout applies.
@@ -43,14 +43,15 @@ pub struct LostAfter {
 /// The leader's timeouts for all vendors, in ms since a vendor's last heartbeat.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
-    /// Until it is dead.
+    /// After this time the vendor is dead.
     pub dead_ms: u64,
-    /// Until its copies stop counting.
-    pub give_up_ms: u64,
+    /// After this time its copies stop counting.
+    pub declare_lost_ms: u64,
 }
 
 impl Timeouts {
-    /// The time until a dead vendor has been offline for `offline_ms`. `None` if it is not dead, or that time has passed.
+    /// Returns the time until a dead vendor has been offline for `offline_ms`, or `None` if it is not dead or
+    /// that time has passed.
     #[must_use]
     pub fn remaining_ms(self, plan: &VendorPlan, offline_ms: u64, now: ClusterTime) -> Option<u64> {
         let elapsed = now.since(plan.silent?).saturating_add(self.dead_ms);
@@ -63,10 +64,7 @@ fn key(vendor: VendorId) -> Bytes {
     Bytes::from([b"L".as_slice(), &vendor.0.to_be_bytes()].concat())
 }
 
-/// The setting of the vendor of `row` and `plan`, if it has one. A vendor that is being drained is not waited for.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the vendor's setting, if it has one. A vendor that is being drained is not expected back.
 pub fn get(
     rows: &dyn Read,
     (row, plan): (&VendorRow, &VendorPlan),
@@ -75,7 +73,7 @@ pub fn get(
 ) -> Result<Option<LostAfter>, StoreError> {
     let setting: Option<LostAfterRow> = rows.row(Column::Vendors, &key(row.vendor))?;
     Ok(setting.map(|setting| {
-        let offline_ms = setting.offline_ms.max(timeouts.give_up_ms);
+        let offline_ms = setting.offline_ms.max(timeouts.declare_lost_ms);
         let is_expected = row.state == VendorState::Dead && plan.drain.is_none();
         LostAfter {
             offline_ms,
@@ -86,8 +84,8 @@ pub fn get(
     }))
 }
 
-/// Sets the time, or with 0 returns to the cluster's timeout. Idempotent.
-pub(crate) fn set(step: &mut Step<'_>, id: VendorId, offline_ms: u64) -> Result<Reply, Stop> {
+/// Sets the vendor's timeout. 0 reverts to the cluster's timeout. Idempotent.
+pub(crate) fn set(step: &mut Step<'_>, id: VendorId, offline_ms: u64) -> Result<Reply, TransitionError> {
     check_level(step.level, LOST_AFTER_LEVEL)?;
     vendor::require_admitted(step, id)?;
     match offline_ms {

@@ -1,31 +1,32 @@
-//! The metadata nodes as they tell of themselves: where they are reached, what their grants are signed with,
-//! which behaviour of `decide` they know. Who is a member is Raft's matter; here lies what others must know.
+//! The rows in which metadata nodes describe themselves: their address, the key that verifies their access
+//! tokens, and the highest format level that they support. Raft manages the membership itself; these rows
+//! hold what other components need to know.
 
 use crate::cluster_time::ClusterTime;
 use crate::codec::FORMAT_LEVEL;
 use crate::fat::rows::{ClusterRow, MemberRow};
-use crate::fat::{cluster, keys, plan, prices, query, survey};
-use crate::limits::{GRANT_MS, MEMBERS_MAX};
+use crate::fat::{cluster, keys, placement_scan, plan, prices, query};
+use crate::limits::{ACCESS_TOKEN_TTL_MS, MEMBERS_MAX};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 
-/// Takes over what a node says of itself; one that had left is back.
+/// Stores a node's description of itself. A node that had left becomes a member again.
 ///
 /// # Errors
-/// Refused when a value is out of bounds, there are too many nodes, the node's release is too old for the
-/// cluster, or before the cluster is initialised.
-pub fn set(step: &mut Step<'_>, told: MemberRow) -> Result<Reply, Stop> {
-    cluster::check_text("a metadata node's address", &told.address)?;
-    cluster::check_text("a metadata node's release", &told.release)?;
-    let (node, format_level) = (told.node, told.format_level);
+/// Rejected if a value is invalid, there are too many nodes, the node's release is too old for the cluster,
+/// or the cluster is not initialised.
+pub fn set(step: &mut Step<'_>, member: MemberRow) -> Result<Reply, TransitionError> {
+    cluster::check_text("a metadata node's address", &member.address)?;
+    cluster::check_text("a metadata node's release", &member.release)?;
+    let (node, format_level) = (member.node, member.format_level);
     let level = row(step)?.format_level;
     if format_level < level {
-        let old =
+        let message =
             format!("node {node:016x} knows format levels up to {format_level}, the cluster is at {level}");
-        return Err(Rejection::Invalid(old).into());
+        return Err(Rejection::Invalid(message).into());
     }
     if query::member(step, node)?.is_none() && query::members(step)?.len() >= MEMBERS_MAX {
         return Err(Rejection::Invalid(format!("more than {MEMBERS_MAX} metadata nodes")).into());
@@ -33,16 +34,13 @@ pub fn set(step: &mut Step<'_>, told: MemberRow) -> Result<Reply, Stop> {
     step.put(
         Column::System,
         keys::member(node),
-        &MemberRow { left: None, ..told },
+        &MemberRow { left: None, ..member },
     );
     Ok(Reply::Done)
 }
 
-/// Notes that a node has left. Its row, and with it its key, stays until its last grant has run out.
-///
-/// # Errors
-/// When the store fails.
-pub fn remove(step: &mut Step<'_>, node: u64) -> Result<Reply, Stop> {
+/// Records that a node has left. Its row, including its key, is kept until its last access token has expired.
+pub fn remove(step: &mut Step<'_>, node: u64) -> Result<Reply, TransitionError> {
     if let Some(row) = query::member(step, node)?.filter(|row| row.left.is_none()) {
         let left = Some(step.at.cluster_time);
         step.put(Column::System, keys::member(node), &MemberRow { left, ..row });
@@ -50,25 +48,27 @@ pub fn remove(step: &mut Step<'_>, node: u64) -> Result<Reply, Stop> {
     Ok(Reply::Done)
 }
 
-/// Raises the level of `decide`'s behaviour.
+/// Raises the cluster's format level.
 ///
 /// # Errors
-/// Refused when a node that has not left does not know it, none is known, or it would fall. An error of the
-/// store, which stops this replica, when its own release does not know a level that all members are said to
-/// know: it could not decide as they do.
-pub fn raise_format(step: &mut Step<'_>, to: u32) -> Result<Reply, Stop> {
+/// Rejected if the level would decrease, if there are no current members, or if any of them does not support
+/// it.
+///
+/// If all members claim to support the level but this release does not, it returns a store error. That stops
+/// this replica, which could not apply commands in the same way as the others.
+pub fn raise_format(step: &mut Step<'_>, to: u32) -> Result<Reply, TransitionError> {
     let cluster = row(step)?;
     if to < cluster.format_level {
         return Err(Rejection::Invalid(format!("the format level is {}", cluster.format_level)).into());
     }
     let members = query::members(step)?;
-    let staying = || members.iter().filter(|row| row.left.is_none());
-    if staying().next().is_none() || staying().any(|row| row.format_level < to) {
+    let current_members = || members.iter().filter(|row| row.left.is_none());
+    if current_members().next().is_none() || current_members().any(|row| row.format_level < to) {
         return Err(Rejection::Invalid(format!("not every member knows format level {to}")).into());
     }
     if to > FORMAT_LEVEL {
-        let newer = format!("format level {to}: this release knows levels up to {FORMAT_LEVEL}");
-        return Err(StoreError::Inconsistent(newer).into());
+        let message = format!("format level {to}: this release knows levels up to {FORMAT_LEVEL}");
+        return Err(StoreError::Inconsistent(message).into());
     }
     let raised = ClusterRow {
         format_level: to,
@@ -76,19 +76,19 @@ pub fn raise_format(step: &mut Step<'_>, to: u32) -> Result<Reply, Stop> {
     };
     step.put(Column::System, Bytes::from_static(keys::CLUSTER), &raised);
     prices::set_first_default(step, cluster.format_level, to)?;
-    if survey::is_due(cluster.format_level, to) {
-        survey::begin(step)?;
-        plan::begin(step)?;
+    if placement_scan::is_due(cluster.format_level, to) {
+        placement_scan::begin(step)?;
+        plan::backfill(step)?;
     }
     Ok(Reply::Done)
 }
 
-/// The format level at which to decide on `rows`.
+/// Returns the format level at which commands are applied to `rows`.
 ///
 /// # Errors
-/// When this release does not know it: it came with a snapshot, or with a data directory that a newer release has
-/// used.
-pub(crate) fn known_level(rows: &dyn Read) -> Result<u32, StoreError> {
+/// Fails if this release does not support that level. This happens with a snapshot or a data directory
+/// written by a newer release.
+pub(crate) fn supported_level(rows: &dyn Read) -> Result<u32, StoreError> {
     match query::cluster(rows)? {
         Some(row) if row.format_level > FORMAT_LEVEL => Err(StoreError::Inconsistent(format!(
             "the cluster is at format level {}: this release knows levels up to {FORMAT_LEVEL}",
@@ -99,16 +99,19 @@ pub(crate) fn known_level(rows: &dyn Read) -> Result<u32, StoreError> {
     }
 }
 
-/// Forgets nodes that left so long before `now` that none of their grants is good.
-pub(crate) fn forget_left(step: &mut Step<'_>, now: ClusterTime) -> Result<(), Stop> {
-    // A grant may have been dated by a tick that was applied after the node's leaving was.
-    let past = |row: &MemberRow| row.left.is_some_and(|left| now.since(left) > 2 * GRANT_MS);
-    for row in query::members(step)?.into_iter().filter(past) {
+/// Deletes the rows of nodes that left so long before `now` that all their access tokens have expired.
+pub(crate) fn prune_departed(step: &mut Step<'_>, now: ClusterTime) -> Result<(), TransitionError> {
+    // An access token may have been dated by a tick that was applied after the node's removal.
+    let is_expired = |row: &MemberRow| {
+        row.left
+            .is_some_and(|left| now.since(left) > 2 * ACCESS_TOKEN_TTL_MS)
+    };
+    for row in query::members(step)?.into_iter().filter(is_expired) {
         step.delete(Column::System, keys::member(row.node));
     }
     Ok(())
 }
 
-fn row(rows: &dyn Read) -> Result<ClusterRow, Stop> {
+fn row(rows: &dyn Read) -> Result<ClusterRow, TransitionError> {
     query::cluster(rows)?.ok_or_else(|| Rejection::Cluster("not initialised yet".to_owned()).into())
 }

@@ -1,76 +1,83 @@
-//! The File Allocation Table: vendors, their room, who holds which part of it, and where every chunk lives.
+//! The File Allocation Table: vendors, their space, who holds each part of it, and where every chunk is
+//! stored.
 //!
-//! Bytes of a vendor's room, by device class, go round in one circle, and [`room`] moves them:
+//! A vendor's space is tracked per device class. Its bytes move through one cycle, which [`space`]
+//! implements:
 //!
 //! ```text
-//!             allocate                 settle                 drain
+//!             allocate                 commit             garbage collection
 //!   free ───────────────► leased ───────────────► used ───────────────► erasing
 //!    ▲                      │                                              │
-//!    │  shrink, or the      │                                              │
+//!    │  shrink, or          │                                              │
 //!    ├──────────────────────┘                                              │
-//!    │  close, confirmed                                                   │
+//!    │  confirmed close                                                    │
 //!    └─────────────────────────────────────────────────────────────────────┘
 //!                                acknowledge
 //! ```
 //!
-//! A lease is open, then closing (returned, past its deadline, or its session ended; nothing is settled under
-//! it any more), then gone when every vendor it names has confirmed. A copy is good or not while
-//! something refers to its blob; released, it waits in the queue, becomes an erase order, and goes with the
-//! vendor's acknowledgement. Nothing ever goes back. A chunk that lives may get further copies and lose others
-//! ([`copies`]): each lost one takes the same way out.
+//! A lease starts open. It becomes closing when it is returned, its deadline passes or its session ends, and
+//! from then on nothing can be committed under it. It is deleted once all of its vendors have confirmed the
+//! close. A copy stays in the FAT, good or not, while its blob is referenced. After that it waits in the
+//! garbage queue, becomes a deletion order, and is removed when the vendor acknowledges the deletion. These
+//! steps are never reversed. A live chunk may also gain and lose copies ([`copies`]), and each copy that it
+//! loses is deleted in the same way.
 //!
-//! One transition per file: [`cluster`], [`vendor`], [`class`] (settings), [`allocate`], [`settle`],
-//! [`close`], [`release`], [`checkout`], [`damage`], [`copies`], [`plan`], [`survey`], [`invite`], [`trust`], [`member`]. [`epoch`] takes over the
-//! table of lost metadata nodes, [`account`] keeps the record of what vendors have done, [`past`] that of what happened to copies, and [`adopt`] takes up copies that it had forgotten. What reads only is in [`query`],
-//! [`placement`], [`choice`], [`moves`], [`names`], [`selection`] and [`what_if`]. Chunk rows are written in [`chunks`] only.
-//! The namespace meets the FAT in settling and in release, nowhere else.
+//! Each kind of transition has its own file: [`cluster`], [`vendor`], [`class`] (settings), [`allocate`],
+//! [`settle`], [`close`], [`garbage`], [`checkout`], [`damage`], [`copies`], [`plan`], [`survey`],
+//! [`invite`], [`trust`] and [`member`]. [`epoch`] takes over the table after metadata nodes were lost, and
+//! [`adopt`] recovers copies that a restored table does not reference. [`ledger`] records the service that
+//! vendors provided, and [`history`] records changes to copies. The read-only code is in [`query`],
+//! [`placement`], [`choice`], [`moves`], [`names`], [`selection`] and [`what_if`]. Only [`chunks`] writes
+//! chunk rows. The namespace interacts with the FAT only when space is committed and during garbage
+//! collection.
 //!
-//! What holds after every command, checked by [`crate::invariants`]:
-//! - leased, used and erasing of each room are exactly what unconfirmed leases, chunk rows and erase orders
-//!   add up to, and capacity is what the vendor's devices make;
-//! - the copies index names exactly the copies in chunk rows;
-//! - every chunk that is not being erased belongs to one version, building blob, shared blob or release;
-//! - nothing is both released and referred to;
-//! - chunks that need something are queued, and all are counted, by how they do.
+//! [`crate::invariants`] checks that the following hold after every command:
+//! - The leased, used and erasing bytes of each space row equal the sums over unconfirmed leases, chunk rows
+//!   and deletion orders, and its capacity matches the vendor's devices.
+//! - The copies index lists exactly the copies in chunk rows.
+//! - Every chunk that is not being deleted belongs to one version, building blob, shared blob or garbage
+//!   queue entry.
+//! - Nothing is both garbage and referenced.
+//! - Unhealthy chunks are in the repair queue, and all chunks are counted by health.
 
-pub mod account;
 pub mod adopt;
 pub mod allocate;
 pub mod audit;
+pub mod capacity;
 pub mod checkout;
 pub mod choice;
 pub mod chunks;
 pub mod class;
 pub mod close;
 pub mod cluster;
+pub mod commit;
 pub mod copies;
 pub mod damage;
 pub mod departure;
 pub mod epoch;
-pub mod fits;
+pub mod garbage;
+pub mod history;
 pub mod invite;
 pub mod keys;
+pub mod ledger;
 pub mod lost_after;
 pub mod member;
 pub mod move_controls;
 pub mod moves;
 pub mod names;
 pub mod offline;
-pub mod past;
 pub mod placement;
+pub mod placement_scan;
 pub mod plan;
 pub mod prices;
 pub mod query;
-pub mod release;
 pub mod reservation;
-pub mod room;
 pub mod rows;
 pub mod selection;
 pub mod session;
-pub mod settle;
 pub mod shortage;
 pub mod site;
-pub mod survey;
+pub mod space;
 pub mod trust;
 pub mod vendor;
 pub mod what_if;

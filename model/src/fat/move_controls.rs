@@ -1,14 +1,16 @@
-//! The operator's controls over background moves: a pause and a rate limit, each for repair and for rebalancing.
+//! The operator's controls over background moves: a pause and a rate limit, each for repair and for
+//! rebalancing.
 //!
-//! They are stored in the FAT so that they survive a change of the leader. The leader enforces them when it starts a
-//! move; `decide` accepts a finished move regardless. Offloading for a disk's owner is never paused or limited.
+//! They are stored in the FAT so that they survive a leader change. The leader enforces them when it starts a
+//! move; `decide` accepts a finished move regardless. Offloading for a disk's owner is never paused or
+//! limited.
 
 use crate::codec::versioned;
 use crate::fat::keys;
 use crate::fat::rows::MoveReason;
 use crate::rejection::check_level;
 use crate::reply::Reply;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -50,7 +52,7 @@ impl MoveKind {
 /// The control of one kind of move.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveControl {
-    /// No move starts. Moves in flight finish.
+    /// No new moves start. Moves in flight finish.
     pub paused: bool,
     /// Bytes per second for the whole cluster; `None` means unlimited.
     pub limit: Option<NonZeroU64>,
@@ -59,16 +61,13 @@ pub struct MoveControl {
 /// Both controls. Without this row nothing is paused or limited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveControlsRow {
-    /// For [`MoveKind::Repair`].
     pub repair: MoveControl,
-    /// For [`MoveKind::Rebalance`].
     pub rebalance: MoveControl,
 }
 
 versioned!(MoveControlsRow);
 
 impl MoveControlsRow {
-    /// The control of `kind`.
     #[must_use]
     pub fn of(self, kind: MoveKind) -> MoveControl {
         match kind {
@@ -87,16 +86,16 @@ pub enum ControlChange {
     Limit(Option<NonZeroU64>),
 }
 
-/// The current controls.
-///
-/// # Errors
-/// When the store fails.
 pub fn get(rows: &dyn Read) -> Result<MoveControlsRow, StoreError> {
     Ok(rows.row(Column::System, keys::MOVE_CONTROLS)?.unwrap_or_default())
 }
 
 /// Changes one control. Idempotent.
-pub(crate) fn change(step: &mut Step<'_>, kind: MoveKind, change: ControlChange) -> Result<Reply, Stop> {
+pub(crate) fn change(
+    step: &mut Step<'_>,
+    kind: MoveKind,
+    change: ControlChange,
+) -> Result<Reply, TransitionError> {
     check_level(step.level, MOVE_CONTROLS_LEVEL)?;
     let mut row = get(step)?;
     let control = match kind {

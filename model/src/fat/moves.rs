@@ -1,35 +1,43 @@
-//! What a chunk needs next, and which vendors could give it. Pure: the leader asks, has the bytes sent, and
-//! [`super::copies`] checks what came of it.
+//! Plans the next repair step for a chunk, and finds the vendors that can take part in it. The code is pure:
+//! the leader calls it and has the data sent, and [`super::copies`] validates the result.
+//!
+//! A chunk whose class is satisfied needs at most the deletion of surplus copies. Otherwise it needs another
+//! copy. Sources are its readable copies, healthy vendors first. Targets are the eligible vendors without a
+//! copy: trusted vendors first, then those in new zones, then those with the most space.
+//!
+//! If there is no target and the chunk is under-replicated or exceeds a limit, the zone constraint is
+//! ignored. If there is still none, a damaged copy may be dropped so that its vendor can take a good one, and
+//! so may the copy of a vendor under a forced drain. Otherwise the chunk is blocked, and an [`Obstacle`]
+//! gives the reason.
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::rows::{
-    ClassRow, CopyRow, CopyState, MoveReason, RoomRow, StoredChunk, TrustRow, VendorPlan, VendorRow,
+    ClassRow, CopyRow, CopyState, MoveReason, SpaceRow, StoredChunk, TrustRow, VendorPlan, VendorRow,
     VendorState,
 };
 use crate::fat::site::Site;
 use crate::fat::trust::{Limit, Limits};
-use crate::fat::{account, chunks, placement, query};
+use crate::fat::{chunks, ledger, placement, query};
 use crate::ids::{CopyId, VendorId};
 use crate::limits::LIST_PAGE_KEYS_MAX;
 use crate::store::{Read, StoreError};
 use crate::traffic::TrafficState;
-use crate::units::room_bound;
+use crate::units::max_disk_space;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// A vendor with all that matters for where copies go.
+/// Everything about a vendor that affects placement.
 #[derive(Clone, Debug)]
 pub struct VendorView {
-    /// Its row.
     pub row: VendorRow,
-    /// Its plan.
     pub plan: VendorPlan,
-    /// Its room by device class.
-    pub rooms: Vec<(String, RoomRow)>,
-    /// It has failed its audits, and stays because a class needs it.
+    /// Its space by device class.
+    pub spaces: Vec<(String, SpaceRow)>,
+    /// It has failed its audits, and stays only because a class needs it.
     pub distrusted: bool,
-    /// Of a million parts of the last days, for how many it was there; `None` while nothing is known, or no class asks.
+    /// Its recent availability in parts per million. `None` if there is no data yet, or if no class
+    /// constrains availability.
     pub availability: Option<u32>,
     /// How much of its monthly traffic it has used. The FAT does not know this; the leader fills it in.
     pub traffic: TrafficState,
@@ -44,59 +52,56 @@ impl VendorView {
         Site::new(&self.row, self.trust)
     }
 
-    /// Bytes that copies take there, and bytes offered in all.
+    /// Returns the bytes used by copies, and the total capacity.
     #[must_use]
     pub fn fill(&self) -> (u64, u64) {
-        let sum = |part: fn(&RoomRow) -> u64| self.rooms.iter().map(|(_, room)| part(room)).sum();
-        (sum(|room| room.used), sum(|room| room.capacity))
+        let sum = |part: fn(&SpaceRow) -> u64| self.spaces.iter().map(|(_, space)| part(space)).sum();
+        (sum(|space| space.used), sum(|space| space.capacity))
     }
 
-    /// Whether it takes copies at `now`.
+    /// Returns whether it accepts new copies at `now`.
     #[must_use]
     pub fn takes_copies(&self, now: ClusterTime) -> bool {
         self.row.state == VendorState::Healthy
-            && self.plan.takes_copies(now)
+            && self.plan.accepts_copies(now)
             && self.traffic == TrafficState::Normal
     }
 
-    /// The most free bytes that `class` may use on devices of one class.
+    /// Returns the most free bytes in any one device class that `class` may use.
     pub(crate) fn free_for(&self, class: &ClassRow) -> u64 {
         let allowed = self
-            .rooms
+            .spaces
             .iter()
             .filter(|(name, _)| placement::check_devices(class, &self.row, name).is_ok());
-        allowed.map(|(_, room)| room.free()).max().unwrap_or(0)
+        allowed.map(|(_, space)| space.free()).max().unwrap_or(0)
     }
 }
 
-/// All vendors at one moment.
+/// A snapshot of all vendors.
 #[derive(Clone, Debug, Default)]
 pub struct Vendors {
-    /// By id.
+    /// Sorted by id.
     pub all: Vec<VendorView>,
-    /// Cluster time then.
+    /// The cluster time of the snapshot.
     pub now: ClusterTime,
 }
 
 impl Vendors {
-    /// The vendors as `rows` have them.
-    ///
-    /// # Errors
-    /// When the store fails.
+    /// Reads all vendors from `rows`.
     pub fn read(rows: &dyn Read) -> Result<Self, StoreError> {
-        let asked = |class: &ClassRow| class.bounds.min_availability.is_some();
-        let asked = query::classes(rows)?.iter().any(asked);
-        Self::read_with(rows, asked)
+        let needs_availability = |class: &ClassRow| class.bounds.min_availability.is_some();
+        let needs_availability = query::classes(rows)?.iter().any(needs_availability);
+        Self::read_with(rows, needs_availability)
     }
 
-    /// [`Vendors::read`], with their availability if it is `asked` for.
-    pub(crate) fn read_with(rows: &dyn Read, asked: bool) -> Result<Self, StoreError> {
+    /// Like [`Vendors::read`], but reads their availability only if `with_availability` is set.
+    pub(crate) fn read_with(rows: &dyn Read, with_availability: bool) -> Result<Self, StoreError> {
         let mut all = Vec::new();
         let distrusted = query::distrusted(rows)?;
-        for (row, rooms) in query::vendors(rows)? {
+        for (row, spaces) in query::vendors(rows)? {
             let plan = query::vendor_plan(rows, row.vendor)?;
-            let availability = match asked {
-                true => account::availability(rows, row.vendor)?,
+            let availability = match with_availability {
+                true => ledger::availability(rows, row.vendor)?,
                 false => None,
             };
             all.push(VendorView {
@@ -104,7 +109,7 @@ impl Vendors {
                 trust: query::vendor_trust(rows, row.vendor)?,
                 row,
                 plan,
-                rooms,
+                spaces,
                 availability,
                 traffic: TrafficState::Normal,
             });
@@ -113,21 +118,20 @@ impl Vendors {
         Ok(Self { all, now })
     }
 
-    /// Takes `bytes` of the room that `vendor` has for `class`, as if copies had come there.
-    pub(crate) fn fill_up(&mut self, vendor: VendorId, class: &ClassRow, bytes: u64) {
+    /// Simulates storing `bytes` of `class` on `vendor`.
+    pub(crate) fn simulate_write(&mut self, vendor: VendorId, class: &ClassRow, bytes: u64) {
         let Ok(at) = self.all.binary_search_by_key(&vendor, |view| view.row.vendor) else {
             return;
         };
-        let VendorView { row, rooms, .. } = &mut self.all[at];
-        let allowed = rooms
+        let VendorView { row, spaces, .. } = &mut self.all[at];
+        let allowed = spaces
             .iter_mut()
             .filter(|(name, _)| placement::check_devices(class, row, name).is_ok());
-        if let Some((_, room)) = allowed.max_by_key(|(_, room)| room.free()) {
-            room.used = room.used.saturating_add(bytes);
+        if let Some((_, space)) = allowed.max_by_key(|(_, space)| space.free()) {
+            space.used = space.used.saturating_add(bytes);
         }
     }
 
-    /// The vendor of this id.
     #[must_use]
     pub fn get(&self, vendor: VendorId) -> Option<&VendorView> {
         let at = self.all.binary_search_by_key(&vendor, |view| view.row.vendor);
@@ -135,48 +139,43 @@ impl Vendors {
     }
 }
 
-/// Copies that can be read, with their vendors, best first.
+/// Readable copies with their vendors, best first.
 pub type Sources = Vec<(CopyId, VendorId)>;
 
-/// What a chunk needs next.
+/// The next repair step for a chunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// Nothing.
     Nothing,
-    /// To be rid of copies that it has too many.
-    Tending,
-    /// To give up this copy, which takes the only place where a good one could be.
-    Giving {
-        /// The copy.
+    /// Delete its surplus copies.
+    TrimSurplus,
+    /// Drop this copy, which occupies the only location where a good one could be stored.
+    DropCopy {
         copy: CopyId,
-        /// Where it is.
         vendor: VendorId,
     },
-    /// Another copy.
+    /// Create another copy.
     Copy {
-        /// Where it may come from.
         sources: Sources,
-        /// Vendors that may have it, best first.
+        /// The vendors that may receive it, best first.
         targets: Vec<VendorId>,
-        /// Why.
-        why: MoveReason,
+        reason: MoveReason,
     },
-    /// Another copy, which it cannot have now.
-    Waiting(Obstacle),
+    /// It needs another copy, but none can be created now.
+    Blocked(Obstacle),
 }
 
-/// Why a chunk cannot have the copy that it needs.
+/// The reason why a chunk cannot get the copy that it needs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
-    /// No copy can be read now.
+    /// No copy is currently readable.
     NoSource,
-    /// Every vendor that is there has one, or is not allowed by its class.
+    /// Every online vendor already has a copy or is excluded by the class.
     NoVendor,
-    /// The vendors that could have one are full; if it must be in another zone, these are the zones.
-    NoRoom(Vec<String>),
-    /// The vendors that could send or receive one are near their monthly traffic limits.
+    /// All eligible vendors are full. If the copy must be in a new zone, this lists their zones.
+    NoSpace(Vec<String>),
+    /// The vendors that could send or receive a copy are near their monthly traffic limits.
     TrafficLimit,
-    /// This limit excludes every vendor that could otherwise have one, or is why a copy must move.
+    /// This limit excludes every otherwise eligible vendor, or is the reason why a copy must move.
     Limit(Limit),
 }
 
@@ -186,18 +185,15 @@ impl fmt::Display for Obstacle {
             Self::NoSource => f.write_str("the vendors that have copies are away"),
             Self::NoVendor => f.write_str("no other vendor is there that may have a copy"),
             Self::TrafficLimit => f.write_str("vendors are near their monthly traffic limits"),
-            Self::NoRoom(zones) if zones.is_empty() => f.write_str("no other vendor has room"),
-            Self::NoRoom(zones) => write!(f, "no room in zone {}", zones.join(", ")),
+            Self::NoSpace(zones) if zones.is_empty() => f.write_str("no other vendor has room"),
+            Self::NoSpace(zones) => write!(f, "no room in zone {}", zones.join(", ")),
             Self::Limit(limit) => limit.fmt(f),
         }
     }
 }
 
-/// What `chunk` needs, if its vendors are `vendors`.
-///
-/// # Errors
-/// When the store fails.
-pub fn need(rows: &dyn Read, vendors: &Vendors, chunk: &StoredChunk) -> Result<Need, StoreError> {
+/// Returns the next repair step for `chunk`.
+pub fn next_step(rows: &dyn Read, vendors: &Vendors, chunk: &StoredChunk) -> Result<Need, StoreError> {
     let Some(class) = query::class(rows, &chunk.class)? else {
         return Ok(Need::Nothing);
     };
@@ -205,14 +201,14 @@ pub fn need(rows: &dyn Read, vendors: &Vendors, chunk: &StoredChunk) -> Result<N
         return Ok(if surplus.is_empty() {
             Need::Nothing
         } else {
-            Need::Tending
+            Need::TrimSurplus
         });
     }
     let sources = sources(vendors, chunk);
     if sources.is_empty() {
-        return Ok(Need::Waiting(Obstacle::NoSource));
+        return Ok(Need::Blocked(Obstacle::NoSource));
     }
-    let why = if chunk.health.lacks_copies() {
+    let reason = if chunk.health.lacks_copies() {
         MoveReason::Repair
     } else if chunk
         .row
@@ -230,7 +226,7 @@ pub fn need(rows: &dyn Read, vendors: &Vendors, chunk: &StoredChunk) -> Result<N
         limits.obstacle(&held, held.len().min(class.copies as usize), 0)
     };
     if found.is_err() && (chunk.health.lacks_copies() || exceeded().is_some()) {
-        // Better a copy in a zone that has one than none: it moves on when another zone has room.
+        // A second copy in the same zone is better than none. It is moved once another zone has space.
         let anywhere = ClassRow {
             zones: 0,
             ..class.clone()
@@ -244,33 +240,30 @@ pub fn need(rows: &dyn Read, vendors: &Vendors, chunk: &StoredChunk) -> Result<N
         Ok(targets) => Need::Copy {
             sources,
             targets,
-            why,
+            reason,
         },
-        Err(obstacle) => match in_the_way(vendors, &class, chunk) {
-            Some((copy, vendor)) => Need::Giving { copy, vendor },
-            None => Need::Waiting(obstacle),
+        Err(obstacle) => match droppable_copy(vendors, &class, chunk) {
+            Some((copy, vendor)) => Need::DropCopy { copy, vendor },
+            None => Need::Blocked(obstacle),
         },
     })
 }
 
-/// What it takes to move the copy of `chunk` away from `from`, which has asked for it or is fuller than others;
-/// `None` if it cannot be moved now.
-///
-/// # Errors
-/// When the store fails.
-pub fn relieve(
+/// Returns the sources and targets for moving the copy of `chunk` off `from`, which has requested offloading
+/// or is fuller than other vendors. Returns `None` if the copy cannot be moved now.
+pub fn plan_offload(
     rows: &dyn Read,
     vendors: &Vendors,
     chunk: &StoredChunk,
     from: VendorId,
 ) -> Result<Option<(Sources, Vec<VendorId>)>, StoreError> {
-    // A copy too many would cost that of a vendor that is not heard now.
-    let all_heard = chunk.row.copies.iter().all(|copy| {
+    // If any holder is unresponsive, its copy would be deleted as the surplus one instead.
+    let all_healthy = chunk.row.copies.iter().all(|copy| {
         let view = vendors.get(copy.vendor);
         view.is_some_and(|view| view.row.state == VendorState::Healthy)
     });
     let has_it = |copy: &CopyRow| copy.vendor == from && copy.state == CopyState::Good;
-    let moves = all_heard && chunk.row.copies.iter().any(has_it);
+    let moves = all_healthy && chunk.row.copies.iter().any(has_it);
     let Some(class) = query::class(rows, &chunk.class)?.filter(|_| moves) else {
         return Ok(None);
     };
@@ -279,11 +272,8 @@ pub fn relieve(
     Ok((!sources.is_empty() && !targets.is_empty()).then_some((sources, targets)))
 }
 
-/// Chunks of which no other copy than that of `vendor` can be read now, among its copies behind `after`, and where to go on if
-/// there are more: `Query::SoleCopies`.
-///
-/// # Errors
-/// When the store fails.
+/// Serves `Query::SoleCopies`. Among the next page of the copies of `vendor` after `after`, counts the chunks
+/// that have no other readable copy. Also returns where to resume, if there are more.
 pub fn sole_copies(
     rows: &dyn Read,
     vendor: VendorId,
@@ -297,9 +287,9 @@ pub fn sole_copies(
             continue;
         };
         let has_it = |row: &&CopyRow| row.vendor == vendor && chunk.row.copy_id(row) == *copy;
-        let is_of_use = |row: &CopyRow| row.state.is_readable() || row.state == CopyState::Away;
+        let is_usable = |row: &CopyRow| row.state.is_readable() || row.state == CopyState::Away;
         let others = sources(&vendors, &chunk).into_iter().any(|(_, at)| at != vendor);
-        if !others && chunk.row.copies.iter().find(has_it).is_some_and(is_of_use) {
+        if !others && chunk.row.copies.iter().find(has_it).is_some_and(is_usable) {
             sole += 1;
         }
     }
@@ -307,7 +297,7 @@ pub fn sole_copies(
     Ok((sole, last))
 }
 
-/// Copies that can be read now: of vendors that are heard first.
+/// Returns the currently readable copies, with those on healthy vendors first.
 pub(crate) fn sources(vendors: &Vendors, chunk: &StoredChunk) -> Sources {
     let mut found = Vec::new();
     for copy in chunk.row.copies.iter().filter(|copy| copy.state.is_readable()) {
@@ -327,8 +317,8 @@ pub(crate) fn sources(vendors: &Vendors, chunk: &StoredChunk) -> Sources {
         .collect()
 }
 
-/// Vendors that may have a further copy: those that are trusted first, of these those in zones without one, then those with
-/// most room. The copy at `without` does not count.
+/// Returns the vendors that may receive another copy: trusted vendors first, then those in zones without a
+/// copy, then those with the most space. The copy on `without` is ignored.
 fn targets(
     vendors: &Vendors,
     class: &ClassRow,
@@ -347,14 +337,14 @@ fn targets(
         .filter_map(|view| placement::zone(&view.row))
         .collect();
     let missing = (class.copies as usize).saturating_sub(counted.len()).max(1);
-    // As long as there are more copies to come than zones are missing, any zone will do.
-    let new_zone = placement::least_zones(class).saturating_sub(zones.len()) >= missing;
+    // While more copies are missing than zones, any zone is acceptable.
+    let new_zone = placement::required_zones(class).saturating_sub(zones.len()) >= missing;
     let fit = |view: &&VendorView| {
         let zone = placement::zone(&view.row);
         view.takes_copies(vendors.now)
             && !has_copy(view.row.vendor)
-            && placement::check_terms(class, &view.row).is_ok()
-            && placement::check_record(class, view.availability).is_ok()
+            && placement::check_price_and_region(class, &view.row).is_ok()
+            && placement::check_availability_value(class, view.availability).is_ok()
             && placement::has_devices_for(class, &view.row)
             && (!new_zone || zone.is_some_and(|zone| !zones.contains(&zone)))
     };
@@ -363,28 +353,28 @@ fn targets(
         return Err(Obstacle::NoVendor);
     }
     let fit = within_limits(class, counted_sites(vendors, class, chunk, without), fit)?;
-    let room = room_bound(chunk.row.plaintext_bytes, class.pieces);
-    let mut roomy: Vec<(bool, bool, Reverse<u64>, VendorId)> = Vec::new();
+    let needed_space = max_disk_space(chunk.row.plaintext_bytes, class.pieces);
+    let mut ranked: Vec<(bool, bool, Reverse<u64>, VendorId)> = Vec::new();
     for view in &fit {
         let free = view.free_for(class);
-        if free >= room {
-            let known = placement::zone(&view.row).is_none_or(|zone| zones.contains(&zone));
-            roomy.push((view.distrusted, known, Reverse(free), view.row.vendor));
+        if free >= needed_space {
+            let is_zone_covered = placement::zone(&view.row).is_none_or(|zone| zones.contains(&zone));
+            ranked.push((view.distrusted, is_zone_covered, Reverse(free), view.row.vendor));
         }
     }
-    if roomy.is_empty() {
+    if ranked.is_empty() {
         let names = fit.iter().filter_map(|view| placement::zone(&view.row));
         let names: BTreeSet<String> = names.map(|(_, zone)| zone.to_owned()).collect();
-        return Err(Obstacle::NoRoom(match new_zone {
+        return Err(Obstacle::NoSpace(match new_zone {
             true => names.into_iter().collect(),
             false => Vec::new(),
         }));
     }
-    roomy.sort_unstable();
-    Ok(roomy.into_iter().map(|(.., vendor)| vendor).collect())
+    ranked.sort_unstable();
+    Ok(ranked.into_iter().map(|(.., vendor)| vendor).collect())
 }
 
-/// The sites of the copies of `chunk` that count for `class`, except the one at `without`.
+/// Returns the sites of the copies of `chunk` that count towards `class`, except the one on `without`.
 pub(crate) fn counted_sites<'a>(
     vendors: &'a Vendors,
     class: &ClassRow,
@@ -399,19 +389,19 @@ pub(crate) fn counted_sites<'a>(
     let copies = chunk.row.copies.iter().filter(counts);
     let views = copies.filter_map(|copy| vendors.get(copy.vendor));
     views
-        .filter(|view| placement::check_terms(class, &view.row).is_ok())
+        .filter(|view| placement::check_price_and_region(class, &view.row).is_ok())
         .map(VendorView::site)
         .collect()
 }
 
-/// Those of `candidates` at which a copy brings the chunk closer to a placement within the limits. Such a copy may replace
-/// one of the same owner in another zone, which is then deleted as surplus.
+/// Returns the `candidates` on which a copy brings the chunk closer to a placement within the limits. Such a
+/// copy may replace one with the same owner in another zone, which is then deleted as surplus.
 fn within_limits<'a>(
     class: &ClassRow,
     mut held: Vec<Site<'a>>,
     candidates: Vec<&'a VendorView>,
 ) -> Result<Vec<&'a VendorView>, Obstacle> {
-    let (limits, zones) = (Limits::of(class), placement::least_zones(class));
+    let (limits, zones) = (Limits::of(class), placement::required_zones(class));
     let useful = limits.useful_copies(&held, zones);
     let (mut allowed, mut obstacle) = (Vec::with_capacity(candidates.len()), Obstacle::NoVendor);
     for view in candidates {
@@ -430,24 +420,24 @@ fn within_limits<'a>(
     Ok(allowed)
 }
 
-/// A copy that may go though the chunk needs more: a damaged one at a vendor that could have a good one instead, or the
-/// one of a vendor whose emptying is forced.
-fn in_the_way(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk) -> Option<(CopyId, VendorId)> {
-    let is_heard = |vendor: VendorId| {
+/// Finds a copy that may be dropped even though the chunk needs more: a damaged copy on a vendor that could
+/// take a good one instead, or the copy on a vendor under a forced drain.
+fn droppable_copy(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk) -> Option<(CopyId, VendorId)> {
+    let is_healthy = |vendor: VendorId| {
         vendors
             .get(vendor)
             .is_some_and(|view| view.row.state == VendorState::Healthy)
     };
     let copies = chunk.row.copies.iter();
-    let good = copies.filter(|copy| copy.state == CopyState::Good && is_heard(copy.vendor));
+    let good = copies.filter(|copy| copy.state == CopyState::Good && is_healthy(copy.vendor));
     let good = good.count();
-    // Somebody who may come back in a moment could take what a forced drain would give up.
-    let may_come = |view: &VendorView| match view.row.state {
+    // An offline vendor that may return soon could take the copy that a forced drain would drop.
+    let may_return = |view: &VendorView| match view.row.state {
         VendorState::Stale | VendorState::Dead => !view.plan.given_up,
         VendorState::Healthy | VendorState::Revoked => false,
     };
-    let all_there = !vendors.all.iter().any(may_come);
-    let gives_way = |copy: &&CopyRow| {
+    let all_online = !vendors.all.iter().any(may_return);
+    let is_droppable = |copy: &&CopyRow| {
         let Some(view) = vendors.get(copy.vendor) else {
             return false;
         };
@@ -455,10 +445,10 @@ fn in_the_way(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk) -> Optio
             CopyState::Damaged => {
                 view.takes_copies(vendors.now) && placement::has_devices_for(class, &view.row)
             }
-            CopyState::Leaving => view.plan.forced && all_there && good >= class.least as usize,
+            CopyState::Leaving => view.plan.forced && all_online && good >= class.least as usize,
             CopyState::Good | CopyState::Erasing | CopyState::Away => false,
         }
     };
-    let copy = chunk.row.copies.iter().find(gives_way)?;
+    let copy = chunk.row.copies.iter().find(is_droppable)?;
     Some((chunk.row.copy_id(copy), copy.vendor))
 }

@@ -1,40 +1,45 @@
-//! Which vendor people mean by a name or a number. Names of removed vendors may be given again.
+//! Resolves the vendor name or number that an operator typed. The name of a removed vendor can be reused.
 
 use crate::ids::VendorId;
 
-/// A vendor by its names.
+/// The identifiers by which a vendor can be looked up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Named<'a> {
-    /// Its number.
+pub struct VendorIdentifiers<'a> {
     pub vendor: VendorId,
-    /// Its name.
     pub name: &'a str,
-    /// It was removed: the name may be another's now.
+    /// The vendor was removed, so another vendor may now have its name.
     pub is_removed: bool,
 }
 
-/// Who has the name now, else who has the number, else who had the name last.
-pub fn find<'a>(vendors: impl Iterator<Item = Named<'a>> + Clone, asked: &str) -> Option<VendorId> {
-    let named = || vendors.clone().filter(|it| it.name == asked);
+/// Returns the vendor that currently has the name, or else the vendor with that number, or else the last
+/// vendor that had the name.
+pub fn find<'a>(
+    vendors: impl Iterator<Item = VendorIdentifiers<'a>> + Clone,
+    name_or_number: &str,
+) -> Option<VendorId> {
+    let named = || vendors.clone().filter(|it| it.name == name_or_number);
     let in_use = named().find(|it| !it.is_removed).map(|it| it.vendor);
     in_use
-        .or_else(|| by_number(vendors.clone(), asked))
+        .or_else(|| by_number(vendors.clone(), name_or_number))
         .or_else(|| named().map(|it| it.vendor).max())
 }
 
-/// Who has the number.
-pub fn by_number<'a>(mut vendors: impl Iterator<Item = Named<'a>>, asked: &str) -> Option<VendorId> {
-    let asked = VendorId(asked.parse().ok()?);
-    vendors.find(|it| it.vendor == asked).map(|it| it.vendor)
+/// Returns the vendor with the given number.
+pub fn by_number<'a>(
+    mut vendors: impl Iterator<Item = VendorIdentifiers<'a>>,
+    number: &str,
+) -> Option<VendorId> {
+    let number = VendorId(number.parse().ok()?);
+    vendors.find(|it| it.vendor == number).map(|it| it.vendor)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Named, find};
+    use super::{VendorIdentifiers, find};
     use crate::ids::VendorId;
 
     #[test]
-    fn a_name_means_who_has_it_now() {
+    fn name_resolves_to_its_current_holder() {
         let vendors = [
             (1, "oak", true),
             (2, "oak", false),
@@ -42,12 +47,12 @@ mod tests {
             (4, "ash", true),
             (5, "3", false),
         ];
-        let vendors = vendors.map(|(number, name, is_removed)| Named {
+        let vendors = vendors.map(|(number, name, is_removed)| VendorIdentifiers {
             vendor: VendorId(number),
             name,
             is_removed,
         });
-        for (asked, expected) in [
+        for (input, expected) in [
             ("oak", Some(2)),
             ("1", Some(1)),
             ("ash", Some(4)),
@@ -55,8 +60,8 @@ mod tests {
             ("elm", None),
             ("9", None),
         ] {
-            let found = find(vendors.iter().copied(), asked);
-            assert_eq!(found, expected.map(VendorId), "{asked}");
+            let found = find(vendors.iter().copied(), input);
+            assert_eq!(found, expected.map(VendorId), "{input}");
         }
     }
 }

@@ -13,11 +13,11 @@ use crate::ids::{CopyId, VendorId};
 use crate::store::{Read, StoreError};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What is offline at one vendor.
+/// The extent of an outage at one vendor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Outage {
     Vendor,
-    /// The vendor is online, but has no device left of these classes.
+    /// The vendor is online, but has no devices of these classes left.
     DeviceClasses(BTreeSet<String>),
 }
 
@@ -25,15 +25,12 @@ enum Outage {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Offline(BTreeMap<VendorId, Outage>);
 
-/// Where [`Offline::count_unreadable`] continues.
+/// The cursor at which [`Offline::count_unreadable`] resumes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Position(Option<(VendorId, Option<CopyId>)>);
 
 impl Offline {
-    /// Reads what is offline now.
-    ///
-    /// # Errors
-    /// When the store fails.
+    /// Reads what is currently offline.
     pub fn read(rows: &dyn Read) -> Result<Self, StoreError> {
         let mut outages = BTreeMap::new();
         for row in query::vendor_rows(rows)? {
@@ -67,7 +64,7 @@ impl Offline {
         self
     }
 
-    /// Whether nothing is offline.
+    /// Returns whether nothing is offline.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -81,18 +78,16 @@ impl Offline {
         }
     }
 
-    /// Whether `chunk` has good copies and all of them are offline. A chunk without a good copy is lost or deleted.
+    /// Returns whether `chunk` has good copies and all of them are offline. A chunk without a good copy is
+    /// lost or deleted.
     #[must_use]
     pub fn is_unreadable(&self, chunk: &ChunkRow) -> bool {
         let mut good = good_copies(chunk).peekable();
         good.peek().is_some() && good.all(|copy| self.contains(copy))
     }
 
-    /// Counts the unreadable chunks among the next `limit` copies at the offline vendors, and returns where to continue.
-    /// A whole scan counts each chunk once, with the first of its good copies.
-    ///
-    /// # Errors
-    /// When the store fails.
+    /// Counts the unreadable chunks among the next `limit` copies on the offline vendors, and returns where
+    /// to continue. A full scan counts each chunk once, at the first of its good copies.
     pub fn count_unreadable(
         &self,
         rows: &dyn Read,

@@ -1,45 +1,54 @@
-//! What is meant to become of a vendor: emptied, away for a while, given up, back. Its copies are brought in line by a
-//! sweep over them, in bounded steps; chunks that need something then are queued by [`super::chunks`].
+//! A vendor's plan: whether it is being drained, is in maintenance, or has been declared lost.
+//!
+//! The plan determines the effective state of the vendor's good copies: good, leaving during a drain, or away
+//! once the vendor is declared lost or revoked. A vendor can have far more copies than one command may
+//! change, so a change only starts a *vendor scan*. The scan updates the copies in bounded steps, and
+//! [`super::chunks`] queues the chunks that then need repair. A change of the vendor's region, zone or price
+//! also starts a scan, and a further change during a scan restarts it.
+//!
+//! A vendor that returns after being declared lost has its copies restored by the same scan, and surplus
+//! copies are deleted. A revoked vendor never responds again, so its scan first acknowledges its deletion
+//! orders and confirms its closing leases on its behalf.
 
-use crate::fat::chunks::{self, UPKEEP_LEVEL};
+use crate::fat::chunks::{self, REPAIR_LEVEL};
 use crate::fat::copies::check_level;
-use crate::fat::query::{self, ErasePermit};
-use crate::fat::release::Referrers;
-use crate::fat::room::Rooms;
-use crate::fat::rows::{ClassRow, CopyState, Maintenance, Sweep, VendorPlan, VendorRow, VendorState};
+use crate::fat::garbage::Referrers;
+use crate::fat::query::{self, DeletionPermit};
+use crate::fat::rows::{ClassRow, CopyState, Maintenance, VendorPlan, VendorRow, VendorScan, VendorState};
+use crate::fat::space::SpaceBatch;
 use crate::fat::trust::Limits;
-use crate::fat::{audit, close, keys, past, placement, release, vendor};
+use crate::fat::{audit, close, garbage, history, keys, placement, vendor};
 use crate::ids::VendorId;
-use crate::limits::{CHUNKS_PER_SURVEY, MAINTENANCE_MS_MAX, ROWS_PER_COMMAND, VENDORS_PER_LEASE};
+use crate::limits::{CHUNKS_PER_SCAN_STEP, MAINTENANCE_MS_MAX, ROWS_PER_COMMAND, VENDORS_PER_LEASE};
 use crate::planted::{Defect, is_planted};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 
-/// Leases that one step of a sweep closes at a vendor that was shut out: of each, the lease's row, those of all its vendors, their
-/// rooms and a reservation may change.
+/// The number of leases that one scan step closes for a revoked vendor. Each can change the lease's row, the
+/// rows and space of all its vendors, and a reservation.
 const LEASES_PER_STEP: usize = ROWS_PER_COMMAND / (2 * VENDORS_PER_LEASE + 4);
 
-/// Has a vendor emptied, or not any more.
+/// Starts or cancels the drain of a vendor.
 ///
 /// # Errors
-/// Refused when there is no such vendor or it was shut out, and when without it a class could not be kept by the vendors
-/// that are there, unless `forced`.
-pub fn drain(step: &mut Step<'_>, id: VendorId, drain: bool, forced: bool) -> Result<Reply, Stop> {
+/// Rejected if the vendor does not exist or is revoked. Unless `forced`, it is also rejected if the other
+/// online vendors could not satisfy a class without it.
+pub fn drain(step: &mut Step<'_>, id: VendorId, drain: bool, forced: bool) -> Result<Reply, TransitionError> {
     check_level(step)?;
     let row = vendor::require_admitted(step, id)?;
     if drain && !forced {
         check_classes(step, &row)?;
     }
     if !drain {
-        audit::forgive(step, id)?;
+        audit::reset_penalties(step, id)?;
     }
     set_drain(step, &row, drain, forced)?;
     Ok(Reply::Done)
 }
 
-/// Starts or ends a drain without any check.
+/// Starts or ends a drain without any checks.
 pub(super) fn set_drain(
     step: &mut Step<'_>,
     row: &VendorRow,
@@ -54,38 +63,39 @@ pub(super) fn set_drain(
         forced: drain && forced,
         ..before
     };
-    let (was, is) = (before.copies_are(row), plan.copies_are(row));
+    let (was, is) = (before.copy_state(row), plan.copy_state(row));
     if is != was {
-        plan.sweep = Some(Sweep::default());
+        plan.sweep = Some(VendorScan::default());
     }
-    past::vendor_turns(step, id, was, is)?;
+    history::record_vendor_change(step, id, was, is)?;
     put(step, id, &plan);
     Ok(())
 }
 
-/// Refuses to take `leaving` away if a class that can be kept now could not be kept then.
-pub(super) fn check_classes(rows: &dyn Read, leaving: &VendorRow) -> Result<(), Stop> {
-    let mut there = Vec::new();
+/// Rejects the removal of `leaving` if a class that can be satisfied now could not be satisfied without it.
+pub(super) fn check_classes(rows: &dyn Read, leaving: &VendorRow) -> Result<(), TransitionError> {
+    let mut online = Vec::new();
     for row in query::vendor_rows(rows)? {
-        let is_there = matches!(row.state, VendorState::Healthy | VendorState::Stale);
-        if is_there && query::vendor_plan(rows, row.vendor)?.drain.is_none() {
-            there.push(row);
+        let is_online = matches!(row.state, VendorState::Healthy | VendorState::Stale);
+        if is_online && query::vendor_plan(rows, row.vendor)?.drain.is_none() {
+            online.push(row);
         }
     }
     for class in query::classes(rows)? {
-        let kept_by = |vendors: &mut dyn Iterator<Item = &VendorRow>| {
-            let fit: Vec<&VendorRow> = vendors.filter(|row| could_keep(&class, row)).collect();
+        let satisfied_by = |vendors: &mut dyn Iterator<Item = &VendorRow>| {
+            let fit: Vec<&VendorRow> = vendors.filter(|row| is_suitable(&class, row)).collect();
             let zones = placement::zones(fit.iter().copied());
             (
-                fit.len() >= class.copies as usize && zones >= placement::least_zones(&class),
+                fit.len() >= class.copies as usize && zones >= placement::required_zones(&class),
                 fit.len(),
                 zones,
             )
         };
-        let (now, _, _) = kept_by(&mut there.iter());
-        let (then, vendors, zones) = kept_by(&mut there.iter().filter(|row| row.vendor != leaving.vendor));
+        let (now, _, _) = satisfied_by(&mut online.iter());
+        let (then, vendors, zones) =
+            satisfied_by(&mut online.iter().filter(|row| row.vendor != leaving.vendor));
         if now && !then {
-            return Err(placement::refused(
+            return Err(placement::violation(
                 &class,
                 format_args!(
                     "without {} there are {vendors} vendors in {zones} zones for {} copies",
@@ -95,29 +105,30 @@ pub(super) fn check_classes(rows: &dyn Read, leaving: &VendorRow) -> Result<(), 
             .into());
         }
         if now {
-            check_limits(rows, &class, &there, leaving)?;
+            check_limits(rows, &class, &online, leaving)?;
         }
     }
     Ok(())
 }
 
-/// Rejects the drain if, without `leaving`, the limit per owner or probation would keep `class` from having all its copies.
+/// Rejects the drain if, without `leaving`, the limit per owner or probation would prevent `class` from
+/// having all its copies.
 fn check_limits(
     rows: &dyn Read,
     class: &ClassRow,
     online: &[VendorRow],
     leaving: &VendorRow,
-) -> Result<(), Stop> {
-    let (copies, zones) = (class.copies as usize, placement::least_zones(class));
+) -> Result<(), TransitionError> {
+    let (copies, zones) = (class.copies as usize, placement::required_zones(class));
     let obstacle = |without: Option<VendorId>| -> Result<_, StoreError> {
         let remaining = online.iter().filter(|row| Some(row.vendor) != without);
-        let sites = query::sites(rows, remaining.filter(|row| could_keep(class, row)))?;
+        let sites = query::sites(rows, remaining.filter(|row| is_suitable(class, row)))?;
         Ok(Limits::of(class).obstacle(&sites, copies, zones))
     };
     if let (None, Some(limit)) = (obstacle(None)?, obstacle(Some(leaving.vendor))?) {
         let name = &leaving.name;
-        let why = format_args!("without {name} the other vendors cannot hold {copies} copies: {limit}");
-        return Err(placement::refused(class, why).into());
+        let reason = format_args!("without {name} the other vendors cannot hold {copies} copies: {limit}");
+        return Err(placement::violation(class, reason).into());
     }
     Ok(())
 }
@@ -125,69 +136,74 @@ fn check_limits(
 /// Starts a scan of the vendor's copies, so that their chunks are evaluated again.
 pub(crate) fn reevaluate_copies(step: &mut Step<'_>, id: VendorId) -> Result<(), StoreError> {
     let plan = VendorPlan {
-        sweep: Some(Sweep::default()),
+        sweep: Some(VendorScan::default()),
         ..query::vendor_plan(step, id)?
     };
     put(step, id, &plan);
     Ok(())
 }
 
-/// Whether a vendor's devices and price would do for a class.
-fn could_keep(class: &ClassRow, vendor: &VendorRow) -> bool {
+/// Returns whether a vendor's devices, price and region are suitable for a class.
+fn is_suitable(class: &ClassRow, vendor: &VendorRow) -> bool {
     let devices = vendor.devices.iter();
-    placement::check_terms(class, vendor).is_ok()
+    placement::check_price_and_region(class, vendor).is_ok()
         && devices
             .map(|device| &device.class)
             .any(|name| placement::check_devices(class, vendor, name).is_ok())
 }
 
-/// Announces that a vendor will be away for `life_ms` from now on; 0 ends that.
+/// Starts a maintenance window that lasts `duration_ms` from now. 0 ends it.
 ///
 /// # Errors
-/// Refused when there is no such vendor, it was shut out, or the time is too long.
-pub fn maintain(step: &mut Step<'_>, id: VendorId, life_ms: u64) -> Result<Reply, Stop> {
+/// Rejected if the vendor does not exist or is revoked, or if the duration is too long.
+pub fn set_maintenance(
+    step: &mut Step<'_>,
+    id: VendorId,
+    duration_ms: u64,
+) -> Result<Reply, TransitionError> {
     check_level(step)?;
     vendor::require_admitted(step, id)?;
-    if life_ms > MAINTENANCE_MS_MAX {
+    if duration_ms > MAINTENANCE_MS_MAX {
         return Err(Rejection::Invalid(format!(
-            "maintenance lasts at most {MAINTENANCE_MS_MAX} ms, not {life_ms}"
+            "maintenance lasts at most {MAINTENANCE_MS_MAX} ms, not {duration_ms}"
         ))
         .into());
     }
-    let until = step.at.cluster_time.plus(life_ms);
+    let until = step.at.cluster_time.plus(duration_ms);
     let plan = VendorPlan {
-        maintenance: (life_ms > 0).then_some(Maintenance { until }),
+        maintenance: (duration_ms > 0).then_some(Maintenance { until }),
         ..query::vendor_plan(step, id)?
     };
     put(step, id, &plan);
     Ok(Reply::Done)
 }
 
-/// Gives up a vendor: its copies are made again elsewhere.
+/// Declares a vendor lost, so that its chunks are re-replicated to other vendors.
 ///
 /// # Errors
-/// Refused unless it is dead and no maintenance was announced.
-pub fn give_up(step: &mut Step<'_>, id: VendorId) -> Result<Reply, Stop> {
+/// Rejected unless the vendor is dead and not in maintenance.
+pub fn declare_lost(step: &mut Step<'_>, id: VendorId) -> Result<Reply, TransitionError> {
     check_level(step)?;
     let row = vendor::require_admitted(step, id)?;
     let mut plan = query::vendor_plan(step, id)?;
     if plan.given_up {
         return Ok(Reply::Done);
     }
-    let announced = plan.in_maintenance(step.at.cluster_time) && !is_planted(Defect::MaintenanceForgotten);
-    if row.state != VendorState::Dead || announced {
+    let in_maintenance = plan.in_maintenance(step.at.cluster_time) && !is_planted(Defect::MaintenanceIgnored);
+    if row.state != VendorState::Dead || in_maintenance {
         return Err(Rejection::Invalid(format!("{id} is not to be given up")).into());
     }
-    let was = plan.copies_are(&row);
+    let was = plan.copy_state(&row);
     plan.given_up = true;
-    plan.sweep = Some(Sweep::default());
-    past::vendor_turns(step, id, was, plan.copies_are(&row))?;
+    plan.sweep = Some(VendorScan::default());
+    history::record_vendor_change(step, id, was, plan.copy_state(&row))?;
     put(step, id, &plan);
     Ok(Reply::Done)
 }
 
-/// The format level comes to that of upkeep: what became of vendors before is made up for.
-pub(crate) fn begin(step: &mut Step<'_>) -> Result<(), StoreError> {
+/// Creates plans for the vendors that are already dead or revoked when the cluster reaches the format level
+/// of repair.
+pub(crate) fn backfill(step: &mut Step<'_>) -> Result<(), StoreError> {
     for row in query::vendor_rows(step)? {
         let plan = match row.state {
             VendorState::Dead => VendorPlan {
@@ -195,7 +211,7 @@ pub(crate) fn begin(step: &mut Step<'_>) -> Result<(), StoreError> {
                 ..VendorPlan::default()
             },
             VendorState::Revoked => VendorPlan {
-                sweep: Some(Sweep::default()),
+                sweep: Some(VendorScan::default()),
                 ..VendorPlan::default()
             },
             VendorState::Healthy | VendorState::Stale => continue,
@@ -205,17 +221,17 @@ pub(crate) fn begin(step: &mut Step<'_>) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// A vendor's state, place or price has changed: what follows for its copies?
-pub(crate) fn follow(
+/// Updates the plan after a vendor's state, location or price has changed.
+pub(crate) fn on_vendor_change(
     step: &mut Step<'_>,
     before: Option<&VendorRow>,
     now: &VendorRow,
 ) -> Result<(), StoreError> {
-    if step.level < UPKEEP_LEVEL {
+    if step.level < REPAIR_LEVEL {
         return Ok(());
     }
-    let known = query::vendor_plan(step, now.vendor)?;
-    let mut plan = known;
+    let previous = query::vendor_plan(step, now.vendor)?;
+    let mut plan = previous;
     match now.state {
         VendorState::Healthy | VendorState::Stale => {
             plan.silent = None;
@@ -224,29 +240,33 @@ pub(crate) fn follow(
         VendorState::Dead => plan.silent = plan.silent.or(Some(step.at.cluster_time)),
         VendorState::Revoked => {}
     }
-    let stands = |row: &VendorRow| {
-        let place = &row.characteristics;
-        (place.region.clone(), place.zone.clone(), place.price)
+    let location_and_price = |row: &VendorRow| {
+        let location = &row.characteristics;
+        (location.region.clone(), location.zone.clone(), location.price)
     };
     if let Some(before) = before {
-        let (was, is) = (known.copies_are(before), plan.copies_are(now));
-        if stands(before) != stands(now) || was != is {
-            plan.sweep = Some(Sweep::default());
+        let (was, is) = (previous.copy_state(before), plan.copy_state(now));
+        if location_and_price(before) != location_and_price(now) || was != is {
+            plan.sweep = Some(VendorScan::default());
         }
-        past::vendor_turns(step, now.vendor, was, is)?;
+        history::record_vendor_change(step, now.vendor, was, is)?;
     }
-    if plan != known {
+    if plan != previous {
         put(step, now.vendor, &plan);
     }
     Ok(())
 }
 
-/// One bounded step of a vendor's sweep: its copies count as what became of the vendor, and their chunks are judged anew.
-/// What was ordered erased at a vendor that was shut out counts as erased, and leases that were closing as closed there.
+/// Runs one bounded step of a vendor scan: sets the vendor's copies to their effective state and re-evaluates
+/// their chunks. For a revoked vendor, pending deletion orders count as done and closing leases as confirmed.
 ///
 /// # Errors
-/// Refused when there is no such vendor.
-pub(crate) fn sweep(step: &mut Step<'_>, referrers: &impl Referrers, id: VendorId) -> Result<Reply, Stop> {
+/// Rejected if the vendor does not exist.
+pub(crate) fn scan_step(
+    step: &mut Step<'_>,
+    referrers: &impl Referrers,
+    id: VendorId,
+) -> Result<Reply, TransitionError> {
     check_level(step)?;
     let row = vendor::require(step, id)?;
     let mut plan = query::vendor_plan(step, id)?;
@@ -254,9 +274,9 @@ pub(crate) fn sweep(step: &mut Step<'_>, referrers: &impl Referrers, id: VendorI
         return Ok(Reply::Progress { more: false });
     };
     if row.state == VendorState::Revoked {
-        let orders = query::erase_orders_from(step, id, None, &ErasePermit::ALL, CHUNKS_PER_SURVEY)?;
+        let orders = query::deletion_orders_from(step, id, None, &DeletionPermit::ALL, CHUNKS_PER_SCAN_STEP)?;
         if !orders.is_empty() {
-            release::acknowledge(step, referrers, id, &orders, None)?;
+            garbage::acknowledge(step, referrers, id, &orders, None)?;
             return Ok(Reply::Progress { more: true });
         }
         let leases = query::leases_to_confirm(step, id, LEASES_PER_STEP)?;
@@ -267,32 +287,30 @@ pub(crate) fn sweep(step: &mut Step<'_>, referrers: &impl Referrers, id: VendorI
             return Ok(Reply::Progress { more: true });
         }
     }
-    let (copies, more) = query::copies(step, id, at.after, CHUNKS_PER_SURVEY)?;
-    let mut rooms = Rooms::default();
-    let now = plan.copies_are(&row);
+    let (copies, more) = query::copies(step, id, at.after, CHUNKS_PER_SCAN_STEP)?;
+    let mut spaces = SpaceBatch::default();
+    let now = plan.copy_state(&row);
     for (name, place) in &copies {
         let mut chunk = chunks::require(step, *place)?;
         let here = |copy: &&mut crate::fat::rows::CopyRow| copy.vendor == id && copy.lease == name.lease;
         if let Some(copy) = chunk.row.copies.iter_mut().find(here) {
-            let turns = match copy.state {
+            let needs_update = match copy.state {
                 CopyState::Good | CopyState::Leaving | CopyState::Away => true,
-                // A damaged copy of a vendor that never returns is as good as none.
-                CopyState::Damaged => {
-                    row.state == VendorState::Revoked || is_planted(Defect::DamageForgotten)
-                }
+                // A damaged copy on a vendor that will never return is the same as a missing one.
+                CopyState::Damaged => row.state == VendorState::Revoked || is_planted(Defect::DamageIgnored),
                 CopyState::Erasing => false,
             };
-            if turns {
+            if needs_update {
                 copy.state = now;
             }
         }
-        chunks::tend(step, &mut rooms, *place, chunk, None)?;
+        chunks::trim_surplus(step, &mut spaces, *place, chunk, None)?;
     }
-    rooms.write(step);
+    spaces.write(step);
     plan.sweep = copies
         .last()
         .filter(|_| more)
-        .map(|(last, _)| Sweep { after: Some(*last) });
+        .map(|(last, _)| VendorScan { after: Some(*last) });
     put(step, id, &plan);
     Ok(Reply::Progress { more })
 }

@@ -10,11 +10,11 @@ use crate::cluster_time::ClusterTime;
 use crate::codec::versioned;
 use crate::fat::cluster::FIRST_FORMAT_LEVEL;
 use crate::fat::rows::VendorState;
-use crate::fat::{ADMIN_LEVEL, account, keys, plan, query, vendor};
+use crate::fat::{ADMIN_LEVEL, keys, ledger, plan, query, vendor};
 use crate::ids::VendorId;
 use crate::limits::VENDORS_MAX;
 use crate::rejection::AdminProblem;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -28,27 +28,25 @@ const APPROVAL_REQUIRED: &[u8] = b"price-approval";
 /// `Column::Vendors`: this prefix, then the vendor's id.
 const INCREASES: &[u8] = b"P";
 
-/// What became of an increase that the operator has not approved.
+/// The state of an increase that the operator has not approved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IncreaseState {
     /// The previous price still applies.
     Pending,
-    /// The requested price applies since this time, because the cluster accepts increases automatically.
+    /// The requested price has applied since this time, because the cluster accepts increases automatically.
     Accepted(ClusterTime),
-    /// The vendor went back. The row stays so that the next request is compared with this one.
+    /// The vendor withdrew the increase. The row is kept so that the next request is compared with this one.
     Withdrawn,
 }
 
 /// A vendor's last unapproved price increase. Prices are in millionths per GiB and month.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PriceIncreaseRow {
-    /// The vendor.
     pub vendor: VendorId,
     /// The price before the increase.
     pub previous: u64,
     /// The price that the vendor reported.
     pub requested: u64,
-    /// Whether it applies.
     pub state: IncreaseState,
     /// An earlier unapproved request was lower. The operator may have seen only that one, and must state the price to approve.
     pub raised_again: bool,
@@ -75,10 +73,7 @@ pub struct Prices {
     pub increases: Vec<PriceIncreaseRow>,
 }
 
-/// The cluster's setting, and the increases that the operator should know of.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the cluster's approval setting, and the increases that the operator should know about.
 pub fn prices(rows: &dyn Read) -> Result<Prices, StoreError> {
     let now = query::cluster_time(rows)?;
     Ok(Prices {
@@ -87,10 +82,7 @@ pub fn prices(rows: &dyn Read) -> Result<Prices, StoreError> {
     })
 }
 
-/// A vendor's last unapproved increase, in any state.
-///
-/// # Errors
-/// When the store fails.
+/// Returns a vendor's last unapproved increase, in any state.
 pub fn increase(rows: &dyn Read, vendor: VendorId) -> Result<Option<PriceIncreaseRow>, StoreError> {
     rows.row(Column::Vendors, &key(vendor))
 }
@@ -100,8 +92,8 @@ fn key(vendor: VendorId) -> Bytes {
 }
 
 fn all(rows: &dyn Read) -> Result<Vec<PriceIncreaseRow>, StoreError> {
-    let most = usize::try_from(VENDORS_MAX).unwrap_or(usize::MAX);
-    let found = rows.rows::<PriceIncreaseRow>(Column::Vendors, &KeyRange::prefix(INCREASES), most)?;
+    let limit = usize::try_from(VENDORS_MAX).unwrap_or(usize::MAX);
+    let found = rows.rows::<PriceIncreaseRow>(Column::Vendors, &KeyRange::prefix(INCREASES), limit)?;
     Ok(found.into_iter().map(|(_, row)| row).collect())
 }
 
@@ -130,7 +122,8 @@ pub(crate) fn set_first_default(step: &mut Step<'_>, from: u32, to: u32) -> Resu
     Ok(())
 }
 
-/// Records the price that a vendor reports when it registers, and returns the price that applies. `current` has applied so far.
+/// Records the price that a vendor reports when it registers, and returns the price that applies. `current`
+/// is the price that has applied so far.
 pub(crate) fn report(
     step: &mut Step<'_>,
     vendor: VendorId,
@@ -143,7 +136,7 @@ pub(crate) fn report(
     let now = step.at.cluster_time;
     let mut earlier = increase(step, vendor)?;
     if earlier.is_some_and(|row| matches!(row.state, IncreaseState::Accepted(_)) && !row.is_open(now)) {
-        forget(step, vendor);
+        delete_increase(step, vendor);
         earlier = None;
     }
     let accepted = earlier.filter(|row| row.is_open(now) && row.state != IncreaseState::Pending);
@@ -181,7 +174,7 @@ pub(crate) fn report(
 }
 
 /// Approving the price that already applies succeeds, so that a request can be repeated.
-pub(crate) fn approve(step: &mut Step<'_>, vendor: VendorId, price: u64) -> Result<(), Stop> {
+pub(crate) fn approve(step: &mut Step<'_>, vendor: VendorId, price: u64) -> Result<(), TransitionError> {
     let before = vendor::require_admitted(step, vendor)?;
     match increase(step, vendor)?.filter(|row| row.state != IncreaseState::Withdrawn) {
         Some(row) if row.requested != price => {
@@ -195,19 +188,19 @@ pub(crate) fn approve(step: &mut Step<'_>, vendor: VendorId, price: u64) -> Resu
         None if before.characteristics.price != price => {
             return Err(AdminProblem::NoPriceIncrease(vendor).into());
         }
-        _ => forget(step, vendor),
+        _ => delete_increase(step, vendor),
     }
     if before.characteristics.price != price {
         let mut row = before.clone();
         row.characteristics.price = price;
         step.put(Column::Vendors, keys::vendor(vendor), &row);
-        account::follow(step, Some(&before), &row)?;
-        plan::follow(step, Some(&before), &row)?;
+        ledger::on_vendor_change(step, Some(&before), &row)?;
+        plan::on_vendor_change(step, Some(&before), &row)?;
     }
     Ok(())
 }
 
-pub(crate) fn forget(step: &mut Step<'_>, vendor: VendorId) {
+pub(crate) fn delete_increase(step: &mut Step<'_>, vendor: VendorId) {
     if step.level >= ADMIN_LEVEL {
         step.delete(Column::Vendors, key(vendor));
     }

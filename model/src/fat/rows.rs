@@ -1,16 +1,16 @@
-//! Rows of the FAT: vendors, room, classes, sessions, leases, chunks with their copies, erase orders.
-//! Keys are described in [`super::keys`].
+//! The rows of the FAT: vendors, space, classes, sessions, leases, chunks with their copies, and deletion
+//! orders. [`super::keys`] describes their keys.
 
-mod account;
 mod audit;
 mod checkout;
 mod class;
 mod device;
-mod past;
+mod ledger;
+mod placement_history;
+mod repair;
 mod reservation;
 mod selection;
 mod trust;
-mod upkeep;
 
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::codec::{extends, follows, versioned};
@@ -20,94 +20,92 @@ use crate::ids::{
 use crate::signature::PublicKey;
 use serde::{Deserialize, Serialize};
 
-pub use account::{AccountRow, AuditOutcome, Audits, Heard, Held, SettledRow, Tally, WallRow};
-pub use audit::{Owed, StandingRow};
+pub use audit::{OutstandingChallenge, StandingRow};
 pub use checkout::{
-    CheckoutCounts, CheckoutId, CheckoutPlace, CheckoutReceiptRow, CheckoutRow, CheckoutVendor,
-    ErasureReceipt, ErasureReceiptRow, SharedBytesRow,
+    CheckoutCounts, CheckoutId, CheckoutLocation, CheckoutReceiptRow, CheckoutRow, CheckoutVendor,
+    DeletionReceipt, DeletionReceiptRow, SharedBytesRow,
 };
-pub use class::{Bounds, Bounds1, ClassRow1, ClassRow2, ClassRow3};
+pub use class::{ClassRow1, ClassRow2, ClassRow3, PlacementConstraints, PlacementConstraints1};
 pub use device::{Characteristics, DeviceReport, DeviceState, OUTBOUND_ONLY_ADDRESS};
-pub use past::{Change, EventRow, PastOf, PastRow};
-pub use reservation::{LeaseOriginRow, ReservationRow, ReservedRoom};
-pub use selection::{ChunkNote, Selection, Verdict, Weighed};
-pub use trust::{Probation, Terms, TrustRow};
-pub use upkeep::{
-    ChunkCounts, Health, Maintenance, MoveNote, MoveReason, StoredChunk, StoredChunk2, SurveyRow, Sweep,
-    UnhealthyRow, VendorPlan,
+pub use ledger::{
+    AuditOutcome, Audits, ClosedPeriodRow, DeviceClassUsage, OpenPeriodRow, Tally, UptimeSample, WallRow,
 };
+pub use placement_history::{EventRow, HistorySubject, PlacementChange, PlacementHistoryRow};
+pub use repair::{
+    ChunkCounts, Health, Maintenance, MoveReason, MoveRecord, PlacementScanRow, StoredChunk, StoredChunk2,
+    UnhealthyRow, VendorPlan, VendorScan,
+};
+pub use reservation::{LeaseOriginRow, ReservationRow, VendorReservation};
+pub use selection::{ChunkNote, EvaluatedVendor, Selection, Verdict};
+pub use trust::{Probation, Terms, TrustRow};
 
-/// The cluster's own row.
+/// The cluster's identity, epoch and format level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterRow {
-    /// Its name for ever.
+    /// Never changes.
     pub cluster: ClusterId,
     /// Raised by a restore or a lost-quorum recovery.
     pub epoch: Epoch,
-    /// Level of `decide`'s behaviour, raised when every member knows it.
+    /// Selects the behaviour of `decide`. It is raised once every member supports the new level.
     pub format_level: u32,
 }
 
 /// The last backup of the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupRow {
-    /// When it was begun, by the wall clock of the node that made it: for people.
+    /// When it started, by the wall clock of the node that took it. For display only.
     pub time: WallTime,
 }
 
-/// When the table was restored or recovered.
+/// When the table was last restored or recovered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FoundedRow {
-    /// By the wall clock of who did it; see [`crate::ids::Life`].
+pub struct IncarnationRow {
+    /// By the wall clock of the node that did it; see [`crate::ids::ClusterIncarnation`].
     pub time: WallTime,
 }
 
-/// What an operator has said of quarantined copies: see [`super::epoch`].
+/// The operator's decision about quarantined copies: see [`super::epoch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuarantineRow {
-    /// Copies of earlier epochs may be erased if the FAT does not name them.
+    /// Copies from epochs before this one may be deleted if the FAT does not reference them.
     pub ends: Epoch,
 }
 
-/// A metadata node, as it tells of itself. The membership itself is Raft's.
+/// A metadata node's description of itself. Raft manages the membership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberRow {
-    /// Its id, minted with its data directory.
+    /// Generated together with its data directory.
     pub node: u64,
-    /// `host:port` where gateways and vendor agents reach it; empty in one process.
+    /// The `host:port` at which gateways and vendor agents reach it. Empty in standalone mode.
     pub address: String,
-    /// What its grants are signed with.
+    /// The public key that verifies its access tokens.
     pub issuer: PublicKey,
-    /// Greatest level of `decide`'s behaviour that it knows.
+    /// The highest format level that it supports.
     pub format_level: u32,
-    /// When it left the membership: its grants are good until they have run out.
+    /// When it left the membership. Its access tokens stay valid until they expire.
     pub left: Option<ClusterTime>,
-    /// Version of the release that it runs, for people; empty if it has not told.
+    /// The software release that it runs, for display. Empty if it has not reported one.
     pub release: String,
 }
 
 /// [`MemberRow`] at format level 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberRow1 {
-    /// See [`MemberRow::node`].
     pub node: u64,
-    /// See [`MemberRow::address`].
     pub address: String,
-    /// See [`MemberRow::issuer`].
     pub issuer: PublicKey,
-    /// See [`MemberRow::format_level`].
     pub format_level: u32,
-    /// See [`MemberRow::left`].
     pub left: Option<ClusterTime>,
 }
 
 extends!(MemberRow1 { node, address, issuer, format_level, left } by MemberRow { release: String::new() });
 follows!(MemberRow after MemberRow1, level 2);
 
-/// An operator's invitation of one vendor; its key names the BLAKE3 digest of the join token's secret.
+/// An operator's invitation for one vendor. The row's key contains the BLAKE3 digest of the join token's
+/// secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InviteRow {
-    /// Not good any more from then on.
+    /// The invitation is invalid from this time on.
     pub expires: ClusterTime,
     /// The owner and the probation of the vendor that uses it.
     pub terms: Terms,
@@ -116,125 +114,115 @@ pub struct InviteRow {
 /// [`InviteRow`] at format levels 1 to 6.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InviteRow1 {
-    /// See [`InviteRow::expires`].
     pub expires: ClusterTime,
 }
 
 extends!(InviteRow1 { expires } by InviteRow { terms: Terms::default() });
 follows!(InviteRow after InviteRow1, level 7);
 
-/// Counters from which ids are minted: each holds the next counter, see [`Epoch::id`].
+/// The counters from which ids are allocated. Each holds the next value; see [`Epoch::id`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CountersRow {
-    /// Next vendor.
     pub vendor: u64,
-    /// Next bucket.
     pub bucket: u64,
-    /// Next user. Counter 0 is the root user, who needs no row.
+    /// User 0 is the root user, who needs no row.
     pub user: u64,
-    /// Next session.
     pub session: u64,
-    /// Next lease.
     pub lease: u64,
-    /// Next manifest.
     pub manifest: u64,
-    /// Next upload.
     pub upload: u64,
 }
 
-/// Inlining: what may be kept in the FAT itself.
+/// Settings and usage for inline blobs, which are stored in the FAT itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InlineRow {
-    /// Longest inlined plaintext in bytes; 0 = off; at most `limits::INLINE_BYTES_MAX`.
+    /// The largest plaintext that is stored inline, at most `limits::INLINE_BYTES_MAX`. 0 disables inlining.
     pub cap_bytes: u64,
-    /// Most bytes inlined in all.
+    /// The limit on the total bytes stored inline.
     pub budget_bytes: u64,
-    /// Bytes inlined now.
+    /// The bytes currently stored inline.
     pub used_bytes: u64,
 }
 
-/// How far a vendor is trusted to be there.
+/// A vendor's liveness and admission state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VendorState {
-    /// Heartbeats come.
+    /// Heartbeats arrive on time.
     #[default]
     Healthy,
-    /// Heartbeats are late: gets no new room locked.
+    /// Heartbeats are late. No new space is locked on it.
     Stale,
-    /// Silent for the whole dead-interval: its copies count as lost until it returns.
+    /// No heartbeat for the whole dead interval. Its copies count as lost until it returns.
     Dead,
-    /// Shut out by an operator, for good: nobody talks to it any more, and its copies count as lost.
+    /// Permanently revoked by an operator. No other service communicates with it, and its copies count as
+    /// lost.
     Revoked,
 }
 
-/// A server that offers storage.
+/// A storage node: a server that offers space to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VendorRow {
-    /// Its id.
     pub vendor: VendorId,
-    /// Name for people.
+    /// The display name.
     pub name: String,
-    /// What its receipts are signed with.
+    /// The key that verifies its receipts.
     pub public_key: PublicKey,
-    /// Where and whose it is.
+    /// Its location, owner and price.
     pub characteristics: Characteristics,
-    /// Its devices as last committed (`free` is soft state and kept at its value of then).
+    /// Its devices as last committed. `free` is soft state, and keeps the value that it had then.
     pub devices: Vec<DeviceReport>,
-    /// Whether it is there.
     pub state: VendorState,
-    /// When it registered first.
+    /// When it first registered.
     pub registered: ClusterTime,
 }
 
-/// The release that a vendor's agent is of. From format level 4 on.
+/// The software release of a vendor's agent. Stored from format level 4.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VendorReleaseRow {
-    /// Its version, as `ullage --version` has it.
+    /// The version, as printed by `ullage --version`.
     pub release: String,
 }
 
-/// Room of one vendor in one device class, in bytes. free = capacity − reserved − leased − used − erasing; capacity
-/// may fall below the others' sum when a device is lost, then nothing is free.
+/// The space of one vendor in one device class, in bytes. free = capacity − reserved − leased − used −
+/// erasing. When a device is lost, the capacity may fall below the sum of the others, and then nothing is
+/// free.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RoomRow {
-    /// Offered in all by devices that are not gone.
+pub struct SpaceRow {
+    /// The total offered by devices that are not gone.
     pub capacity: u64,
-    /// Locked by provisional FATs and not settled.
+    /// Locked by provisional FATs, and not committed.
     pub leased: u64,
-    /// Settled: copies of the final FAT.
+    /// Committed: occupied by copies in the final FAT.
     pub used: u64,
-    /// Ordered erased, not acknowledged yet.
+    /// Deletion was ordered, and has not been acknowledged yet.
     pub erasing: u64,
-    /// Kept for users who reserved it, and not leased by them yet.
+    /// Held for reservations, and not leased from them yet.
     pub reserved: u64,
-    /// Bytes × ms that copies have taken since the vendor's account was opened, up to `counted_to`: `used` and `erasing`.
+    /// The bytes × ms of `used` and `erasing` from the start of the vendor's ledger period up to
+    /// `counted_to`.
     pub byte_ms: u128,
-    /// See `byte_ms`. 0: never counted.
+    /// The time up to which `byte_ms` is accrued. 0 if it has never been updated.
     pub counted_to: ClusterTime,
 }
 
-/// [`RoomRow`] at format level 1.
+/// [`SpaceRow`] at format level 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RoomRow1 {
-    /// See [`RoomRow::capacity`].
+pub struct SpaceRow1 {
     pub capacity: u64,
-    /// See [`RoomRow::leased`].
     pub leased: u64,
-    /// See [`RoomRow::used`].
     pub used: u64,
-    /// See [`RoomRow::erasing`].
     pub erasing: u64,
 }
 
-extends!(RoomRow1 { capacity, leased, used, erasing } by RoomRow {
+extends!(SpaceRow1 { capacity, leased, used, erasing } by SpaceRow {
     reserved: 0,
     byte_ms: 0,
     counted_to: ClusterTime(0),
 });
-follows!(RoomRow after RoomRow1, level 5);
+follows!(SpaceRow after SpaceRow1, level 5);
 
-impl RoomRow {
-    /// What may still be locked.
+impl SpaceRow {
+    /// Returns the bytes that can still be locked.
     #[must_use]
     pub fn free(&self) -> u64 {
         self.capacity
@@ -249,13 +237,13 @@ impl RoomRow {
         self.capacity -= self.free();
     }
 
-    /// What copies take.
+    /// Returns the bytes that copies occupy, including those being deleted.
     #[must_use]
     pub fn taken(&self) -> u64 {
         self.used.saturating_add(self.erasing)
     }
 
-    /// Whether it says nothing, so that it need not be there.
+    /// Returns whether the row holds no information and can be deleted.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         let counted_to = self.counted_to;
@@ -270,30 +258,33 @@ impl RoomRow {
 /// A named placement rule (S3 storage class).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClassRow {
-    /// Its name, e.g. `STANDARD`.
+    /// For example `STANDARD`.
     pub name: String,
-    /// Copies of each chunk, each at a vendor of its own: 1 to `limits::COPIES_MAX`.
+    /// The replication factor, from 1 to `limits::COPIES_MAX`. Each copy is on a different vendor.
     pub copies: u32,
-    /// Copies with which a write succeeds while vendors are away, 1 to `copies`. The others follow.
+    /// The write quorum, from 1 to `copies`: the number of copies with which a write succeeds while vendors
+    /// are offline. Repair adds the rest.
     pub least: u32,
-    /// Distinct zones the copies must lie in; 0 or 1 = any. Vendors that name no zone count for none.
+    /// The number of distinct zones that the copies must cover. 0 or 1 means no constraint. Vendors without a
+    /// zone do not count.
     pub zones: u32,
-    /// Device class the copies must lie on.
+    /// The device class on which the copies must be stored.
     pub device_class: Option<String>,
-    /// Greatest price of a vendor.
+    /// The maximum price of a vendor.
     pub max_price: Option<u64>,
-    /// Plaintext bytes of a chunk: whole frames, `limits::CHUNK_BYTES_MIN` to `CHUNK_BYTES_MAX`.
+    /// The chunk size in plaintext bytes: whole frames, from `limits::CHUNK_BYTES_MIN` to `CHUNK_BYTES_MAX`.
     pub chunk_bytes: u64,
-    /// Least pieces per location, each on a device of its own: 1 to `limits::PIECES_MAX`.
+    /// The minimum number of pieces per copy, from 1 to `limits::PIECES_MAX`. Each piece is on a different
+    /// device.
     pub pieces: u32,
-    /// Raised by each change.
+    /// Increases with every change.
     pub settings_version: u64,
-    /// What else is asked of vendors.
-    pub bounds: Bounds,
+    /// Further placement constraints.
+    pub bounds: PlacementConstraints,
 }
 
-/// More than half of `copies`: with how many a write succeeds unless its class says otherwise. The loss of one vendor
-/// of three stops no write, and two writers of which neither sees the other's copies cannot both succeed.
+/// Returns the default write quorum: more than half of `copies`. Losing one of three vendors then blocks no
+/// writes, and two writers that cannot see each other's copies cannot both succeed.
 #[must_use]
 pub const fn majority(copies: u32) -> u32 {
     copies / 2 + 1
@@ -303,99 +294,90 @@ follows!(ClassRow2 after ClassRow1, level 3);
 follows!(ClassRow3 after ClassRow2, level 5);
 follows!(ClassRow after ClassRow3, level 7);
 
-/// Whether a session lives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SessionState {
-    /// Its commands are taken.
+    /// Its commands are accepted.
     Live,
-    /// Ended: its building blobs are being abandoned and its leases closed; outcomes stay for
+    /// Its building blobs are being abandoned and its leases closed. Outcomes are kept for
     /// `limits::OUTCOME_KEPT_MS`.
-    Ended {
-        /// When.
-        at: ClusterTime,
-    },
+    Ended { at: ClusterTime },
 }
 
 /// A gateway's replicated identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionRow {
-    /// Its id.
     pub session: SessionId,
-    /// Name of the gateway, for people.
+    /// The gateway's display name.
     pub gateway: String,
-    /// The gateway, by the number in its certificate: nobody else may act for the session, and its next session
-    /// ends this one. 0 for a gateway in the same process.
+    /// The gateway's instance number from its certificate. Only that gateway may act for the session, and its
+    /// next session ends this one. 0 for a gateway in the same process.
     pub instance: u64,
-    /// Whether it lives.
     pub state: SessionState,
-    /// Last sign of life.
+    /// The time of the last renewal.
     pub renewed: ClusterTime,
-    /// Sequences below this are finished and forgotten: a command that names one is refused.
+    /// Sequence numbers below this are finished, and a command that uses one is rejected.
     pub window_start: u64,
-    /// Outcomes below this have been deleted; at most `window_start`. Forgetting is bounded per command and
-    /// may lag behind the window.
+    /// Outcomes below this have been deleted. At most `window_start`: deletion is bounded per command and may
+    /// lag behind the window.
     pub forgotten_below: u64,
-    /// No read of this session that began before this log index was applied is still going on.
+    /// All reads of this session that started before this log index was applied have finished.
     pub observed_index: u64,
 }
 
-/// Whether a lease takes copies.
+/// Whether a lease accepts copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseState {
-    /// Slices and finalizes may name it.
+    /// Slices and finalize commands may commit copies under it.
     Open,
-    /// Refused from now on; vendors have yet to confirm.
+    /// It accepts no more copies, and is waiting for its vendors to confirm the close.
     Closing,
 }
 
-/// A provisional FAT without its rows.
+/// A provisional FAT, without its per-vendor rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseRow {
-    /// Its id.
     pub lease: LeaseId,
-    /// Whose it is.
     pub session: SessionId,
-    /// Name of the class it was chosen for.
+    /// The class for which its vendors were chosen.
     pub class: String,
-    /// When it is closed unless renewed.
+    /// The lease is closed at this time unless it is renewed.
     pub deadline: ClusterTime,
-    /// Whether it takes copies.
     pub state: LeaseState,
-    /// Whether its session was asked to give back what it has not granted.
+    /// Whether its session was requested to return the space that it has not handed out in access tokens.
     pub recalled: bool,
 }
 
-/// One vendor's room in a lease. free → leased (locked) → used (settled).
+/// One vendor's space in a lease. It moves from free to leased (`locked`) to used (`settled`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseVendorRow {
-    /// Device class whose room is locked.
+    /// The device class whose space is locked.
     pub device_class: String,
-    /// Locked in all, in bytes, less what was shrunk.
+    /// The total bytes locked, minus those returned by shrinking.
     pub locked: u64,
-    /// Of it, settled into copies.
+    /// The part of `locked` that has been committed to copies.
     pub settled: u64,
-    /// The vendor has confirmed the close: `locked − settled` is free again.
+    /// The vendor has confirmed the close, so `locked − settled` is free again.
     pub confirmed: bool,
 }
 
-/// State of one copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CopyState {
-    /// As receipted.
+    /// Stored as its receipt states.
     #[default]
     Good,
     /// Reported damaged or lost.
     Damaged,
-    /// Ordered erased.
+    /// Its deletion was ordered.
     Erasing,
-    /// Good, but at a vendor that is being drained: it does not count where copies are wanted. From format level 3 on.
+    /// Readable, but on a vendor that is being drained, so it does not count towards its class. From format
+    /// level 3.
     Leaving,
-    /// At a vendor that was given up, or shut out. From format level 3 on.
+    /// On a vendor that was declared lost or revoked. From format level 3.
     Away,
 }
 
 impl CopyState {
-    /// Whether readers may count on it.
+    /// Returns whether readers may rely on the copy.
     #[must_use]
     pub fn is_readable(self) -> bool {
         matches!(self, Self::Good | Self::Leaving)
@@ -405,35 +387,30 @@ impl CopyState {
 /// One copy in a chunk row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyRow {
-    /// Where it is.
     pub vendor: VendorId,
-    /// Placement lease: with the chunk's id it makes the copy's name.
+    /// The lease under which it was written. Together with the chunk's id, this forms the copy's id.
     pub lease: LeaseId,
-    /// Device class whose room it takes.
+    /// The device class whose space it occupies.
     pub device_class: String,
-    /// Pieces cut, from the receipt: its room is `units::room(plaintext, pieces)`.
+    /// The number of pieces, from the receipt. The copy occupies `units::room(plaintext, pieces)` bytes.
     pub pieces: u32,
-    /// The gateway's score of the vendor when it was chosen, 0 to 1000.
+    /// The gateway's score for the vendor when it was chosen, from 0 to 1000.
     pub score: u16,
-    /// State.
     pub state: CopyState,
 }
 
-/// A chunk of a blob: the final FAT.
+/// A chunk of a blob, as recorded in the final FAT.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChunkRow {
-    /// Its id.
     pub chunk: ChunkId,
-    /// Plaintext bytes.
     pub plaintext_bytes: u64,
     /// BLAKE3 of its stored bytes.
     pub digest: Digest,
-    /// Where it is.
     pub copies: Vec<CopyRow>,
 }
 
 impl ChunkRow {
-    /// The name of `copy` of this chunk.
+    /// Returns the id of one of this chunk's copies.
     #[must_use]
     pub fn copy_id(&self, copy: &CopyRow) -> CopyId {
         CopyId {
@@ -443,54 +420,49 @@ impl ChunkRow {
     }
 }
 
-/// Where the chunk row of a copy is: value of `Column::Copies`.
+/// The location of a copy's chunk row. This is the value type of `Column::Copies`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct CopyPlace {
-    /// The blob.
+pub struct ChunkLocation {
     pub blob: BlobId,
-    /// The chunk's index in it.
+    /// The chunk's index within the blob.
     pub index: u32,
 }
 
-/// An erase order not acknowledged yet; its key names vendor, release index and copy.
+/// An unacknowledged deletion order. Its key contains the vendor, the garbage index and the copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EraseOrderRow {
-    /// Room that becomes free.
+pub struct DeletionOrderRow {
+    /// The bytes that become free.
     pub room: u64,
-    /// In which device class.
     pub device_class: String,
-    /// The chunk row to take the copy out of.
-    pub place: CopyPlace,
-    /// When the release was committed: after `limits::READER_MS` no reader is waited for.
+    /// The chunk row from which the copy is removed.
+    pub place: ChunkLocation,
+    /// When the copy became garbage. Readers are waited for until `limits::READER_MS` after this.
     pub released: ClusterTime,
 }
 
-/// Something whose last reference went, waiting to be drained.
+/// An entry in the garbage queue: something that has lost its last reference.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ReleaseItem {
+pub enum GarbageEntry {
     /// All chunks of a blob, from index `next` on.
     Blob {
-        /// The blob.
         blob: BlobId,
-        /// Chunks it has.
+        /// The total number of chunks.
         chunks: u32,
-        /// First chunk not drained yet.
+        /// The first chunk that has not been collected yet.
         next: u32,
-        /// When it was released.
+        /// When it became garbage.
         released: ClusterTime,
     },
-    /// All extents of a manifest; pages are taken from the front.
+    /// All extents of a manifest. Its pages are collected from the front.
     Manifest {
-        /// The manifest.
         manifest: ManifestId,
-        /// When it was released.
+        /// When it became garbage.
         released: ClusterTime,
     },
     /// All parts of an upload that was completed or aborted.
     Upload {
-        /// The upload.
         upload: UploadId,
-        /// When it was released.
+        /// When it became garbage.
         released: ClusterTime,
     },
 }
@@ -500,23 +472,23 @@ versioned!(
     MemberRow1 as "MemberRow",
     InviteRow1 as "InviteRow",
     BackupRow,
-    FoundedRow,
+    IncarnationRow as "FoundedRow",
     QuarantineRow,
     CountersRow,
     InlineRow,
     VendorRow,
     VendorReleaseRow,
-    RoomRow1 as "RoomRow",
+    SpaceRow1 as "RoomRow",
     ClassRow1 as "ClassRow",
     SessionRow,
     LeaseRow,
     LeaseVendorRow,
     ChunkRow,
-    CopyPlace,
-    EraseOrderRow,
-    ReleaseItem,
+    ChunkLocation as "CopyPlace",
+    DeletionOrderRow as "EraseOrderRow",
+    GarbageEntry as "ReleaseItem",
     ChunkCounts,
-    SurveyRow,
+    PlacementScanRow as "SurveyRow",
     UnhealthyRow,
     VendorPlan,
 );

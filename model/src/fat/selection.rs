@@ -1,75 +1,78 @@
-//! Why a vendor has a copy, and why others have none: what the rules of [`super::placement`] find, in the words that the rows
-//! of chunks remember. Pure, and never asked whether a copy may lie somewhere: the rules themselves are.
+//! Explains why one vendor has a copy and others do not, by translating the results of [`super::placement`]
+//! into the verdicts that chunk rows store. These functions are pure and only explain: the placement rules
+//! themselves decide where a copy may be stored.
 
 use crate::fat::moves::{VendorView, Vendors, counted_sites};
-use crate::fat::placement::{self, Unfit};
-use crate::fat::rows::{ClassRow, Selection, StoredChunk, VendorRow, VendorState, Verdict, Weighed};
+use crate::fat::placement::{self, ExclusionReason};
+use crate::fat::rows::{ClassRow, EvaluatedVendor, Selection, StoredChunk, VendorRow, VendorState, Verdict};
 use crate::fat::trust::Limits;
 use crate::ids::VendorId;
-use crate::units::room_bound;
+use crate::units::max_disk_space;
 use std::cmp::Reverse;
 
-impl From<&Unfit> for (Verdict, u64) {
-    fn from(unfit: &Unfit) -> Self {
+impl From<&ExclusionReason> for (Verdict, u64) {
+    fn from(unfit: &ExclusionReason) -> Self {
         match unfit {
-            Unfit::State(_) => (Verdict::Away, 0),
-            Unfit::Price { price, .. } => (Verdict::Dear, *price),
-            Unfit::Region { .. } => (Verdict::Region, 0),
-            Unfit::Availability { parts, .. } => (Verdict::Unreliable, u64::from(*parts)),
-            Unfit::DeviceClass { .. } => (Verdict::DeviceClass, 0),
-            Unfit::Devices { working, .. } => (Verdict::Devices, u64::from(*working)),
+            ExclusionReason::State(_) => (Verdict::Away, 0),
+            ExclusionReason::Price { price, .. } => (Verdict::Dear, *price),
+            ExclusionReason::Region { .. } => (Verdict::Region, 0),
+            ExclusionReason::Availability { parts, .. } => (Verdict::Unreliable, u64::from(*parts)),
+            ExclusionReason::DeviceClass { .. } => (Verdict::DeviceClass, 0),
+            ExclusionReason::Devices { working, .. } => (Verdict::Devices, u64::from(*working)),
         }
     }
 }
 
-/// Whether the rule of `class` lets `vendor` have copies now, as far as its own row tells: there may be no room.
+/// Checks whether `class` currently allows copies on `vendor`. Only the vendor's own row is considered, so
+/// the vendor may still lack space.
 ///
 /// # Errors
-/// The first rule that it does not keep.
-pub fn check(class: &ClassRow, vendor: &VendorRow) -> Result<(), Unfit> {
+/// Returns the first rule that the vendor violates.
+pub fn check(class: &ClassRow, vendor: &VendorRow) -> Result<(), ExclusionReason> {
     placement::check_vendor(class, vendor)?;
-    let mut why = Unfit::DeviceClass {
-        wanted: class.device_class.clone().unwrap_or_default(),
+    let mut reason = ExclusionReason::DeviceClass {
+        required: class.device_class.clone().unwrap_or_default(),
     };
     for device in &vendor.devices {
         match placement::check_devices(class, vendor, &device.class) {
             Ok(()) => return Ok(()),
-            Err(unfit @ Unfit::Devices { .. }) => why = unfit,
+            Err(unfit @ ExclusionReason::Devices { .. }) => reason = unfit,
             Err(_) => {}
         }
     }
-    Err(why)
+    Err(reason)
 }
 
-/// Why a further copy of `chunk` goes to `to`, and to none of the other vendors that have no copy of it.
+/// Explains why a new copy of `chunk` is placed on `to` rather than on any other vendor that has no copy of
+/// it.
 #[must_use]
-pub fn of_move(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk, to: VendorId) -> Selection {
-    let room = room_bound(chunk.row.plaintext_bytes, class.pieces);
+pub fn explain_move(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk, to: VendorId) -> Selection {
+    let needed_space = max_disk_space(chunk.row.plaintext_bytes, class.pieces);
     let copies = &chunk.row.copies;
     let at = copies.iter().filter_map(|copy| vendors.get(copy.vendor));
     let zones: Vec<_> = at.filter_map(|view| placement::zone(&view.row)).collect();
     let held = counted_sites(vendors, class, chunk, None);
-    let weigh = |view: &VendorView| {
+    let evaluate = |view: &VendorView| {
         let free = view.free_for(class);
         let zone = placement::zone(&view.row);
         let (verdict, figure) = if view.row.vendor == to {
             (Verdict::Selected, free)
         } else if let Err(unfit) = check(class, &view.row) {
             (&unfit).into()
-        } else if let Err(unfit) = placement::check_record(class, view.availability) {
+        } else if let Err(unfit) = placement::check_availability_value(class, view.availability) {
             (&unfit).into()
         } else if !view.takes_copies(vendors.now) {
             (Verdict::Leaving, 0)
         } else if let Some(limit) = Limits::of(class).excludes(&held, view.site()) {
             (limit.verdict(), free)
-        } else if free < room {
+        } else if free < needed_space {
             (Verdict::NoRoom, free)
-        } else if placement::least_zones(class) > 0 && zone.is_none_or(|zone| zones.contains(&zone)) {
+        } else if placement::required_zones(class) > 0 && zone.is_none_or(|zone| zones.contains(&zone)) {
             (Verdict::Zone, free)
         } else {
             (Verdict::Spare, free)
         };
-        Weighed {
+        EvaluatedVendor {
             vendor: view.row.vendor,
             verdict,
             score: 0,
@@ -81,9 +84,9 @@ pub fn of_move(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk, to: Ven
         vendor == to
             || (view.row.state != VendorState::Revoked && copies.iter().all(|copy| copy.vendor != vendor))
     });
-    let mut weighed: Vec<Weighed> = others.map(weigh).collect();
-    weighed.sort_by_key(|it| (it.verdict, Reverse(it.figure), it.vendor));
+    let mut evaluated: Vec<EvaluatedVendor> = others.map(evaluate).collect();
+    evaluated.sort_by_key(|it| (it.verdict, Reverse(it.figure), it.vendor));
     let mut selection = Selection::default();
-    weighed.into_iter().for_each(|it| selection.add(it));
+    evaluated.into_iter().for_each(|it| selection.add(it));
     selection
 }

@@ -8,15 +8,15 @@ use crate::ids::SessionId;
 use crate::limits::{MOVER_INSTANCE, ROWS_PER_TICK, SESSION_MS, SESSIONS_MAX};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 
-/// Opens a session. Those that the same instance had, which was another process, end; instance 0 names no
-/// process.
+/// Opens a session, and ends any sessions that an earlier process of the same instance left behind. Instance
+/// 0 does not identify a process, so it ends none.
 ///
 /// # Errors
-/// Refused when there are too many sessions, or before the cluster is initialised.
-pub fn open(step: &mut Step<'_>, gateway: &str, instance: u64) -> Result<Reply, Stop> {
+/// Rejected if there are too many sessions, or if the cluster is not initialised.
+pub fn open(step: &mut Step<'_>, gateway: &str, instance: u64) -> Result<Reply, TransitionError> {
     cluster::check_text("a gateway's name", gateway)?;
     if query::has_sessions(step, SESSIONS_MAX)? {
         return Err(Rejection::Invalid(format!("more than {SESSIONS_MAX} sessions")).into());
@@ -43,44 +43,39 @@ pub fn open(step: &mut Step<'_>, gateway: &str, instance: u64) -> Result<Reply, 
     Ok(Reply::Session(session))
 }
 
-/// Ends a session: from now on its commands are refused. Ending one twice is no matter.
+/// Ends a session, so that its further commands are rejected. Ending a session twice is harmless.
 ///
 /// # Errors
-/// Refused when there is no such session.
-pub fn end(step: &mut Step<'_>, session: SessionId) -> Result<Reply, Stop> {
+/// Rejected if the session does not exist.
+pub fn end(step: &mut Step<'_>, session: SessionId) -> Result<Reply, TransitionError> {
     let row = query::session(step, session)?.ok_or(Rejection::SessionGone)?;
     set_ended(step, row);
     Ok(Reply::Done)
 }
 
-/// Whether the session is there and has not ended.
-///
-/// # Errors
-/// When the store fails.
+/// Whether the session exists and has not ended.
 pub fn is_live(rows: &dyn Read, session: SessionId) -> Result<bool, StoreError> {
     Ok(query::session(rows, session)?.is_some_and(|row| row.state == SessionState::Live))
 }
 
-/// Whether it is the session of a leader, under which copies are moved.
-///
-/// # Errors
-/// When the store fails.
+/// Whether this is the session that a leader uses to move copies.
 pub fn is_mover(rows: &dyn Read, session: SessionId) -> Result<bool, StoreError> {
     Ok(query::session(rows, session)?.is_some_and(|row| row.instance == MOVER_INSTANCE))
 }
 
-/// Ends sessions that were silent for longer than `SESSION_MS` at `now`, a bounded number.
-pub(crate) fn end_silent(step: &mut Step<'_>, now: ClusterTime) -> Result<(), Stop> {
-    let silent = |row: &SessionRow| row.state == SessionState::Live && now.since(row.renewed) > SESSION_MS;
+/// Ends a bounded number of sessions that have not been renewed for more than `SESSION_MS` at `now`.
+pub(crate) fn end_expired(step: &mut Step<'_>, now: ClusterTime) -> Result<(), TransitionError> {
+    let is_expired =
+        |row: &SessionRow| row.state == SessionState::Live && now.since(row.renewed) > SESSION_MS;
     let rows = query::sessions(step)?;
-    for mut row in rows.into_iter().filter(silent).take(ROWS_PER_TICK) {
+    for mut row in rows.into_iter().filter(is_expired).take(ROWS_PER_TICK) {
         row.state = SessionState::Ended { at: now };
         put(step, &row);
     }
     Ok(())
 }
 
-/// Ends all sessions: those of an earlier epoch.
+/// Ends all sessions. This is called when a new epoch starts, because they all belong to an earlier one.
 pub(crate) fn end_all(step: &mut Step<'_>) -> Result<(), StoreError> {
     for row in query::sessions(step)? {
         set_ended(step, row);
@@ -88,7 +83,7 @@ pub(crate) fn end_all(step: &mut Step<'_>) -> Result<(), StoreError> {
     Ok(())
 }
 
-pub(crate) fn live(rows: &dyn Read, session: SessionId) -> Result<SessionRow, Stop> {
+pub(crate) fn live(rows: &dyn Read, session: SessionId) -> Result<SessionRow, TransitionError> {
     query::session(rows, session)?
         .filter(|row| row.state == SessionState::Live)
         .ok_or_else(|| Rejection::SessionGone.into())

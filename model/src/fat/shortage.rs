@@ -1,44 +1,44 @@
-//! Why no provisional FAT can be made, and the message that explains it to the operator.
+//! The reasons why a provisional FAT cannot be allocated, and the message that explains them to the operator.
 
-use crate::fat::placement::Unfit;
+use crate::fat::placement::ExclusionReason;
 use crate::fat::rows::ClassRow;
 use crate::fat::trust::Limit;
-use crate::units::{in_words, percent};
+use crate::units::{format_bytes, percent};
 use std::fmt;
 
-/// Why no provisional FAT can be made now.
+/// Why a provisional FAT cannot be allocated at the moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Shortage {
-    /// There is no class of this name.
+    /// No class has this name.
     NoSuchClass(String),
-    /// Too few vendors have room that the class allows.
-    Room {
-        /// The class.
+    /// Too few of the vendors that the class allows have enough space.
+    InsufficientSpace {
         class: Box<ClassRow>,
-        /// Vendors needed.
-        least: usize,
-        /// Room asked at each, in bytes.
-        least_bytes: u64,
-        /// Vendors that have it.
+        /// The number of vendors required.
+        required_vendors: usize,
+        /// The space required on each vendor, in bytes.
+        min_bytes: u64,
+        /// The number of vendors that have that much space.
         vendors: usize,
-        /// Distinct zones they stand in.
+        /// The number of distinct zones that those vendors are in.
         zones: usize,
-        /// The others.
-        left_out: LeftOut,
-        /// There would be enough if no vendor were stale or dead: it is not room that lacks.
-        absence: bool,
+        /// The vendors that do not qualify.
+        excluded: ExcludedVendors,
+        /// There would be enough vendors if none were stale or dead, so the cause is not a lack of space.
+        vendors_offline: bool,
         /// The limit without which the vendors found would be enough.
         limit: Option<Limit>,
     },
 }
 
 impl Shortage {
-    /// Whether there would be enough if no vendor were stale or dead: then it is not room that lacks.
+    /// Whether there would be enough vendors if none were stale or dead, in which case the cause is not a
+    /// lack of space.
     #[must_use]
-    pub fn is_of_absence(&self) -> bool {
+    pub fn is_caused_by_offline_vendors(&self) -> bool {
         match self {
             Self::NoSuchClass(_) => false,
-            Self::Room { absence, .. } => *absence,
+            Self::InsufficientSpace { vendors_offline, .. } => *vendors_offline,
         }
     }
 }
@@ -47,21 +47,21 @@ impl fmt::Display for Shortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoSuchClass(class) => write!(f, "no class named {class}"),
-            Self::Room {
+            Self::InsufficientSpace {
                 class,
-                least,
-                least_bytes,
+                required_vendors,
+                min_bytes,
                 vendors,
                 zones,
-                left_out,
+                excluded,
                 limit,
                 ..
             } => {
-                if self.is_of_absence() {
-                    let away = count(left_out.silent, "vendor");
-                    write!(f, "{away} away, too few left")?;
-                } else if *vendors < *least || limit.is_some() {
-                    write!(f, "no room at {}", count(*least, "vendor"))?;
+                if self.is_caused_by_offline_vendors() {
+                    let offline_count = count(excluded.offline, "vendor");
+                    write!(f, "{offline_count} away, too few left")?;
+                } else if *vendors < *required_vendors || limit.is_some() {
+                    write!(f, "no room at {}", count(*required_vendors, "vendor"))?;
                 } else {
                     write!(f, "no room in {}", count(class.zones as usize, "zone"))?;
                 }
@@ -69,101 +69,104 @@ impl fmt::Display for Shortage {
                     f,
                     " for class {} (each {})",
                     class.name,
-                    wanted(class, *least_bytes)
+                    describe_requirements(class, *min_bytes)
                 )?;
                 write!(f, ": {}", count(*vendors, "vendor"))?;
-                write!(f, " in {} found, {left_out}", count(*zones, "zone"))?;
+                write!(f, " in {} found, {excluded}", count(*zones, "zone"))?;
                 limit.map_or(Ok(()), |limit| write!(f, "; {limit}"))
             }
         }
     }
 }
 
-/// What the class wants of each vendor, in words.
-fn wanted(class: &ClassRow, least_bytes: u64) -> String {
-    let mut words = format!("{} free", in_words(least_bytes));
+/// Describes what the class requires of each vendor.
+fn describe_requirements(class: &ClassRow, min_bytes: u64) -> String {
+    let mut text = format!("{} free", format_bytes(min_bytes));
     if let Some(device_class) = &class.device_class {
-        words.push_str(&format!(" on {device_class:?} devices"));
+        text.push_str(&format!(" on {device_class:?} devices"));
     }
     if class.pieces > 1 {
-        words.push_str(&format!(" on {} devices of one class", class.pieces));
+        text.push_str(&format!(" on {} devices of one class", class.pieces));
     }
     if let Some(price) = class.max_price {
-        words.push_str(&format!(" at a price of at most {price}"));
+        text.push_str(&format!(" at a price of at most {price}"));
     }
     if !class.bounds.regions.is_empty() {
-        words.push_str(&format!(" in {}", class.bounds.regions.join(" or ")));
+        text.push_str(&format!(" in {}", class.bounds.regions.join(" or ")));
     }
-    if let Some(least) = class.bounds.min_availability {
-        words.push_str(&format!(" there for {} of the last days", percent(least)));
+    if let Some(min_availability) = class.bounds.min_availability {
+        text.push_str(&format!(
+            " there for {} of the last days",
+            percent(min_availability)
+        ));
     }
-    words
+    text
 }
 
 fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
-/// Vendors that were passed over, by the first rule that each fails.
+/// The numbers of excluded vendors. Each vendor is counted under the first rule that it fails.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LeftOut {
-    /// The gateway does not want them.
+pub struct ExcludedVendors {
+    /// The gateway requested that they be avoided.
     pub avoided: usize,
     /// Stale or dead.
-    pub silent: usize,
+    pub offline: usize,
     /// Being drained, or in maintenance.
     pub leaving: usize,
-    /// Dearer than the class pays.
-    pub dear: usize,
-    /// In other regions than the class allows.
-    pub elsewhere: usize,
-    /// There for too little of the last days.
+    /// More expensive than the class allows.
+    pub too_expensive: usize,
+    /// Outside the regions that the class allows.
+    pub wrong_region: usize,
+    /// Below the class's minimum availability.
     pub unreliable: usize,
-    /// Without devices of the class's device class.
+    /// Without devices of the required device class.
     pub device_class: usize,
     /// With too few working devices for the pieces of a chunk.
     pub devices: usize,
-    /// With too little free room.
+    /// With too little free space.
     pub full: usize,
     /// Near their monthly traffic limits.
     pub traffic: usize,
 }
 
-impl fmt::Display for LeftOut {
+impl fmt::Display for ExcludedVendors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let reasons = [
             (self.full, "too full"),
             (self.traffic, "near the monthly traffic limit"),
-            (self.dear, "too dear"),
-            (self.elsewhere, "in other regions"),
+            (self.too_expensive, "too dear"),
+            (self.wrong_region, "in other regions"),
             (self.unreliable, "there too seldom"),
             (self.device_class, "without such devices"),
             (self.devices, "with too few working devices"),
-            (self.silent, "stale or dead"),
+            (self.offline, "stale or dead"),
             (self.leaving, "drained or in maintenance"),
             (self.avoided, "not wanted"),
         ];
-        let said: Vec<String> = reasons
+        let parts: Vec<String> = reasons
             .iter()
             .filter(|(number, _)| *number > 0)
             .map(|(number, why)| format!("{number} {why}"))
             .collect();
-        match said.is_empty() {
+        match parts.is_empty() {
             true => f.write_str("no others known"),
-            false => f.write_str(&said.join(", ")),
+            false => f.write_str(&parts.join(", ")),
         }
     }
 }
 
-impl LeftOut {
-    pub(super) fn count(&mut self, unfit: &Unfit) {
+impl ExcludedVendors {
+    pub(super) fn count(&mut self, unfit: &ExclusionReason) {
         *match unfit {
-            Unfit::State(_) => &mut self.silent,
-            Unfit::Price { .. } => &mut self.dear,
-            Unfit::Region { .. } => &mut self.elsewhere,
-            Unfit::Availability { .. } => &mut self.unreliable,
-            Unfit::DeviceClass { .. } => &mut self.device_class,
-            Unfit::Devices { .. } => &mut self.devices,
+            ExclusionReason::State(_) => &mut self.offline,
+            ExclusionReason::Price { .. } => &mut self.too_expensive,
+            ExclusionReason::Region { .. } => &mut self.wrong_region,
+            ExclusionReason::Availability { .. } => &mut self.unreliable,
+            ExclusionReason::DeviceClass { .. } => &mut self.device_class,
+            ExclusionReason::Devices { .. } => &mut self.devices,
         } += 1;
     }
 }

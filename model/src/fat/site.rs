@@ -18,7 +18,7 @@ pub struct Site<'a> {
 }
 
 impl<'a> Site<'a> {
-    /// The site of the vendor with these rows.
+    /// Returns the site of the vendor with these rows.
     #[must_use]
     pub fn new(vendor: &'a VendorRow, trust: TrustRow) -> Self {
         Self {

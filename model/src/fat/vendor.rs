@@ -1,66 +1,67 @@
-//! Vendors: registration, devices and the room they make, state.
+//! Transitions for vendors: registration, devices and their capacity, and state changes.
 
 use crate::codec::versioned;
 use crate::fat::rows::{
-    Characteristics, DeviceReport, DeviceState, RoomRow, VendorReleaseRow, VendorRow, VendorState,
+    Characteristics, DeviceReport, DeviceState, SpaceRow, VendorReleaseRow, VendorRow, VendorState,
 };
-use crate::fat::{ADMIN_LEVEL, account, cluster, keys, plan, prices, query};
+use crate::fat::{ADMIN_LEVEL, cluster, keys, ledger, plan, prices, query};
 use crate::ids::VendorId;
 use crate::limits::{DEVICE_BYTES_MAX, DEVICES_PER_VENDOR, VENDORS_MAX};
 use crate::rejection::{Rejection, check_level};
 use crate::reply::Reply;
 use crate::signature::PublicKey;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// From this format level on the names of vendors that were shut out are free again, and releases are kept.
+/// From this format level on, the names of revoked vendors can be reused, and vendors' software releases are
+/// stored.
 const NAMES_LEVEL: u32 = 4;
 
-/// First words of an agent. Idempotent by public key.
+/// The first request that an agent sends. It is idempotent for each public key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegisterRequest {
-    /// The agent's Ed25519 key: what makes it the same vendor when it comes again.
+    /// The agent's Ed25519 key, which identifies the vendor when it registers again.
     pub public_key: PublicKey,
-    /// Name for people, unique in the cluster.
+    /// A display name, unique in the cluster.
     pub name: String,
-    /// Where and whose it is.
+    /// Its location, owner and price.
     pub characteristics: Characteristics,
-    /// Its devices.
     pub devices: Vec<DeviceReport>,
 }
 
 versioned!(RegisterRequest);
 
-/// Registers a vendor, or the same one again: its public key tells. What it says of itself replaces what it
-/// said before, and it is healthy. A higher price may have to wait for approval: see [`prices`]. An owner that the
-/// operator has assigned stays.
+/// Registers a new vendor, or re-registers a known one, identified by its public key. The reported values
+/// replace the stored ones, and the vendor becomes healthy. A price increase may have to wait for approval:
+/// see [`prices`]. An owner that the operator has assigned is kept.
 ///
 /// # Errors
-/// Refused when another vendor that is not shut out has the name, a value is out of bounds, there are too many vendors, or
-/// this one is revoked.
-pub fn register(step: &mut Step<'_>, request: &RegisterRequest) -> Result<Reply, Stop> {
+/// Rejected if another vendor that is not revoked has the name, a value is out of range, there are too many
+/// vendors, or this vendor is revoked.
+pub fn register(step: &mut Step<'_>, request: &RegisterRequest) -> Result<Reply, TransitionError> {
     admit(step, request, request.characteristics.price)
 }
 
-/// Registers a vendor that joined after the backup from which the metadata were restored. No operator has seen its price.
+/// Registers a vendor that joined after the backup from which the metadata was restored. No operator has
+/// approved its price.
 ///
 /// # Errors
-/// As [`register`], and below format level 7.
-pub fn readmit(step: &mut Step<'_>, request: &RegisterRequest) -> Result<Reply, Stop> {
+/// Rejected in the same cases as [`register`], and below format level 7.
+pub fn readmit(step: &mut Step<'_>, request: &RegisterRequest) -> Result<Reply, TransitionError> {
     check_level(step.level, ADMIN_LEVEL)?;
     admit(step, request, 0)
 }
 
 /// `first_price` is the most that a vendor with an unknown key may charge without approval.
-fn admit(step: &mut Step<'_>, request: &RegisterRequest, first_price: u64) -> Result<Reply, Stop> {
+fn admit(step: &mut Step<'_>, request: &RegisterRequest, first_price: u64) -> Result<Reply, TransitionError> {
     check_request(request)?;
     let known = id_at(step, &keys::vendor_by_key(&request.public_key))?;
     let before = known.map(|vendor| require_admitted(step, vendor)).transpose()?;
-    let namesake = id_at(step, &keys::vendor_by_name(&request.name))?;
-    if let Some(other) = namesake
+    let name_holder = id_at(step, &keys::vendor_by_name(&request.name))?;
+    if let Some(other) = name_holder
         && Some(other) != known
         && !is_name_free(step, other)?
     {
@@ -91,7 +92,7 @@ fn admit(step: &mut Step<'_>, request: &RegisterRequest, first_price: u64) -> Re
             .owner
             .clone_from(&before.characteristics.owner);
     }
-    let current = match (&before, namesake) {
+    let current = match (&before, name_holder) {
         (Some(before), _) => before.characteristics.price,
         (None, Some(removed)) => first_price.min(require(step, removed)?.characteristics.price),
         (None, None) => first_price,
@@ -105,22 +106,23 @@ fn admit(step: &mut Step<'_>, request: &RegisterRequest, first_price: u64) -> Re
     step.put_bytes(Column::Vendors, keys::vendor_by_name(&row.name), id);
     step.put(Column::Vendors, keys::vendor(row.vendor), &row);
     set_capacities(step, row.vendor, &row.devices)?;
-    account::follow(step, before.as_ref(), &row)?;
-    plan::follow(step, before.as_ref(), &row)?;
+    ledger::on_vendor_change(step, before.as_ref(), &row)?;
+    plan::on_vendor_change(step, before.as_ref(), &row)?;
     Ok(Reply::Vendor(row.vendor))
 }
 
-/// Whether the name that `owner` has, or had, may go to another vendor: nobody types the name of one that was shut out
-/// any more.
-fn is_name_free(step: &Step<'_>, owner: VendorId) -> Result<bool, Stop> {
+/// Whether another vendor may take the name that `owner` has or had. The name of a revoked vendor is free,
+/// because operators no longer need to refer to it.
+fn is_name_free(step: &Step<'_>, owner: VendorId) -> Result<bool, TransitionError> {
     Ok(step.level >= NAMES_LEVEL && require(step, owner)?.state == VendorState::Revoked)
 }
 
-/// Notes the release that a vendor's agent is of.
+/// Records the software release that a vendor's agent runs.
 ///
 /// # Errors
-/// Refused when there is no such vendor, it is revoked, the text is too long, or the cluster is not at this format level.
-pub fn set_release(step: &mut Step<'_>, vendor: VendorId, release: &str) -> Result<Reply, Stop> {
+/// Rejected if the vendor does not exist or is revoked, the text is too long, or the cluster's format level
+/// is too low.
+pub fn set_release(step: &mut Step<'_>, vendor: VendorId, release: &str) -> Result<Reply, TransitionError> {
     if step.level < NAMES_LEVEL {
         return Err(
             Rejection::Invalid(format!("releases are kept from format level {NAMES_LEVEL} on")).into(),
@@ -135,16 +137,16 @@ pub fn set_release(step: &mut Step<'_>, vendor: VendorId, release: &str) -> Resu
     Ok(Reply::Done)
 }
 
-/// Takes over a vendor's devices as they are now. A device class that vanished offers nothing any more; what
-/// is leased, used and being erased there stays accounted.
+/// Replaces a vendor's devices with the reported ones. A device class that has disappeared has no capacity,
+/// but its leased and used space and its pending deletions are still accounted for.
 ///
 /// # Errors
-/// Refused when there is no such vendor, it is revoked, or a device is out of bounds.
+/// Rejected if the vendor does not exist or is revoked, or if a device has a value out of range.
 pub fn update_devices(
     step: &mut Step<'_>,
     vendor: VendorId,
     devices: &[DeviceReport],
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     check_devices(devices)?;
     let mut row = require_admitted(step, vendor)?;
     row.devices = devices.to_vec();
@@ -153,30 +155,34 @@ pub fn update_devices(
     Ok(Reply::Done)
 }
 
-/// Sets a vendor's state, as far as the leader may: whether it is heard.
+/// Sets a vendor's liveness state, which is the only part of its state that the leader may change.
 ///
 /// # Errors
-/// Refused when there is no such vendor, it is revoked, or would be by this.
-pub fn set_state(step: &mut Step<'_>, vendor: VendorId, state: VendorState) -> Result<Reply, Stop> {
+/// Rejected if the vendor does not exist or is revoked, or if `state` is `Revoked`.
+pub fn set_state(
+    step: &mut Step<'_>,
+    vendor: VendorId,
+    state: VendorState,
+) -> Result<Reply, TransitionError> {
     if state == VendorState::Revoked {
         return Err(Rejection::Invalid("revoking is an operator's word".to_owned()).into());
     }
-    turn(step, require_admitted(step, vendor)?, state)?;
+    change_state(step, require_admitted(step, vendor)?, state)?;
     Ok(Reply::Done)
 }
 
-/// Shuts a vendor out, for good: its certificate is good for nothing from now on, no room is locked there, and
-/// its copies count as lost. Those of them that are not needed are forgotten.
+/// Revokes a vendor permanently. Its certificate is no longer accepted, no space is leased on it, and its
+/// copies count as lost. Copies that are not needed are dropped from the FAT.
 ///
 /// # Errors
-/// Refused when there is no such vendor.
-pub fn revoke(step: &mut Step<'_>, vendor: VendorId) -> Result<Reply, Stop> {
-    turn(step, require(step, vendor)?, VendorState::Revoked)?;
-    prices::forget(step, vendor);
+/// Rejected if the vendor does not exist.
+pub fn revoke(step: &mut Step<'_>, vendor: VendorId) -> Result<Reply, TransitionError> {
+    change_state(step, require(step, vendor)?, VendorState::Revoked)?;
+    prices::delete_increase(step, vendor);
     Ok(Reply::Done)
 }
 
-fn turn(step: &mut Step<'_>, before: VendorRow, state: VendorState) -> Result<(), StoreError> {
+fn change_state(step: &mut Step<'_>, before: VendorRow, state: VendorState) -> Result<(), StoreError> {
     if before.state == state {
         return Ok(());
     }
@@ -185,23 +191,17 @@ fn turn(step: &mut Step<'_>, before: VendorRow, state: VendorState) -> Result<()
         ..before.clone()
     };
     step.put(Column::Vendors, keys::vendor(row.vendor), &row);
-    account::follow(step, Some(&before), &row)?;
-    plan::follow(step, Some(&before), &row)
+    ledger::on_vendor_change(step, Some(&before), &row)?;
+    plan::on_vendor_change(step, Some(&before), &row)
 }
 
-/// The vendor's row.
-///
-/// # Errors
-/// Refused when there is no such vendor.
-pub fn require(rows: &dyn Read, vendor: VendorId) -> Result<VendorRow, Stop> {
+/// Returns the vendor's row, or a rejection if the vendor does not exist.
+pub fn require(rows: &dyn Read, vendor: VendorId) -> Result<VendorRow, TransitionError> {
     query::vendor(rows, vendor)?.ok_or_else(|| Rejection::NoSuchVendor(vendor).into())
 }
 
-/// The vendor's row, if it has not been shut out.
-///
-/// # Errors
-/// Refused when there is no such vendor, or it is revoked.
-pub fn require_admitted(rows: &dyn Read, vendor: VendorId) -> Result<VendorRow, Stop> {
+/// Returns the vendor's row, or a rejection if the vendor does not exist or is revoked.
+pub fn require_admitted(rows: &dyn Read, vendor: VendorId) -> Result<VendorRow, TransitionError> {
     let row = require(rows, vendor)?;
     if row.state == VendorState::Revoked {
         return Err(Rejection::VendorRevoked(vendor).into());
@@ -209,8 +209,8 @@ pub fn require_admitted(rows: &dyn Read, vendor: VendorId) -> Result<VendorRow, 
     Ok(row)
 }
 
-fn mint(step: &mut Step<'_>) -> Result<VendorId, Stop> {
-    // Numbers leap when the metadata are restored.
+fn mint(step: &mut Step<'_>) -> Result<VendorId, TransitionError> {
+    // The counter jumps when the metadata is restored, so it does not give the number of vendors.
     let is_full = match step.level >= NAMES_LEVEL {
         true => query::vendor_rows(step)?.len() as u64 >= VENDORS_MAX,
         false => query::counters(step)?.is_some_and(|counters| counters.vendor > VENDORS_MAX),
@@ -221,30 +221,34 @@ fn mint(step: &mut Step<'_>) -> Result<VendorId, Stop> {
     Ok(VendorId(cluster::mint(step, |counters| &mut counters.vendor)?))
 }
 
-/// Sets the capacity of each device class to the sum over devices that are not gone.
-fn set_capacities(step: &mut Step<'_>, vendor: VendorId, devices: &[DeviceReport]) -> Result<(), Stop> {
+/// Sets the capacity of each device class to the sum over its devices that are not `Gone`.
+fn set_capacities(
+    step: &mut Step<'_>,
+    vendor: VendorId,
+    devices: &[DeviceReport],
+) -> Result<(), TransitionError> {
     let mut capacities = capacities(devices);
-    for (device_class, before) in query::rooms(step, vendor)? {
+    for (device_class, before) in query::spaces(step, vendor)? {
         let capacity = capacities.remove(device_class.as_str()).unwrap_or(0);
-        let row = RoomRow { capacity, ..before };
-        let key = keys::room(vendor, &device_class);
+        let row = SpaceRow { capacity, ..before };
+        let key = keys::space(vendor, &device_class);
         if row.is_empty() {
-            step.delete(Column::Rooms, key);
+            step.delete(Column::Space, key);
         } else if row != before {
-            step.put(Column::Rooms, key, &row);
+            step.put(Column::Space, key, &row);
         }
     }
     for (device_class, capacity) in capacities.into_iter().filter(|(_, capacity)| *capacity > 0) {
-        let row = RoomRow {
+        let row = SpaceRow {
             capacity,
-            ..RoomRow::default()
+            ..SpaceRow::default()
         };
-        step.put(Column::Rooms, keys::room(vendor, device_class), &row);
+        step.put(Column::Space, keys::space(vendor, device_class), &row);
     }
     Ok(())
 }
 
-/// What `devices` offer by device class: the sum over those that are not gone.
+/// Returns the capacity of `devices` by device class, excluding devices that are `Gone`.
 pub(crate) fn capacities(devices: &[DeviceReport]) -> BTreeMap<&str, u64> {
     let mut capacities: BTreeMap<&str, u64> = BTreeMap::new();
     for device in devices {

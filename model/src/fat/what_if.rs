@@ -1,143 +1,143 @@
-//! What would be if a class had other bounds, so many bytes were stored, or vendors were emptied. Answered by the functions
-//! that place and move copies in earnest, on a view of the table whose changes are thrown away.
+//! What-if queries, which predict the effect of changing a class, storing a given amount of data, or draining
+//! vendors. They run the real placement and move functions on a view of the table whose changes are
+//! discarded, so the prediction follows the same rules as the cluster.
+//!
+//! A query reads a bounded number of copies, however much is stored. If a vendor has more, the query samples
+//! them from evenly spaced points in lease order, and scales the results by the ratio of the vendor's used
+//! space to the sample's. A chunk with copies on several affected vendors is counted only once.
 
 use crate::codec::FORMAT_LEVEL;
-use crate::fat::account::{MONTH_MS, amount};
+use crate::fat::capacity::{plaintext_of, space_for};
 use crate::fat::choice::VendorLoad;
 use crate::fat::cluster::STANDARD;
-use crate::fat::fits::{plaintext_of, room_for};
+use crate::fat::ledger::{MONTH_MS, amount};
 use crate::fat::moves::{self, Need, Vendors};
 use crate::fat::reservation::spread;
 use crate::fat::rows::{
-    ClassRow, ClassRow3, CopyPlace, CopyRow, CopyState, StoredChunk, VendorState, Verdict,
+    ChunkLocation, ClassRow, ClassRow3, CopyRow, CopyState, StoredChunk, VendorState, Verdict,
 };
 use crate::fat::site::Site;
 use crate::fat::trust::Limits;
 use crate::fat::{chunks, class, keys, placement, query, selection};
 use crate::ids::{ChunkId, CopyId, LeaseId, VendorId};
-use crate::limits::{COPIES_MAX, LOOKED_AT_BY_WHAT_IF};
+use crate::limits::{COPIES_MAX, WHAT_IF_COPIES_MAX};
 use crate::rejection::Rejection;
-use crate::step::{At, ReadRows, Step, Stop};
+use crate::step::{LogPosition, ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
-use crate::units::room;
+use crate::units::disk_space;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// From so many places in the order of a vendor's copies some are looked at, if there are too many.
-const STRETCHES: usize = 64;
+/// The number of points in a vendor's copy index from which samples are taken if it has too many copies to
+/// read.
+const SAMPLE_POINTS: usize = 64;
 
-/// What is supposed.
+/// The scenario to evaluate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WhatIf {
-    /// The class in question, as it would be: made or changed, or as it is.
+    /// The class as it would be: new, changed or unchanged.
     pub class: ClassRow,
-    /// Plaintext bytes that would be stored in it; 0 = none.
+    /// The plaintext bytes that would be stored in the class; may be 0.
     pub bytes: u64,
-    /// Vendors that would be emptied.
+    /// The vendors that would be drained.
     pub without: Vec<VendorId>,
 }
 
 /// [`WhatIf`] at format levels 5 and 6.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WhatIf1 {
-    /// See [`WhatIf::class`].
     pub class: ClassRow3,
-    /// See [`WhatIf::bytes`].
     pub bytes: u64,
-    /// See [`WhatIf::without`].
     pub without: Vec<VendorId>,
 }
 
-/// What would come of it.
+/// The predicted result of a scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WouldBe {
-    /// What the class would say of each vendor that is not shut out, with the figure of [`crate::fat::rows::Weighed`];
-    /// `None`: it may have copies.
+pub struct WhatIfResult {
+    /// For each vendor that is not revoked, the verdict that excludes it from the class, with the figure as
+    /// in [`crate::fat::rows::EvaluatedVendor`]. `None` if the vendor is eligible.
     pub vendors: Vec<(VendorId, Option<(Verdict, u64)>)>,
-    /// Where the bytes would lie.
-    pub places: Vec<WouldHold>,
-    /// Of the plaintext bytes, those that have no room.
+    /// Where the new data would be stored.
+    pub places: Vec<PredictedPlacement>,
+    /// The plaintext bytes for which there would be no space.
     pub short_bytes: u64,
-    /// What would be moved.
-    pub moves: WouldMove,
+    /// The moves that would be needed.
+    pub moves: PredictedMoves,
 }
 
-/// What a vendor would hold of the bytes.
+/// The part of the new data that one vendor would store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WouldHold {
-    /// The vendor.
+pub struct PredictedPlacement {
     pub vendor: VendorId,
-    /// On devices of this class.
     pub device_class: String,
-    /// Room that its copies take, in bytes.
+    /// The space that its copies would use, in bytes.
     pub room: u64,
-    /// What that costs for a month of 30 days, in micro-units of the cluster's currency.
+    /// The cost of that space for a 30-day month, in micro-units of the cluster's currency.
     pub month_micro: u128,
 }
 
-/// Copies that would have to lie elsewhere, because their vendor is emptied, or the class does not allow it any more. Numbers
-/// are estimates unless all were looked at.
+/// The copies that would have to move, because their vendor is drained or the class no longer allows it. The
+/// numbers are estimates unless `all` is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WouldMove {
-    /// Copies that were looked at.
+pub struct PredictedMoves {
+    /// The number of copies that were examined.
     pub looked_at: u64,
-    /// These were all there are.
+    /// Every copy was examined, not just a sample.
     pub all: bool,
-    /// Copies that would be made elsewhere.
+    /// The number of copies that would be created on other vendors.
     pub copies: u64,
-    /// Room that these take, in bytes.
+    /// The space that those copies would use, in bytes.
     pub bytes: u64,
-    /// Room that they would take at each vendor that gets some, in bytes.
+    /// The space that they would use on each target vendor, in bytes.
     pub to: Vec<(VendorId, u64)>,
-    /// Chunks that could not have the copy they need, by what is in the way.
+    /// The numbers of chunks that could not get a required copy, by reason.
     pub short: Vec<(String, u64)>,
-    /// Chunks of which no other copy could be read if the vendors were gone at once.
+    /// The number of chunks that would have no readable copy if the vendors disappeared without a drain.
     pub sole: u64,
 }
 
-/// What would come of `asked`. Looks at [`LOOKED_AT_BY_WHAT_IF`] copies at most, whatever is stored.
+/// Evaluates `scenario`. Examines at most [`WHAT_IF_COPIES_MAX`] copies, regardless of how much is stored.
 ///
 /// # Errors
-/// When the store fails. Refused is what could not be a class, and a vendor that is not there.
-pub fn answer(rows: &dyn Read, asked: &WhatIf) -> Result<Result<WouldBe, Rejection>, StoreError> {
-    let at = At {
+/// The outer error is a store failure. The inner rejection means that the class is invalid or a vendor does
+/// not exist.
+pub fn evaluate(rows: &dyn Read, scenario: &WhatIf) -> Result<Result<WhatIfResult, Rejection>, StoreError> {
+    let at = LogPosition {
         index: 0,
         cluster_time: query::cluster_time(rows)?,
     };
     let mut step = Step::new(rows, at, FORMAT_LEVEL);
-    let before = query::class(rows, &asked.class.name)?;
-    match suppose(&mut step, asked).and_then(|()| Ok(would_be(&step, asked, before.as_ref())?)) {
-        Ok(would_be) => Ok(Ok(would_be)),
-        Err(Stop::Rejected(rejection)) => Ok(Err(rejection)),
-        Err(Stop::Store(error)) => Err(error),
+    let before = query::class(rows, &scenario.class.name)?;
+    match apply_scenario(&mut step, scenario).and_then(|()| Ok(predict(&step, scenario, before.as_ref())?)) {
+        Ok(result) => Ok(Ok(result)),
+        Err(TransitionError::Rejected(rejection)) => Ok(Err(rejection)),
+        Err(TransitionError::Store(error)) => Err(error),
     }
 }
 
-/// [`answer`] for a gateway that knows neither the limit per owner nor the verdicts of format level 7.
-///
-/// # Errors
-/// As [`answer`].
-pub fn answer_before_level_7(
+/// Like [`evaluate`], for a gateway that supports neither the limit per owner nor the verdicts of format
+/// level 7.
+pub fn evaluate_before_level_7(
     rows: &dyn Read,
-    asked: &WhatIf1,
-) -> Result<Result<WouldBe, Rejection>, StoreError> {
-    let asked = WhatIf {
-        class: class::with_stored_owner_limit(rows, &asked.class)?,
-        bytes: asked.bytes,
-        without: asked.without.clone(),
+    scenario: &WhatIf1,
+) -> Result<Result<WhatIfResult, Rejection>, StoreError> {
+    let scenario = WhatIf {
+        class: class::with_stored_owner_limit(rows, &scenario.class)?,
+        bytes: scenario.bytes,
+        without: scenario.without.clone(),
     };
-    Ok(answer(rows, &asked)?.map(|mut would_be| {
-        for (verdict, _) in would_be.vendors.iter_mut().filter_map(|(_, why)| why.as_mut()) {
+    Ok(evaluate(rows, &scenario)?.map(|mut result| {
+        for (verdict, _) in result.vendors.iter_mut().filter_map(|(_, why)| why.as_mut()) {
             *verdict = verdict.before_level_7();
         }
-        would_be
+        result
     }))
 }
 
-/// Makes the table what it would be.
-fn suppose(step: &mut Step<'_>, asked: &WhatIf) -> Result<(), Stop> {
-    class::set(step, &asked.class)?;
-    for &vendor in &asked.without {
+/// Applies the scenario to the view of the table.
+fn apply_scenario(step: &mut Step<'_>, scenario: &WhatIf) -> Result<(), TransitionError> {
+    class::set(step, &scenario.class)?;
+    for &vendor in &scenario.without {
         if query::vendor(step, vendor)?.is_none() {
             return Err(Rejection::NoSuchVendor(vendor).into());
         }
@@ -148,152 +148,166 @@ fn suppose(step: &mut Step<'_>, asked: &WhatIf) -> Result<(), Stop> {
     Ok(())
 }
 
-/// `before` is the class as it is.
-fn would_be(step: &Step<'_>, asked: &WhatIf, before: Option<&ClassRow>) -> Result<WouldBe, StoreError> {
-    let class = &asked.class;
+/// `before` is the current definition of the class.
+fn predict(
+    step: &Step<'_>,
+    scenario: &WhatIf,
+    before: Option<&ClassRow>,
+) -> Result<WhatIfResult, StoreError> {
+    let class = &scenario.class;
     let spread = |class: &ClassRow| {
         let per_owner = class.bounds.max_copies_per_owner;
         (class.copies, class.zones, class.device_class.clone(), per_owner)
     };
-    let is_spread_anew = before.is_some_and(|before| spread(before) != spread(class));
+    let has_spread_changed = before.is_some_and(|before| spread(before) != spread(class));
     let mut vendors = Vec::new();
-    // Those whose copies may have to lie elsewhere.
-    let mut walked = asked.without.clone();
+    // The vendors whose copies may have to move.
+    let mut affected_vendors = scenario.without.clone();
     for row in query::vendor_rows(step)? {
         if row.state == VendorState::Revoked {
             continue;
         }
-        let why = match selection::check(class, &row) {
+        let unfit_reason = match selection::check(class, &row) {
             Ok(()) => placement::check_availability(step, class, row.vendor)?.err(),
             Err(unfit) => Some(unfit),
         };
-        // Whoever is only away keeps what he has.
-        let is_barred = placement::check_terms(class, &row).is_err();
-        if !asked.without.contains(&row.vendor) && (is_spread_anew || is_barred) {
-            walked.push(row.vendor);
+        // A vendor that is merely offline keeps its copies.
+        let is_barred = placement::check_price_and_region(class, &row).is_err();
+        if !scenario.without.contains(&row.vendor) && (has_spread_changed || is_barred) {
+            affected_vendors.push(row.vendor);
         }
         let site = Site::new(&row, query::vendor_trust(step, row.vendor)?);
         let limited = Limits::of(class).excludes(&[], site).map(|it| (it.verdict(), 0));
-        vendors.push((row.vendor, why.as_ref().map(Into::into).or(limited)));
+        vendors.push((row.vendor, unfit_reason.as_ref().map(Into::into).or(limited)));
     }
-    walked.sort_unstable();
-    walked.dedup();
-    let per_copy = room_for(class, asked.bytes);
-    let laid = spread::lay(step, class, per_copy, &|_| VendorLoad::default())?;
-    let mut places = Vec::with_capacity(laid.rows.len());
-    for (vendor, device_class, room) in laid.rows {
+    affected_vendors.sort_unstable();
+    affected_vendors.dedup();
+    let per_copy = space_for(class, scenario.bytes);
+    let layout = spread::simulate_placement(step, class, per_copy, &|_| VendorLoad::default())?;
+    let mut places = Vec::with_capacity(layout.rows.len());
+    for (vendor, device_class, space) in layout.rows {
         let price = query::vendor(step, vendor)?.map_or(0, |row| row.characteristics.price);
-        places.push(WouldHold {
+        places.push(PredictedPlacement {
             vendor,
             device_class,
-            room,
-            month_micro: amount(u128::from(room) * u128::from(MONTH_MS), price),
+            room: space,
+            month_micro: amount(u128::from(space) * u128::from(MONTH_MS), price),
         });
     }
-    Ok(WouldBe {
+    Ok(WhatIfResult {
         vendors,
-        short_bytes: plaintext_of(class, laid.short).min(asked.bytes),
-        moves: would_move(step, asked, &places, &walked)?,
+        short_bytes: plaintext_of(class, layout.shortfall).min(scenario.bytes),
+        moves: predict_moves(step, scenario, &places, &affected_vendors)?,
         places,
     })
 }
 
-/// What becomes of copies at vendors that are emptied, and of chunks of the class that it does not find as it wants them.
-fn would_move(
+/// Predicts the moves of copies on drained vendors, and of chunks that would violate the class's placement
+/// rule.
+fn predict_moves(
     step: &Step<'_>,
-    asked: &WhatIf,
-    places: &[WouldHold],
-    walked: &[VendorId],
-) -> Result<WouldMove, StoreError> {
-    let mut told = WouldMove {
+    scenario: &WhatIf,
+    places: &[PredictedPlacement],
+    affected_vendors: &[VendorId],
+) -> Result<PredictedMoves, StoreError> {
+    let mut predicted = PredictedMoves {
         all: true,
-        ..WouldMove::default()
+        ..PredictedMoves::default()
     };
-    let mut vendors = Vendors::read_with(step, asked.class.bounds.min_availability.is_some())?;
+    let mut vendors = Vendors::read_with(step, scenario.class.bounds.min_availability.is_some())?;
     for place in places {
-        vendors.fill_up(place.vendor, &asked.class, place.room);
+        vendors.simulate_write(place.vendor, &scenario.class, place.room);
     }
-    let each = LOOKED_AT_BY_WHAT_IF.checked_div(walked.len()).unwrap_or(0).max(1);
+    let each = WHAT_IF_COPIES_MAX
+        .checked_div(affected_vendors.len())
+        .unwrap_or(0)
+        .max(1);
     let mut to = BTreeMap::new();
     let mut short: BTreeMap<String, u64> = BTreeMap::new();
-    for (at, &vendor) in walked.iter().enumerate() {
+    for (at, &vendor) in affected_vendors.iter().enumerate() {
         let sample = Sample::of(step, vendor, each)?;
-        told.looked_at += sample.chunks.len() as u64;
-        told.all &= sample.all;
-        let mut found = OfSample::default();
-        // Each chunk is looked at once, with all its copies: where the first of the vendors has it.
-        let is_first = |chunk: &&StoredChunk| walked[..at].iter().all(|earlier| !has_copy(chunk, *earlier));
+        predicted.looked_at += sample.chunks.len() as u64;
+        predicted.all &= sample.all;
+        let mut found = SampleTotals::default();
+        // Each chunk is evaluated once, with all its copies, in the sample of the first vendor that stores
+        // it.
+        let is_first = |chunk: &&StoredChunk| {
+            affected_vendors[..at]
+                .iter()
+                .all(|earlier| !has_copy(chunk, *earlier))
+        };
         for chunk in sample.chunks.iter().filter(is_first) {
-            let is_left = |copy: &CopyRow| asked.without.contains(&copy.vendor);
-            let is_affected = chunk.class == asked.class.name
-                || (asked.class.name == STANDARD
+            let is_drained = |copy: &CopyRow| scenario.without.contains(&copy.vendor);
+            let is_affected = chunk.class == scenario.class.name
+                || (scenario.class.name == STANDARD
                     && class::BUILT_IN.contains(&chunk.class.as_str())
                     && query::defined_class(step, &chunk.class)?.is_none());
-            if is_affected || chunk.row.copies.iter().any(is_left) {
-                found.add(step, asked, &mut vendors, chunk, room_at(chunk, vendor))?;
+            if is_affected || chunk.row.copies.iter().any(is_drained) {
+                found.add(step, scenario, &mut vendors, chunk, space_used_on(chunk, vendor))?;
             }
         }
-        told.copies += sample.scaled(found.copies);
-        told.sole += sample.scaled(found.sole);
+        predicted.copies += sample.scaled(found.copies);
+        predicted.sole += sample.scaled(found.sole);
         for (target, bytes) in found.to {
             let bytes = sample.scaled(bytes);
-            told.bytes = told.bytes.saturating_add(bytes);
+            predicted.bytes = predicted.bytes.saturating_add(bytes);
             *to.entry(target).or_default() += bytes;
         }
         for (obstacle, chunks) in found.short {
             *short.entry(obstacle).or_default() += sample.scaled(chunks);
         }
     }
-    told.to = to.into_iter().collect();
-    told.short = short.into_iter().collect();
-    Ok(told)
+    predicted.to = to.into_iter().collect();
+    predicted.short = short.into_iter().collect();
+    Ok(predicted)
 }
 
-/// What chunks of one sample come to.
+/// The totals for the chunks of one sample.
 #[derive(Default)]
-struct OfSample {
+struct SampleTotals {
     copies: u64,
     sole: u64,
     to: BTreeMap<VendorId, u64>,
     short: BTreeMap<String, u64>,
 }
 
-impl OfSample {
-    /// Does for `chunk` what the leader would, until it needs nothing or cannot have it. Each copy takes `room` bytes.
+impl SampleTotals {
+    /// Simulates the leader's moves for `chunk` until it needs no more copies or cannot get one. Each copy
+    /// uses `copy_bytes` of space.
     fn add(
         &mut self,
         step: &Step<'_>,
-        asked: &WhatIf,
+        scenario: &WhatIf,
         vendors: &mut Vendors,
         chunk: &StoredChunk,
-        room: u64,
+        copy_bytes: u64,
     ) -> Result<(), StoreError> {
-        let is_left = |copy: &CopyRow| asked.without.contains(&copy.vendor);
+        let is_drained = |copy: &CopyRow| scenario.without.contains(&copy.vendor);
         let mut sources = moves::sources(vendors, chunk).into_iter();
-        let others = sources.any(|(_, vendor)| !asked.without.contains(&vendor));
-        self.sole += u64::from(!others && chunk.row.copies.iter().any(is_left));
+        let others = sources.any(|(_, vendor)| !scenario.without.contains(&vendor));
+        self.sole += u64::from(!others && chunk.row.copies.iter().any(is_drained));
         let mut chunk = chunk.clone();
         for copy in &mut chunk.row.copies {
-            if copy.state == CopyState::Good && is_left(copy) {
+            if copy.state == CopyState::Good && is_drained(copy) {
                 copy.state = CopyState::Leaving;
             }
         }
-        let class = query::class(step, &chunk.class)?.unwrap_or_else(|| asked.class.clone());
+        let class = query::class(step, &chunk.class)?.unwrap_or_else(|| scenario.class.clone());
         for _ in 0..COPIES_MAX {
-            let target = match moves::need(step, vendors, &chunk)? {
+            let target = match moves::next_step(step, vendors, &chunk)? {
                 Need::Copy { targets, .. } => targets.first().copied(),
-                Need::Waiting(obstacle) => {
+                Need::Blocked(obstacle) => {
                     *self.short.entry(obstacle.to_string()).or_default() += 1;
                     None
                 }
-                Need::Giving { .. } | Need::Nothing | Need::Tending => None,
+                Need::DropCopy { .. } | Need::Nothing | Need::TrimSurplus => None,
             };
             let Some((target, like)) = target.zip(chunk.row.copies.first().cloned()) else {
                 break;
             };
             self.copies += 1;
-            *self.to.entry(target).or_default() += room;
-            vendors.fill_up(target, &class, room);
+            *self.to.entry(target).or_default() += copy_bytes;
+            vendors.simulate_write(target, &class, copy_bytes);
             chunk.row.copies.push(CopyRow {
                 vendor: target,
                 state: CopyState::Good,
@@ -313,83 +327,86 @@ fn has_copy(chunk: &StoredChunk, vendor: VendorId) -> bool {
     copies.any(|copy| copy.vendor == vendor && copy.state != CopyState::Erasing)
 }
 
-/// Room that the copy of `chunk` at `vendor` takes.
-fn room_at(chunk: &StoredChunk, vendor: VendorId) -> u64 {
+/// Returns the space that the copy of `chunk` on `vendor` uses.
+fn space_used_on(chunk: &StoredChunk, vendor: VendorId) -> u64 {
     let copy = chunk.row.copies.iter().find(|copy| copy.vendor == vendor);
-    copy.map_or(0, |copy| room(chunk.row.plaintext_bytes, copy.pieces))
+    copy.map_or(0, |copy| disk_space(chunk.row.plaintext_bytes, copy.pieces))
 }
 
-/// Chunks that have copies at a vendor: all, or some from everywhere in the order of their leases, which is that of their age.
+/// Chunks that have a copy on one vendor: either all of them, or a sample spread over the order of their
+/// leases, and therefore over their ages.
 struct Sample {
     chunks: Vec<StoredChunk>,
     all: bool,
-    /// Room that all copies there take, and those of the sample.
-    room: (u64, u64),
+    /// The space used by all copies on the vendor, and by the sampled copies.
+    space: (u64, u64),
 }
 
 impl Sample {
-    fn of(step: &Step<'_>, vendor: VendorId, most: usize) -> Result<Self, StoreError> {
-        let (mut copies, more) = query::copies(step, vendor, None, most)?;
+    fn of(step: &Step<'_>, vendor: VendorId, limit: usize) -> Result<Self, StoreError> {
+        let (mut copies, more) = query::copies(step, vendor, None, limit)?;
         if let (true, Some((first, _))) = (more, copies.first().copied()) {
             let range = KeyRange::prefix(&vendor.0.to_be_bytes());
-            let last = step.last_row::<CopyPlace>(Column::Copies, &range)?;
+            let last = step.last_row::<ChunkLocation>(Column::Copies, &range)?;
             let last = last.and_then(|(key, _)| keys::tail(&key));
             let last = last.map_or(first, |name| CopyId::from_bytes(&name));
-            copies = stretches(step, vendor, (first.lease, last.lease), most)?;
+            copies = sample_copies(step, vendor, (first.lease, last.lease), limit)?;
         }
         let mut chunks = Vec::with_capacity(copies.len());
         for (_, place) in copies {
             let held = chunks::get(step, place)?.filter(|chunk| has_copy(chunk, vendor));
             chunks.extend(held);
         }
-        let rooms = query::rooms(step, vendor)?;
-        let used = rooms.iter().map(|(_, room)| room.used).sum();
-        let seen = chunks.iter().map(|chunk| room_at(chunk, vendor)).sum();
+        let space_rows = query::spaces(step, vendor)?;
+        let used = space_rows.iter().map(|(_, space)| space.used).sum();
+        let sampled = chunks.iter().map(|chunk| space_used_on(chunk, vendor)).sum();
         Ok(Self {
             chunks,
             all: !more,
-            room: (used, seen),
+            space: (used, sampled),
         })
     }
 
-    /// What `number` of the sample comes to for all copies at the vendor.
+    /// Extrapolates `number` from the sample to all copies on the vendor.
     fn scaled(&self, number: u64) -> u64 {
-        let (used, seen) = self.room;
-        if self.all || seen == 0 {
+        let (used, sampled) = self.space;
+        if self.all || sampled == 0 {
             return number;
         }
-        let scaled = u128::from(number) * u128::from(used) / u128::from(seen);
+        let scaled = u128::from(number) * u128::from(used) / u128::from(sampled);
         u64::try_from(scaled).unwrap_or(u64::MAX)
     }
 }
 
-/// Up to `most` copies at `vendor`, as many from each of up to [`STRETCHES`] places between two leases.
-fn stretches(
+/// Returns up to `limit` copies on `vendor`, taken in equal numbers from up to [`SAMPLE_POINTS`] points
+/// between two leases.
+fn sample_copies(
     rows: &dyn Read,
     vendor: VendorId,
     (first, last): (LeaseId, LeaseId),
-    most: usize,
-) -> Result<Vec<(CopyId, CopyPlace)>, StoreError> {
-    let number = most.clamp(1, STRETCHES);
+    limit: usize,
+) -> Result<Vec<(CopyId, ChunkLocation)>, StoreError> {
+    let number = limit.clamp(1, SAMPLE_POINTS);
     let width = ((last.0 - first.0) / number as u64).max(1);
-    // A lease may have many copies, and the next one be far away: places that lead to the same copy are one.
+    // A lease may have many copies, and the next lease may be far away, so points that lead to the same copy
+    // are merged.
     let mut begins: Vec<(CopyId, CopyId)> = Vec::with_capacity(number);
-    for stretch in 0..number as u64 {
+    for point in 0..number as u64 {
         let chunk = ChunkId {
             lease: LeaseId(0),
             counter: 0,
         };
         let begin = CopyId {
             chunk,
-            lease: LeaseId(first.0.saturating_add(stretch.saturating_mul(width))),
+            lease: LeaseId(first.0.saturating_add(point.saturating_mul(width))),
         };
         let (next, _) = query::copies(rows, vendor, Some(begin), 1)?;
         let next = next.first().map(|(copy, _)| *copy);
         let next = next.filter(|next| begins.last().is_none_or(|(_, known)| known != next));
         begins.extend(next.map(|next| (begin, next)));
     }
-    let each = most.checked_div(begins.len()).unwrap_or(0).max(1);
-    let mut found: Vec<(CopyId, CopyPlace)> = Vec::with_capacity(most);
+    let each = limit.checked_div(begins.len()).unwrap_or(0).max(1);
+    let mut found: Vec<(CopyId, ChunkLocation)> = Vec::with_capacity(limit);
     for (begin, _) in begins {
         let read = found.last().map(|(last, _)| *last);
         let read = read.filter(|last| last.to_bytes() > begin.to_bytes());

@@ -1,15 +1,15 @@
-//! The table's own sums and references: what must hold after every command. Reads everything; for tests and
-//! the simulator.
+//! Invariants of the FAT's totals and references, which must hold after every command. The checks read the
+//! whole table, and are for tests and the simulator.
 
 mod checkout;
-mod past;
+mod placement_history;
 
 use crate::fat::query::{self, scan_rows};
 use crate::fat::rows::{
-    ChunkCounts, CopyPlace, CopyState, EraseOrderRow, Health, LeaseOriginRow, LeaseState, ReleaseItem,
-    RoomRow, StoredChunk, UnhealthyRow, VendorRow, VendorState,
+    ChunkCounts, ChunkLocation, CopyState, DeletionOrderRow, GarbageEntry, Health, LeaseOriginRow,
+    LeaseState, SpaceRow, StoredChunk, UnhealthyRow, VendorRow, VendorState,
 };
-use crate::fat::{chunks, keys, survey, vendor};
+use crate::fat::{chunks, keys, placement_scan, vendor};
 use crate::ids::{BlobId, CopyId, LeaseId, SessionId, VendorId};
 use crate::limits::{
     INVITE_MS_MAX, INVITES_MAX, MEMBERS_MAX, RESERVATIONS_KEPT, RESERVATIONS_MAX, SESSION_WINDOW,
@@ -20,21 +20,21 @@ use crate::namespace::rows::{BlobOwner, BlobRow, BlobStorage, Content, VersionEn
 use crate::session::OutcomeRow;
 use crate::step::ReadRows;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
-use crate::units::room;
+use crate::units::disk_space;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-type Checked = Result<(), StoreError>;
-type Rooms = BTreeMap<(VendorId, String), RoomRow>;
+type CheckResult = Result<(), StoreError>;
+type SpaceTotals = BTreeMap<(VendorId, String), SpaceRow>;
 type Chunks = BTreeMap<(BlobId, u32), StoredChunk>;
 
 /// Checks the whole FAT.
 ///
 /// # Errors
-/// When the store fails, or [`StoreError::Inconsistent`] with what does not hold.
-pub(super) fn check(rows: &dyn Read) -> Checked {
-    let mut sums = Rooms::new();
+/// Returns [`StoreError::Inconsistent`] with the violated invariant, or the error of the store.
+pub(super) fn check(rows: &dyn Read) -> CheckResult {
+    let mut sums = SpaceTotals::new();
     check_members(rows)?;
     check_vendors(rows, &mut sums)?;
     check_leases(rows, &mut sums)?;
@@ -47,11 +47,11 @@ pub(super) fn check(rows: &dyn Read) -> Checked {
     check_health(rows, &chunks)?;
     check_queue(rows)?;
     checkout::check(rows, &chunks.keys().map(|(blob, _)| *blob).collect())?;
-    past::check(rows, &chunks)?;
+    placement_history::check(rows, &chunks)?;
     check_outcomes(rows)
 }
 
-fn ensure(holds: bool, what: impl FnOnce() -> String) -> Checked {
+fn ensure(holds: bool, what: impl FnOnce() -> String) -> CheckResult {
     if holds {
         Ok(())
     } else {
@@ -63,28 +63,29 @@ fn each<T: crate::codec::Versioned>(
     rows: &dyn Read,
     column: Column,
     range: &KeyRange,
-    mut visit: impl FnMut(&[u8], T) -> Checked,
-) -> Checked {
+    mut visit: impl FnMut(&[u8], T) -> CheckResult,
+) -> CheckResult {
     scan_rows(rows, column, range, |key, row| {
         visit(key, row).map(ControlFlow::Continue)
     })
 }
 
-/// Metadata nodes and invitations: bounded, each under its own key; nobody left or is invited in the future.
-fn check_members(rows: &dyn Read) -> Checked {
+/// Checks that metadata nodes and invitations are within their limits, that each node is stored under its own
+/// key, and that no departure or invitation is dated in the future.
+fn check_members(rows: &dyn Read) -> CheckResult {
     let now = query::cluster_time(rows)?;
     let members = query::members(rows)?;
     ensure(members.len() <= MEMBERS_MAX, || {
-        format!("{} members", members.len())
+        format!("too many members: {}", members.len())
     })?;
     for row in members {
         let node = row.node;
         let found = query::member(rows, node)?;
         ensure(found.as_ref() == Some(&row), || {
-            format!("node {node:016x} is at another's key")
+            format!("node {node:016x} is stored under the wrong key")
         })?;
         ensure(row.left.is_none_or(|left| left <= now), || {
-            format!("node {node:016x} is to leave in the future")
+            format!("node {node:016x} has a departure time in the future")
         })?;
     }
     let invites = query::invites(rows, |_| true, INVITES_MAX + 1)?;
@@ -93,14 +94,14 @@ fn check_members(rows: &dyn Read) -> Checked {
     })?;
     for (_, row) in invites {
         ensure(row.expires <= now.plus(INVITE_MS_MAX), || {
-            "an invitation lives too long".to_owned()
+            "an invitation exceeds the maximum TTL".to_owned()
         })?;
     }
     Ok(())
 }
 
-/// Vendors, their indexes, and the capacity their devices make.
-fn check_vendors(rows: &dyn Read, sums: &mut Rooms) -> Checked {
+/// Checks vendors and their indexes, and adds the capacity of their devices to `sums`.
+fn check_vendors(rows: &dyn Read, sums: &mut SpaceTotals) -> CheckResult {
     let mut vendors = 0;
     let mut names = BTreeSet::new();
     each(
@@ -111,7 +112,7 @@ fn check_vendors(rows: &dyn Read, sums: &mut Rooms) -> Checked {
             vendors += 1;
             let id = Bytes::copy_from_slice(&row.vendor.0.to_be_bytes());
             names.insert((keys::vendor_by_name(&row.name), id));
-            // Another vendor may have taken the name of one that was shut out.
+            // Another vendor may have taken the name of a revoked one.
             let name = (row.state != VendorState::Revoked).then(|| keys::vendor_by_name(&row.name));
             for key in [Some(keys::vendor_by_key(&row.public_key)), name]
                 .into_iter()
@@ -135,7 +136,7 @@ fn check_vendors(rows: &dyn Read, sums: &mut Rooms) -> Checked {
     )?;
     let indexed = count(rows, Column::Vendors, b"k")?;
     ensure(indexed == vendors, || {
-        format!("{vendors} vendors, {indexed} of them indexed")
+        format!("there are {vendors} vendors, but {indexed} are indexed")
     })?;
     let mut strays = 0;
     rows.scan(
@@ -149,7 +150,7 @@ fn check_vendors(rows: &dyn Read, sums: &mut Rooms) -> Checked {
         },
     )?;
     ensure(strays == 0, || {
-        format!("{strays} names of vendors that have others")
+        format!("{strays} entries in the vendor name index do not match their vendor's name")
     })
 }
 
@@ -167,30 +168,32 @@ fn count(rows: &dyn Read, column: Column, prefix: &[u8]) -> Result<usize, StoreE
     Ok(counted)
 }
 
-/// Leases, their rows and sessions; adds what they hold.
-fn check_leases(rows: &dyn Read, sums: &mut Rooms) -> Checked {
+/// Checks leases, their vendor rows and their sessions, and adds the leased space to `sums`.
+fn check_leases(rows: &dyn Read, sums: &mut SpaceTotals) -> CheckResult {
     let mark = query::closed_leases(rows)?.mark;
     let mut vendor_rows = 0;
-    for (lease, held) in query::leases(rows)? {
+    for (lease, vendor_entries) in query::leases(rows)? {
         let id = lease.lease;
-        ensure(id < mark, || format!("{id} was never minted"))?;
-        ensure(!held.is_empty(), || format!("{id} names nobody"))?;
-        let all_confirmed = held.iter().all(|(_, row)| row.confirmed);
+        ensure(id < mark, || format!("{id} was never allocated"))?;
+        ensure(!vendor_entries.is_empty(), || format!("{id} has no vendors"))?;
+        let all_confirmed = vendor_entries.iter().all(|(_, row)| row.confirmed);
         ensure(!all_confirmed, || {
-            format!("{id} is confirmed by all and still there")
+            format!("{id} still exists although all its vendors confirmed the close")
         })?;
         if lease.state == LeaseState::Open {
-            let confirmed = held.iter().any(|(_, row)| row.confirmed);
-            ensure(!confirmed, || format!("{id} is open and confirmed"))?;
+            let confirmed = vendor_entries.iter().any(|(_, row)| row.confirmed);
+            ensure(!confirmed, || {
+                format!("{id} is open, but a vendor has confirmed its close")
+            })?;
             let session = query::session(rows, lease.session)?;
             ensure(session.is_some(), || {
-                format!("{id} is open and its session forgotten")
+                format!("{id} is open, but its session does not exist")
             })?;
         }
-        for (vendor, row) in held {
+        for (vendor, row) in vendor_entries {
             vendor_rows += 1;
             ensure(row.settled <= row.locked, || {
-                format!("{id} settled too much at {vendor}")
+                format!("{id} committed more space than it locked on {vendor}")
             })?;
             if !row.confirmed && row.locked > row.settled {
                 sums.entry((vendor, row.device_class)).or_default().leased += row.locked - row.settled;
@@ -199,39 +202,45 @@ fn check_leases(rows: &dyn Read, sums: &mut Rooms) -> Checked {
     }
     let all = count(rows, Column::Leases, b"v")?;
     ensure(all == vendor_rows, || {
-        format!("{all} rows of leases, {vendor_rows} of known ones")
+        format!("there are {all} lease vendor rows, but only {vendor_rows} belong to known leases")
     })
 }
 
-/// Reservations are within their bounds, and leases take room from known leases only; adds what is kept.
-fn check_reservations(rows: &dyn Read, sums: &mut Rooms) -> Checked {
+/// Checks that reservations are within their limits and that the links between them and their leases are
+/// consistent. Adds the reserved space to `sums`.
+fn check_reservations(rows: &dyn Read, sums: &mut SpaceTotals) -> CheckResult {
     let all = query::reservations(rows)?;
     let live = all.iter().filter(|row| row.ended.is_none()).count();
     ensure(live <= RESERVATIONS_MAX && all.len() <= RESERVATIONS_KEPT, || {
-        format!("{live} reservations, {} with those that ended", all.len())
+        format!(
+            "too many reservations: {live} active, {} including ended ones",
+            all.len()
+        )
     })?;
     for row in all {
         let id = row.reservation;
         ensure(row.ended.is_none() || row.rooms.is_empty(), || {
-            format!("{id} has ended and keeps room")
+            format!("{id} has ended but still reserves space")
         })?;
         ensure(row.rooms.len() <= VENDORS_PER_RESERVATION, || {
-            format!("{id} keeps room at {} vendors", row.rooms.len())
+            format!("{id} reserves space on too many vendors: {}", row.rooms.len())
         })?;
-        let vendors: BTreeSet<VendorId> = row.rooms.iter().map(|room| room.vendor).collect();
+        let vendors: BTreeSet<VendorId> = row.rooms.iter().map(|reserved| reserved.vendor).collect();
         ensure(vendors.len() == row.rooms.len(), || {
-            format!("{id} names a vendor twice")
+            format!("{id} lists a vendor twice")
         })?;
         for lease in row.leases {
             ensure(query::lease_origin(rows, lease)? == Some(id), || {
-                format!("{lease} takes no room from {id}")
+                format!("{id} lists {lease}, which does not take its space from it")
             })?;
         }
-        for room in row.rooms {
-            ensure(room.bytes > 0, || {
-                format!("{id} keeps nothing at {}", room.vendor)
+        for reserved in row.rooms {
+            ensure(reserved.bytes > 0, || {
+                format!("{id} has an empty entry for {}", reserved.vendor)
             })?;
-            sums.entry((room.vendor, room.device_class)).or_default().reserved += room.bytes;
+            sums.entry((reserved.vendor, reserved.device_class))
+                .or_default()
+                .reserved += reserved.bytes;
         }
     }
     each(
@@ -240,38 +249,38 @@ fn check_reservations(rows: &dyn Read, sums: &mut Rooms) -> Checked {
         &KeyRange::prefix(keys::LEASE_ORIGINS),
         |key, row: LeaseOriginRow| {
             let lease = LeaseId(keys::tail::<8>(key).map(u64::from_be_bytes).unwrap_or_default());
-            let of_it = query::reservation(rows, row.reservation)?;
-            let is_named = of_it.is_none_or(|of_it| of_it.leases.contains(&lease));
+            let reservation = query::reservation(rows, row.reservation)?;
+            let is_named = reservation.is_none_or(|reservation| reservation.leases.contains(&lease));
             ensure(is_named && query::lease(rows, lease)?.is_some(), || {
-                format!("{lease} is gone, or {} does not name it", row.reservation)
+                format!("{lease} does not exist, or {} does not list it", row.reservation)
             })
         },
     )
 }
 
-/// Chunk rows by place; adds what their copies use.
-fn check_chunks(rows: &dyn Read, sums: &mut Rooms) -> Result<Chunks, StoreError> {
+/// Returns the chunk rows by blob and index, and adds the space that their copies use to `sums`.
+fn check_chunks(rows: &dyn Read, sums: &mut SpaceTotals) -> Result<Chunks, StoreError> {
     let mut chunks = BTreeMap::new();
     each(
         rows,
         Column::Chunks,
         &KeyRange::all(),
         |key, stored: StoredChunk| {
-            let CopyPlace { blob, index } = survey::place(key)?;
+            let ChunkLocation { blob, index } = placement_scan::parse_chunk_key(key)?;
             let chunk = &stored.row;
             ensure(!chunk.copies.is_empty(), || {
                 format!("{} has no copies", chunk.chunk)
             })?;
             let vendors: BTreeSet<VendorId> = chunk.copies.iter().map(|copy| copy.vendor).collect();
             ensure(vendors.len() == chunk.copies.len(), || {
-                format!("{} twice at a vendor", chunk.chunk)
+                format!("{} has two copies on one vendor", chunk.chunk)
             })?;
             for copy in chunk
                 .copies
                 .iter()
                 .filter(|copy| copy.state != CopyState::Erasing)
             {
-                let bytes = room(chunk.plaintext_bytes, copy.pieces);
+                let bytes = disk_space(chunk.plaintext_bytes, copy.pieces);
                 sums.entry((copy.vendor, copy.device_class.clone()))
                     .or_default()
                     .used += bytes;
@@ -283,42 +292,42 @@ fn check_chunks(rows: &dyn Read, sums: &mut Rooms) -> Result<Chunks, StoreError>
     Ok(chunks)
 }
 
-/// The copies index says what the chunk rows say, no more and no less.
-fn check_copies(rows: &dyn Read, chunks: &Chunks) -> Checked {
+/// Checks that the copy index matches the chunk rows exactly.
+fn check_copies(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
     let mut copies = 0;
     for (&(blob, index), chunk) in chunks {
         for copy in &chunk.row.copies {
             copies += 1;
             let name = chunk.row.copy_id(copy);
-            let place = rows.row::<CopyPlace>(Column::Copies, &keys::copy(copy.vendor, name))?;
-            let expected = Some(CopyPlace { blob, index });
+            let place = rows.row::<ChunkLocation>(Column::Copies, &keys::copy(copy.vendor, name))?;
+            let expected = Some(ChunkLocation { blob, index });
             ensure(place == expected, || {
-                format!("{name} at {}: indexed as {place:?}", copy.vendor)
+                format!("{name} on {} has the wrong index entry: {place:?}", copy.vendor)
             })?;
         }
     }
     let indexed = count(rows, Column::Copies, b"")?;
     ensure(indexed == copies, || {
-        format!("{indexed} copies indexed, {copies} in chunk rows")
+        format!("{indexed} copies are indexed, but the chunk rows list {copies}")
     })
 }
 
-/// Erase orders are those copies that are being erased; adds the room they hold.
-fn check_orders(rows: &dyn Read, sums: &mut Rooms, chunks: &Chunks) -> Checked {
+/// Checks that deletion orders match the copies that are being deleted, and adds their space to `sums`.
+fn check_orders(rows: &dyn Read, sums: &mut SpaceTotals, chunks: &Chunks) -> CheckResult {
     let mut ordered: BTreeSet<(VendorId, CopyId)> = BTreeSet::new();
     each(
         rows,
-        Column::EraseOrders,
+        Column::DeletionOrders,
         &KeyRange::all(),
-        |key, order: EraseOrderRow| {
-            let (_, name) = query::erase_order_of(key)?;
+        |key, order: DeletionOrderRow| {
+            let (_, name) = query::parse_deletion_order_key(key)?;
             let id = key
                 .get(..8)
                 .and_then(|bytes| bytes.try_into().ok())
                 .map(u64::from_be_bytes);
             let vendor = VendorId(id.unwrap_or_default());
             ensure(ordered.insert((vendor, name)), || {
-                format!("{name} is ordered erased twice")
+                format!("{name} has two deletion orders")
             })?;
             let chunk = chunks
                 .get(&(order.place.blob, order.place.index))
@@ -330,12 +339,14 @@ fn check_orders(rows: &dyn Read, sums: &mut Rooms, chunks: &Chunks) -> Checked {
                 let copy = chunk.copies.iter().find(erasing)?;
                 Some((
                     copy.device_class.clone(),
-                    room(chunk.plaintext_bytes, copy.pieces),
+                    disk_space(chunk.plaintext_bytes, copy.pieces),
                 ))
             });
-            let said = Some((order.device_class.clone(), order.room));
-            ensure(bytes == said, || {
-                format!("{name} is ordered erased at {vendor}, but the chunk has {bytes:?}")
+            let ordered_space = Some((order.device_class.clone(), order.room));
+            ensure(bytes == ordered_space, || {
+                format!(
+                    "the deletion order for {name} on {vendor} does not match the chunk, which has {bytes:?}"
+                )
             })?;
             sums.entry((vendor, order.device_class)).or_default().erasing += order.room;
             Ok(())
@@ -344,38 +355,41 @@ fn check_orders(rows: &dyn Read, sums: &mut Rooms, chunks: &Chunks) -> Checked {
     let erasing = chunks.values().flat_map(|chunk| &chunk.row.copies);
     let erasing = erasing.filter(|copy| copy.state == CopyState::Erasing).count();
     ensure(erasing == ordered.len(), || {
-        format!("{erasing} copies erasing, {} orders", ordered.len())
+        format!(
+            "{erasing} copies are being deleted, but there are {} deletion orders",
+            ordered.len()
+        )
     })
 }
 
-/// Room rows hold exactly what leases, copies and erase orders add up to.
-fn check_sums(rows: &dyn Read, sums: &Rooms) -> Checked {
-    let mut found = Rooms::new();
+/// Checks that the space rows equal the totals of the leases, copies and deletion orders.
+fn check_sums(rows: &dyn Read, sums: &SpaceTotals) -> CheckResult {
+    let mut found = SpaceTotals::new();
     for row in query::vendor_rows(rows)? {
-        for (device_class, mut room) in query::rooms(rows, row.vendor)? {
-            // What it has held, and until when, are no sums of what there is now.
-            (room.byte_ms, room.counted_to) = Default::default();
-            if room != RoomRow::default() {
-                found.insert((row.vendor, device_class), room);
+        for (device_class, mut space) in query::spaces(rows, row.vendor)? {
+            // The cumulative usage and its timestamp cannot be derived from the current state.
+            (space.byte_ms, space.counted_to) = Default::default();
+            if space != SpaceRow::default() {
+                found.insert((row.vendor, device_class), space);
             }
         }
     }
     ensure(&found == sums, || {
-        format!("rooms are {found:?}, their parts add up to {sums:?}")
+        format!("the space rows are {found:?}, but their components add up to {sums:?}")
     })
 }
 
-/// Chunks of a blob that something owns: from the first to behind the last.
-struct Owned {
+/// The owner of a blob's chunks, and the half-open range of chunk indexes that it owns.
+struct ChunkOwnership {
     owner: &'static str,
     first: u32,
-    past: u32,
+    end: u32,
     released: bool,
 }
 
-/// Every chunk row that is not wholly being erased has exactly one owner, which has all its chunks; nothing
-/// is both released and referred to.
-fn check_owners(rows: &dyn Read, chunks: &Chunks) -> Checked {
+/// Checks that every chunk row that is not being deleted entirely has exactly one owner, that each owner has
+/// all its chunks, and that nothing is both garbage and referenced.
+fn check_owners(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
     let erasing = |chunk: &StoredChunk| {
         chunk
             .row
@@ -385,67 +399,69 @@ fn check_owners(rows: &dyn Read, chunks: &Chunks) -> Checked {
     };
     let owners = owners(rows)?;
     for (blob, owned) in &owners {
-        for index in owned.first..owned.past {
-            let there = chunks.get(&(*blob, index)).is_some_and(|chunk| !erasing(chunk));
-            ensure(there, || format!("{blob} ({}) lacks chunk {index}", owned.owner))?;
+        for index in owned.first..owned.end {
+            let exists = chunks.get(&(*blob, index)).is_some_and(|chunk| !erasing(chunk));
+            ensure(exists, || {
+                format!("{blob} (owned by a {}) is missing chunk {index}", owned.owner)
+            })?;
         }
     }
     for (&(blob, index), chunk) in chunks {
         let erasing = erasing(chunk);
         let owned = owners
             .get(&blob)
-            .filter(|owned| (owned.first..owned.past).contains(&index));
+            .filter(|owned| (owned.first..owned.end).contains(&index));
         ensure(erasing != owned.is_some(), || {
-            format!("{blob} chunk {index} is nobody's")
+            format!("chunk {index} of {blob} must be either owned or being deleted, but is neither or both")
         })?;
-        let kept = owners.get(&blob).is_some_and(|owned| !owned.released);
-        ensure(!(erasing && kept), || {
-            format!("{blob} is referred to and being erased")
+        let is_referenced = owners.get(&blob).is_some_and(|owned| !owned.released);
+        ensure(!(erasing && is_referenced), || {
+            format!("{blob} is being deleted while it is still referenced")
         })?;
     }
     Ok(())
 }
 
-fn owners(rows: &dyn Read) -> Result<BTreeMap<BlobId, Owned>, StoreError> {
-    let mut owners: BTreeMap<BlobId, Owned> = BTreeMap::new();
-    let mut own = |blob: BlobId, owned: Owned| {
+fn owners(rows: &dyn Read) -> Result<BTreeMap<BlobId, ChunkOwnership>, StoreError> {
+    let mut owners: BTreeMap<BlobId, ChunkOwnership> = BTreeMap::new();
+    let mut own = |blob: BlobId, owned: ChunkOwnership| {
         let owner = owned.owner;
         let other = owners.insert(blob, owned);
         ensure(other.is_none(), || {
             format!(
-                "{blob} belongs to a {owner} and to a {}",
+                "{blob} is owned by both a {owner} and a {}",
                 other.map_or("", |other| other.owner)
             )
         })
     };
     each(
         rows,
-        Column::Releases,
+        Column::GarbageQueue,
         &KeyRange::all(),
-        |_, item: ReleaseItem| match item {
-            ReleaseItem::Blob {
+        |_, item: GarbageEntry| match item {
+            GarbageEntry::Blob {
                 blob, chunks, next, ..
             } => own(
                 blob,
-                Owned {
-                    owner: "release",
+                ChunkOwnership {
+                    owner: "garbage queue entry",
                     first: next,
-                    past: chunks,
+                    end: chunks,
                     released: true,
                 },
             ),
-            ReleaseItem::Manifest { .. } | ReleaseItem::Upload { .. } => Ok(()),
+            GarbageEntry::Manifest { .. } | GarbageEntry::Upload { .. } => Ok(()),
         },
     )?;
     namespace::version::scan(rows, &KeyRange::all(), |_, entry| {
         if let VersionEntry::Object(row) = entry
             && let Content::Single(extent) = row.content
-            && let BlobStorage::Chunks(past) = extent.storage
+            && let BlobStorage::Chunks(end) = extent.storage
         {
-            let owned = Owned {
+            let owned = ChunkOwnership {
                 owner: "version",
                 first: 0,
-                past,
+                end,
                 released: false,
             };
             own(extent.blob, owned)?;
@@ -463,20 +479,24 @@ fn owners(rows: &dyn Read) -> Result<BTreeMap<BlobId, Owned>, StoreError> {
     Ok(owners)
 }
 
-/// A blob with a row of its own has all its chunks.
-fn own_blob(own: &mut impl FnMut(BlobId, Owned) -> Checked, key: &[u8], row: &BlobRow) -> Checked {
+/// Records that a blob with its own row must have all its chunks.
+fn own_blob(
+    own: &mut impl FnMut(BlobId, ChunkOwnership) -> CheckResult,
+    key: &[u8],
+    row: &BlobRow,
+) -> CheckResult {
     let owner = match row.owner {
         BlobOwner::Building(_) => "session",
         BlobOwner::Shared if row.references == 0 => return Ok(()),
         BlobOwner::Shared => "part or manifest",
     };
     match row.storage {
-        BlobStorage::Chunks(past) => own(
+        BlobStorage::Chunks(end) => own(
             namespace::blob::blob_of(key)?,
-            Owned {
+            ChunkOwnership {
                 owner,
                 first: 0,
-                past,
+                end,
                 released: false,
             },
         ),
@@ -484,32 +504,33 @@ fn own_blob(own: &mut impl FnMut(BlobId, Owned) -> Checked, key: &[u8], row: &Bl
     }
 }
 
-/// Chunks are counted and queued by the health in their rows; and that is what it should be, unless a survey or a sweep
-/// will yet come to them.
-fn check_health(rows: &dyn Read, chunks: &Chunks) -> Checked {
+/// Checks that chunks are counted and queued according to their stored health. Also checks that the stored
+/// health is correct, unless a placement scan or a vendor scan is in progress.
+fn check_health(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
     let mut counts = ChunkCounts::default();
     let mut unhealthy = BTreeSet::new();
     let plans = query::vendor_plans(rows)?;
-    let settled = query::survey(rows)?.is_none() && plans.iter().all(|(_, plan)| plan.sweep.is_none());
+    let no_scan_running =
+        query::placement_scan(rows)?.is_none() && plans.iter().all(|(_, plan)| plan.sweep.is_none());
     for (&(blob, index), chunk) in chunks {
         if let Some(number) = counts.of(chunk.health) {
             *number += 1;
         }
         if chunk.health.is_unhealthy() {
-            unhealthy.insert(keys::unhealthy(chunk.health, CopyPlace { blob, index }));
+            unhealthy.insert(keys::unhealthy(chunk.health, ChunkLocation { blob, index }));
         }
-        let judged = chunks::health(rows, chunk)?;
+        let evaluated = chunks::health(rows, chunk)?;
         let known = chunk.health != Health::Unknown;
-        ensure(!settled || !known || judged == chunk.health, || {
+        ensure(!no_scan_running || !known || evaluated == chunk.health, || {
             format!(
-                "chunk {index} of {blob} counts as {:?}, but is {judged:?}",
+                "chunk {index} of {blob} is stored as {:?}, but evaluates to {evaluated:?}",
                 chunk.health
             )
         })?;
-        for copy in chunk.row.copies.iter().filter(|_| settled && known) {
+        for copy in chunk.row.copies.iter().filter(|_| no_scan_running && known) {
             let vendor = query::vendor(rows, copy.vendor)?;
             let plan = query::vendor_plan(rows, copy.vendor)?;
-            let of_vendor = vendor.as_ref().map(|row| plan.copies_are(row));
+            let of_vendor = vendor.as_ref().map(|row| plan.copy_state(row));
             let follows = match copy.state {
                 CopyState::Damaged => vendor.is_some_and(|row| row.state != VendorState::Revoked),
                 CopyState::Erasing => true,
@@ -517,7 +538,7 @@ fn check_health(rows: &dyn Read, chunks: &Chunks) -> Checked {
             };
             ensure(follows, || {
                 format!(
-                    "a copy at {} is {:?}, the vendor's are {of_vendor:?}",
+                    "a copy on {} is {:?}, but that vendor's copies should be {of_vendor:?}",
                     copy.vendor, copy.state
                 )
             })?;
@@ -525,7 +546,7 @@ fn check_health(rows: &dyn Read, chunks: &Chunks) -> Checked {
     }
     let counted = query::chunk_counts(rows)?;
     ensure(counted == counts, || {
-        format!("{counted:?}, but there are {counts:?}")
+        format!("the stored chunk counts are {counted:?}, but the actual counts are {counts:?}")
     })?;
     let mut queued = 0;
     each(
@@ -535,29 +556,37 @@ fn check_health(rows: &dyn Read, chunks: &Chunks) -> Checked {
         |key, _: UnhealthyRow| {
             queued += 1;
             ensure(unhealthy.contains(key), || {
-                "a chunk is queued that needs nothing".to_owned()
+                "the repair queue contains a chunk that does not need that repair".to_owned()
             })
         },
     )?;
     ensure(queued == unhealthy.len(), || {
-        format!("{queued} chunks queued, {} need something", unhealthy.len())
+        format!(
+            "{queued} chunks are queued for repair, but {} are unhealthy",
+            unhealthy.len()
+        )
     })
 }
 
-/// Nothing waits in the release queue before the mark from which it is drained: it would wait for ever.
-fn check_queue(rows: &dyn Read) -> Checked {
-    let Some(drained) = rows.get(Column::System, keys::DRAINED)? else {
+/// Checks that the garbage queue has no entry before its cursor, where the entry would never be collected.
+fn check_queue(rows: &dyn Read) -> CheckResult {
+    let Some(drained) = rows.get(Column::System, keys::GARBAGE_CURSOR)? else {
         return Ok(());
     };
-    each(rows, Column::Releases, &KeyRange::all(), |key, _: ReleaseItem| {
-        ensure(key >= &drained[..], || {
-            format!("a release waits at {key:?}, drained to {drained:?}")
-        })
-    })
+    each(
+        rows,
+        Column::GarbageQueue,
+        &KeyRange::all(),
+        |key, _: GarbageEntry| {
+            ensure(key >= &drained[..], || {
+                format!("the garbage queue has an entry at {key:?}, before its cursor {drained:?}")
+            })
+        },
+    )
 }
 
-/// Outcomes lie in the windows of sessions that are there.
-fn check_outcomes(rows: &dyn Read) -> Checked {
+/// Checks that every outcome is within the window of an existing session.
+fn check_outcomes(rows: &dyn Read) -> CheckResult {
     each(rows, Column::Outcomes, &KeyRange::all(), |key, _: OutcomeRow| {
         let id = key
             .get(..8)
@@ -570,7 +599,7 @@ fn check_outcomes(rows: &dyn Read) -> Checked {
             sequence >= row.forgotten_below && sequence < row.window_start.saturating_add(SESSION_WINDOW)
         });
         ensure(inside, || {
-            format!("{session} has an outcome of {sequence} outside its window")
+            format!("{session} has an outcome for sequence {sequence}, which is outside its window")
         })
     })
 }

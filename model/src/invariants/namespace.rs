@@ -1,8 +1,8 @@
-//! What must hold between the namespace's rows after every command: every reference is counted, every count
-//! is of references, sums are exact, and nothing is stored that nobody owns.
+//! Invariants between the namespace's rows, which must hold after every command: reference counts match the
+//! actual references, totals are exact, and everything that is stored has an owner.
 
 use crate::fat;
-use crate::fat::rows::{CopyState, InlineRow, ReleaseItem, StoredChunk};
+use crate::fat::rows::{CopyState, GarbageEntry, InlineRow, StoredChunk};
 use crate::ids::{BlobId, BucketId, ManifestId, SessionId, UploadId, UserId};
 use crate::limits::BUCKET_DOCUMENT_BYTES_MAX;
 use crate::namespace::keys::{self, VersionKey};
@@ -17,30 +17,30 @@ use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-/// Checks the whole namespace. Reads everything: for tests and the simulator.
+/// Checks the whole namespace. It reads every row, so it is for tests and the simulator.
 ///
 /// # Errors
-/// When the store fails, or [`StoreError::Inconsistent`] with what does not hold.
+/// Returns [`StoreError::Inconsistent`] with the violated invariant, or the error of the store.
 pub(super) fn check(rows: &dyn Read) -> Result<(), StoreError> {
-    let mut found = Found::default();
-    found.releases(rows)?;
-    found.objects(rows)?;
-    found.uploads(rows)?;
-    found.manifests(rows)?;
-    found.blobs(rows)?;
-    found.usage(rows)?;
-    found.inlined(rows)?;
-    found.chunks(rows)
+    let mut checker = NamespaceCheck::default();
+    checker.garbage_queue(rows)?;
+    checker.objects(rows)?;
+    checker.uploads(rows)?;
+    checker.manifests(rows)?;
+    checker.blobs(rows)?;
+    checker.usage(rows)?;
+    checker.inlined(rows)?;
+    checker.chunks(rows)
 }
 
-/// What was found so far, and who refers to it.
+/// The entities and references that the check has found so far.
 #[derive(Default)]
-struct Found {
-    /// Queued releases: blobs, manifests, uploads.
-    released_blobs: BTreeSet<BlobId>,
-    released_manifests: BTreeSet<ManifestId>,
-    released_uploads: BTreeSet<UploadId>,
-    /// Usage as counted.
+struct NamespaceCheck {
+    /// The blobs, manifests and uploads in the garbage queue.
+    garbage_blobs: BTreeSet<BlobId>,
+    garbage_manifests: BTreeSet<ManifestId>,
+    garbage_uploads: BTreeSet<UploadId>,
+    /// The usage of each bucket, recomputed from its rows.
     usage: BTreeMap<BucketId, BucketUsageRow>,
     /// References to manifests by versions, and manifests that uploads are building.
     manifest_references: BTreeMap<ManifestId, u32>,
@@ -49,9 +49,9 @@ struct Found {
     blob_references: BTreeMap<BlobId, u32>,
     /// Inlined blobs and their plaintext bytes.
     inlined: BTreeMap<BlobId, u64>,
-    /// Plaintext bytes that versions hold.
-    held_bytes: u64,
-    /// Owners of chunk rows, with the number of chunks.
+    /// Plaintext bytes stored directly in version rows.
+    in_row_bytes: u64,
+    /// The blobs that own chunk rows, with their numbers of chunks.
     owned: BTreeMap<BlobId, u32>,
 }
 
@@ -87,34 +87,37 @@ fn each(
     result
 }
 
-/// The number in the 8 bytes of `key` from `at` on.
+/// Reads the big-endian `u64` at offset `at` in `key`.
 fn number(key: &[u8], at: usize) -> Result<u64, StoreError> {
     key.get(at..at + 8)
         .and_then(|bytes| bytes.try_into().ok())
         .map(u64::from_be_bytes)
         .ok_or_else(|| {
-            StoreError::Inconsistent(format!("a key of {} bytes has no number at {at}", key.len()))
+            StoreError::Inconsistent(format!(
+                "a key of {} bytes is too short for a number at offset {at}",
+                key.len()
+            ))
         })
 }
 
-impl Found {
-    fn releases(&mut self, rows: &dyn Read) -> Result<(), StoreError> {
-        each(rows, Column::Releases, &[], |_, value| {
-            let (new, what) = match decode_row(Column::Releases, value)? {
-                ReleaseItem::Blob { blob, .. } => (self.released_blobs.insert(blob), blob.to_string()),
-                ReleaseItem::Manifest { manifest, .. } => {
-                    (self.released_manifests.insert(manifest), manifest.to_string())
+impl NamespaceCheck {
+    fn garbage_queue(&mut self, rows: &dyn Read) -> Result<(), StoreError> {
+        each(rows, Column::GarbageQueue, &[], |_, value| {
+            let (new, what) = match decode_row(Column::GarbageQueue, value)? {
+                GarbageEntry::Blob { blob, .. } => (self.garbage_blobs.insert(blob), blob.to_string()),
+                GarbageEntry::Manifest { manifest, .. } => {
+                    (self.garbage_manifests.insert(manifest), manifest.to_string())
                 }
-                ReleaseItem::Upload { upload, .. } => {
-                    (self.released_uploads.insert(upload), upload.to_string())
+                GarbageEntry::Upload { upload, .. } => {
+                    (self.garbage_uploads.insert(upload), upload.to_string())
                 }
             };
-            ensure(new, || format!("{what} is released twice"))
+            ensure(new, || format!("{what} is in the garbage queue twice"))
         })
     }
 
-    /// Of each key the newest version is live, unless a delete marker is newer; at most one is `null`, and a row
-    /// leads to it if it is not the live one.
+    /// Checks that the newest version of each key is live unless a delete marker is newer, that at most one
+    /// version is `null`, and that a row points to the `null` version if it is not the live one.
     fn objects(&mut self, rows: &dyn Read) -> Result<(), StoreError> {
         let mut versioning = BTreeMap::new();
         each(rows, Column::Buckets, b"i", |_, value| {
@@ -122,7 +125,7 @@ impl Found {
             versioning.insert(row.bucket, row.versioning);
             Ok(())
         })?;
-        // What must be there, by row: live rows, and rows that lead to null versions.
+        // The expected live rows, and the expected rows that point to null versions, by row key.
         let mut live = BTreeMap::new();
         let mut nulls = BTreeMap::new();
         let mut last: Option<(BucketId, String)> = None;
@@ -136,7 +139,7 @@ impl Found {
                 version == Some(entry.version())
             };
             ensure(in_place, || {
-                format!("{bucket}/{key}: a version has another's key")
+                format!("{bucket}/{key}: a version is stored under the wrong key")
             })?;
             let is_newest = last.as_ref() != Some(&(bucket, key.clone()));
             let is_live = is_newest && matches!(entry, VersionEntry::Object(_));
@@ -147,7 +150,7 @@ impl Found {
             null_seen |= entry.is_null();
             let unversioned = versioning.get(&bucket) == Some(&Versioning::Off);
             ensure(!unversioned || is_live && is_last, || {
-                format!("{bucket}/{key} has versions, its bucket has none")
+                format!("{bucket}/{key} has versions, but its bucket is unversioned")
             })?;
             if entry.is_null() && !is_last {
                 nulls.insert(keys::null_version(bucket, &key), entry.version());
@@ -174,7 +177,7 @@ impl Found {
                 "a live row is not the newest version of its key".to_owned()
             })
         })?;
-        ensure(live.is_empty(), || "a current version is not live".to_owned())?;
+        ensure(live.is_empty(), || "a current version has no live row".to_owned())?;
         each(rows, Column::Versions, &[], |key, value| {
             if keys::parse_version(key).is_none_or(|key| key.version.is_some()) {
                 return Ok(());
@@ -182,11 +185,11 @@ impl Found {
             match decode_row(Column::Versions, value)? {
                 NullRow::Here(_) => Ok(()),
                 NullRow::At(id) => ensure(nulls.remove(key) == Some(id), || {
-                    "a row leads to no null version".to_owned()
+                    "a row points to a null version that does not exist".to_owned()
                 }),
             }
         })?;
-        ensure(nulls.is_empty(), || "a null version is not found".to_owned())
+        ensure(nulls.is_empty(), || "no row points to a null version".to_owned())
     }
 
     fn content(&mut self, rows: &dyn Read, version: &VersionRow) -> Result<(), StoreError> {
@@ -209,27 +212,33 @@ impl Found {
                 extent.bytes
             }
             Content::Held(extent, sealed) => {
-                self.held_bytes += extent.bytes;
+                self.in_row_bytes += extent.bytes;
                 let is_whole = sealed.len() as u64 == crate::units::stored_bytes(extent.blob_bytes);
                 ensure(is_whole && extent.bytes == extent.blob_bytes, || {
-                    format!("the bytes of version {} have another length", version.version)
+                    format!(
+                        "the inline data of version {} has the wrong length",
+                        version.version
+                    )
                 })?;
                 extent.bytes
             }
         };
         ensure(bytes == version.bytes, || {
-            format!("version {} is not as long as its content", version.version)
+            format!(
+                "the size of version {} does not match its content",
+                version.version
+            )
         })
     }
 
     fn inline(&mut self, blob: BlobId, bytes: u64) -> Result<(), StoreError> {
         let twice = self.inlined.insert(blob, bytes);
-        ensure(twice.is_none(), || format!("{blob} is owned twice"))
+        ensure(twice.is_none(), || format!("{blob} has two owners"))
     }
 
     fn own(&mut self, blob: BlobId, chunks: u32) -> Result<(), StoreError> {
         let twice = self.owned.insert(blob, chunks);
-        ensure(twice.is_none(), || format!("{blob} is owned twice"))
+        ensure(twice.is_none(), || format!("{blob} has two owners"))
     }
 
     fn uploads(&mut self, rows: &dyn Read) -> Result<(), StoreError> {
@@ -238,7 +247,7 @@ impl Found {
         each(rows, Column::Uploads, b"u", |key, value| {
             let row: UploadRow = decode_row(Column::Uploads, value)?;
             ensure(*key == *keys::upload(row.upload), || {
-                format!("{} has another's key", row.upload)
+                format!("{} is stored under the wrong key", row.upload)
             })?;
             if let UploadState::Completed { at, .. } = row.state {
                 index.insert(keys::completed_upload(at, row.upload));
@@ -257,17 +266,19 @@ impl Found {
         for prefix in [b"b", b"d"] {
             each(rows, Column::Uploads, prefix, |key, _| {
                 ensure(index.remove(key), || {
-                    "an index row of uploads leads nowhere".to_owned()
+                    "an entry in the upload index has no matching upload".to_owned()
                 })
             })?;
         }
-        ensure(index.is_empty(), || "an upload is not in its index".to_owned())?;
+        ensure(index.is_empty(), || {
+            "an upload is missing from the upload index".to_owned()
+        })?;
         let mut sums: BTreeMap<UploadId, (u64, u64)> = BTreeMap::new();
         each(rows, Column::Uploads, b"p", |key, value| {
             let upload = UploadId(number(key, 1)?);
             ensure(
-                open.contains_key(&upload) || self.released_uploads.contains(&upload),
-                || format!("a part of {upload}, which is neither open nor released"),
+                open.contains_key(&upload) || self.garbage_uploads.contains(&upload),
+                || format!("{upload} has a part, but is neither open nor in the garbage queue"),
             )?;
             let part: PartRow = decode_row(Column::Uploads, value)?;
             part.extents.iter().for_each(|extent| self.refer(extent));
@@ -279,7 +290,7 @@ impl Found {
         for (upload, counted) in open {
             let found = sums.remove(&upload).unwrap_or_default();
             ensure(counted == found, || {
-                format!("{upload} counts {counted:?} extents beyond its parts and bytes, and has {found:?}")
+                format!("{upload} records (additional extents, bytes) as {counted:?}, but has {found:?}")
             })?;
         }
         Ok(())
@@ -289,20 +300,20 @@ impl Found {
         *self.blob_references.entry(extent.blob).or_default() += 1;
     }
 
-    /// How many parts each manifest has; they follow each other without gaps.
+    /// Returns the number of parts and bytes of each manifest, and checks that the parts are contiguous.
     fn parts_of_manifests(rows: &dyn Read) -> Result<BTreeMap<ManifestId, (u32, u64)>, StoreError> {
         let mut found: BTreeMap<ManifestId, (u32, u64)> = BTreeMap::new();
         each(rows, Column::Manifests, b"n", |key, value| {
             let manifest = ManifestId(number(key, 1)?);
             let first = fat::keys::tail::<4>(key).map(u32::from_be_bytes);
             let row: ManifestParts = decode_row(Column::Manifests, value)?;
-            let begun = found.contains_key(&manifest);
+            let has_parts = found.contains_key(&manifest);
             let (parts, bytes) = found.entry(manifest).or_default();
             for (index, part) in (0..).zip(&row.parts) {
-                // Those of a released manifest are taken from the front.
+                // Garbage collection removes a manifest's parts from the front.
                 let in_place = first.map(|first| first + index) == Some(*parts + 1) && part.offset == *bytes;
-                ensure(in_place || !begun, || {
-                    format!("a part of {manifest} is out of place")
+                ensure(in_place || !has_parts, || {
+                    format!("the parts of {manifest} are not contiguous")
                 })?;
                 *parts = first.unwrap_or(0) + index;
                 *bytes = part.offset + part.bytes;
@@ -318,11 +329,11 @@ impl Found {
         each(rows, Column::Manifests, b"p", |key, value| {
             let manifest = ManifestId(number(key, 1)?);
             let page: ManifestPage = decode_row(Column::Manifests, value)?;
-            let released = self.released_manifests.contains(&manifest);
+            let released = self.garbage_manifests.contains(&manifest);
             let (extents, bytes) = pages.entry(manifest).or_default();
-            // Pages of a released manifest are taken from the front.
+            // Garbage collection removes a manifest's pages from the front.
             ensure(released || number(key, 9)? == *bytes, || {
-                format!("a page of {manifest} is out of place")
+                format!("a page of {manifest} has the wrong offset")
             })?;
             for extent in &page.extents {
                 *extents += 1;
@@ -337,18 +348,18 @@ impl Found {
             let references = self.manifest_references.remove(&manifest).unwrap_or(0);
             ensure(row.references == references, || {
                 format!(
-                    "{manifest} counts {} references and has {references}",
+                    "{manifest} has a reference count of {}, but {references} references",
                     row.references
                 )
             })?;
             let sums = pages.remove(&manifest).unwrap_or_default();
-            let released = self.released_manifests.contains(&manifest);
+            let released = self.garbage_manifests.contains(&manifest);
             ensure(released || sums == (row.extents, row.bytes), || {
-                format!("the pages of {manifest} do not add up")
+                format!("the pages of {manifest} do not add up to its totals")
             })?;
             let counted = parts.remove(&manifest).unwrap_or_default();
             ensure(released || counted == (row.parts, row.bytes), || {
-                format!("the parts of {manifest} do not add up")
+                format!("the parts of {manifest} do not add up to its totals")
             })?;
             let building = self.building_manifests.remove(&manifest);
             let owner = row.building.map(|building| building.upload);
@@ -357,7 +368,7 @@ impl Found {
                 (0, true) => building.is_none(),
                 (_, released) => !released && building.is_none() && owner.is_none(),
             };
-            ensure(owned, || format!("{manifest} has no owner, or too many"))
+            ensure(owned, || format!("{manifest} has no owner, or more than one"))
         })?;
         let dangling = self
             .manifest_references
@@ -365,10 +376,10 @@ impl Found {
             .chain(self.building_manifests.keys())
             .next();
         ensure(dangling.is_none(), || {
-            format!("{dangling:?} is referred to and not there")
+            format!("{dangling:?} is referenced but does not exist")
         })?;
         ensure(pages.is_empty() && parts.is_empty(), || {
-            "pages or parts without a manifest".to_owned()
+            "there are pages or parts without a manifest".to_owned()
         })
     }
 
@@ -378,11 +389,13 @@ impl Found {
             let row: BlobRow = decode_row(Column::Blobs, value)?;
             ensure(
                 row.owner == BlobOwner::Building(id.session) && row.references == 0,
-                || format!("{id} is not building"),
+                || format!("{id} is stored as a building blob, but has the wrong owner or is referenced"),
             )?;
             match row.storage {
                 BlobStorage::Chunks(chunks) => self.own(id, chunks),
-                BlobStorage::Inline => ensure(false, || format!("{id} is building inline")),
+                BlobStorage::Inline => {
+                    ensure(false, || format!("{id} is a building blob, but is stored inline"))
+                }
             }
         })?;
         each(rows, Column::Blobs, b"s", |key, value| {
@@ -391,43 +404,53 @@ impl Found {
             let references = self.blob_references.remove(&id).unwrap_or(0);
             ensure(
                 row.owner == BlobOwner::Shared && row.references == references,
-                || format!("{id} counts {} references and has {references}", row.references),
+                || {
+                    format!(
+                        "{id} is not shared, or its reference count of {} does not match its {references} references",
+                        row.references
+                    )
+                },
             )?;
             match row.storage {
                 BlobStorage::Chunks(chunks) if references > 0 => self.own(id, chunks),
                 BlobStorage::Inline if references > 0 => self.inline(id, row.bytes),
                 BlobStorage::Chunks(_) => Ok(()),
-                BlobStorage::Inline => ensure(false, || format!("{id} is inlined and not referred to")),
+                BlobStorage::Inline => {
+                    ensure(false, || format!("{id} is stored inline but has no references"))
+                }
             }
         })?;
         let dangling = self.blob_references.keys().next();
         ensure(dangling.is_none(), || {
-            format!("{dangling:?} is referred to and not there")
+            format!("{dangling:?} is referenced but does not exist")
         })
     }
 
     fn usage(&mut self, rows: &dyn Read) -> Result<(), StoreError> {
-        let mut made: BTreeMap<UserId, u64> = BTreeMap::new();
+        let mut created: BTreeMap<UserId, u64> = BTreeMap::new();
         let mut buckets = BTreeSet::new();
         each(rows, Column::Buckets, b"i", |_, value| {
             let row: BucketRow = decode_row(Column::Buckets, value)?;
-            *made.entry(row.creator).or_default() += 1;
+            *created.entry(row.creator).or_default() += 1;
             buckets.insert(row.bucket);
             let named = bucket::by_name(rows, &row.name)?;
             ensure(named.is_some_and(|named| named.bucket == row.bucket), || {
-                format!("{} is not found by its name", row.bucket)
+                format!("{} is missing from the bucket name index", row.bucket)
             })?;
             let usage: BucketUsageRow = rows
                 .row(Column::Buckets, &keys::bucket_usage(row.bucket))?
                 .unwrap_or_default();
             let counted = self.usage.remove(&row.bucket).unwrap_or_default();
             ensure(usage == counted, || {
-                format!("usage of {} is {usage:?}, counted {counted:?}", row.bucket)
+                format!(
+                    "the stored usage of {} is {usage:?}, but its rows add up to {counted:?}",
+                    row.bucket
+                )
             })
         })?;
-        let homeless = self.usage.keys().next();
-        ensure(homeless.is_none(), || {
-            format!("{homeless:?} is not there and holds something")
+        let missing_bucket = self.usage.keys().next();
+        ensure(missing_bucket.is_none(), || {
+            format!("{missing_bucket:?} does not exist, but has versions or uploads")
         })?;
         each(rows, Column::Buckets, b"d", |key, value| {
             let bucket = BucketId(number(key, 1)?);
@@ -435,52 +458,56 @@ impl Found {
                 .into_iter()
                 .find(|kind| *key == *keys::bucket_document(bucket, *kind));
             ensure(kind.is_some() && buckets.contains(&bucket), || {
-                format!("a document of {bucket} has no kind or no bucket")
+                format!("a document of {bucket} has an unknown kind, or its bucket does not exist")
             })?;
             let document: BucketDocumentRow = decode_row(Column::Buckets, value)?;
             ensure(
                 (1..=BUCKET_DOCUMENT_BYTES_MAX).contains(&document.text.len()),
-                || format!("a document of {bucket} is out of bounds"),
+                || format!("a document of {bucket} is empty or too large"),
             )
         })?;
         each(rows, Column::Buckets, b"c", |key, _| {
             let user = UserId(number(key, 1)?);
-            let counted = made.remove(&user).unwrap_or(0);
-            let count = bucket::made_by(rows, user)?;
+            let counted = created.remove(&user).unwrap_or(0);
+            let count = bucket::count_by_creator(rows, user)?;
             ensure(count == counted, || {
-                format!("{user} made {counted} buckets, counted {count}")
+                format!("{user} created {counted} buckets, but the stored count is {count}")
             })
         })?;
-        ensure(made.is_empty(), || "buckets are not counted".to_owned())
+        ensure(created.is_empty(), || {
+            "a user has buckets but no stored bucket count".to_owned()
+        })
     }
 
     fn inlined(&mut self, rows: &dyn Read) -> Result<(), StoreError> {
-        let mut bytes = self.held_bytes;
+        let mut bytes = self.in_row_bytes;
         each(rows, Column::Inline, &[], |key, sealed| {
             let blob = BlobId {
                 session: SessionId(number(key, 0)?),
                 counter: number(key, 8)?,
             };
             let plaintext = self.inlined.remove(&blob);
-            ensure(plaintext.is_some(), || format!("inlined {blob} is nobody's"))?;
+            ensure(plaintext.is_some(), || format!("inline {blob} has no owner"))?;
             let plaintext = plaintext.unwrap_or_default();
             bytes += plaintext;
             ensure(
                 sealed.len() as u64 == crate::units::stored_bytes(plaintext),
-                || format!("inlined {blob} has another length"),
+                || format!("inline {blob} has the wrong length"),
             )
         })?;
         let lost = self.inlined.keys().next();
-        ensure(lost.is_none(), || format!("inlined {lost:?} is not there"))?;
+        ensure(lost.is_none(), || {
+            format!("the data of inline {lost:?} is missing")
+        })?;
         let settings: Option<InlineRow> = rows.row(Column::System, fat::keys::INLINE)?;
         let used = settings.map_or(0, |settings| settings.used_bytes);
         ensure(used == bytes, || {
-            format!("{used} inlined bytes are counted, {bytes} are there")
+            format!("the stored total of inline bytes is {used}, but the rows add up to {bytes}")
         })
     }
 
-    /// Every owned blob has its chunk rows and good copies are not ordered erased; every other chunk row is
-    /// of a released blob.
+    /// Checks that every owned blob has all its chunk rows and that its good copies are not being deleted.
+    /// Every other chunk row must belong to a garbage blob.
     fn chunks(&mut self, rows: &dyn Read) -> Result<(), StoreError> {
         let mut counted: BTreeMap<BlobId, u32> = BTreeMap::new();
         each(rows, Column::Chunks, &[], |key, value| {
@@ -490,19 +517,19 @@ impl Found {
             };
             let row = decode_row::<StoredChunk>(Column::Chunks, value)?.row;
             if self.owned.contains_key(&blob) {
-                ensure(!self.released_blobs.contains(&blob), || {
-                    format!("{blob} is owned and released")
+                ensure(!self.garbage_blobs.contains(&blob), || {
+                    format!("{blob} is owned, but is also in the garbage queue")
                 })?;
                 *counted.entry(blob).or_default() += 1;
                 let index = fat::keys::tail::<4>(key).map(u32::from_be_bytes);
                 return ensure(
                     counted.get(&blob).copied() == index.map(|index| index + 1),
-                    || format!("{blob} has a gap among its chunks"),
+                    || format!("the chunks of {blob} are not contiguous"),
                 );
             }
             let erasing = row.copies.iter().all(|copy| copy.state == CopyState::Erasing);
-            ensure(erasing || self.released_blobs.contains(&blob), || {
-                format!("a chunk of {blob}, which is neither owned nor released")
+            ensure(erasing || self.garbage_blobs.contains(&blob), || {
+                format!("{blob} has a chunk, but is neither owned nor in the garbage queue")
             })
         })?;
         ensure(counted == self.owned, || {
@@ -510,7 +537,7 @@ impl Found {
                 .owned
                 .iter()
                 .find(|(blob, chunks)| counted.get(blob) != Some(chunks));
-            format!("a blob has not the chunks it should have: {differs:?}")
+            format!("a blob has the wrong number of chunks; expected {differs:?}")
         })
     }
 }

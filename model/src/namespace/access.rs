@@ -1,27 +1,26 @@
-//! Canned access control lists of buckets and of versions. What they grant is the gateways' judgement: a bucket's is
-//! made under its settings version, which a change raises; a version's is read with the version.
+//! Canned ACLs of buckets and versions.
+//!
+//! Gateways evaluate the ACLs. A bucket's ACL is covered by its settings version, which every change
+//! increments. A version's ACL is read together with the version.
 
 use crate::fat::cluster;
 use crate::ids::VersionName;
-use crate::namespace::request::{Actor, BucketRef, Seen};
+use crate::namespace::request::{Actor, BucketRef, ObservedVersion};
 use crate::namespace::rows::{BucketAccess, BucketRow, CannedAcl};
-use crate::namespace::{authority, bounds, keys, version};
+use crate::namespace::{bounds, keys, revalidate, version};
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::Column;
 
-/// Changes who may reach a bucket. What holds already changes nothing.
-///
-/// # Errors
-/// `NoSuchBucket`, `StaleSettings`.
+/// Sets a bucket's access settings. Does nothing if they are unchanged.
 pub fn set_bucket(
     step: &mut Step<'_>,
     actor: Actor,
     bucket: BucketRef,
     access: BucketAccess,
-) -> Result<Reply, Stop> {
-    let row = authority::check_bucket(step, bucket)?;
-    authority::check_actor(step, actor)?;
+) -> Result<Reply, TransitionError> {
+    let row = revalidate::check_bucket(step, bucket)?;
+    revalidate::check_actor(step, actor)?;
     if row.access != access {
         let changed = BucketRow {
             access,
@@ -33,26 +32,23 @@ pub fn set_bucket(
     Ok(Reply::Done)
 }
 
-/// Changes who may reach a key's current version, or the version named.
-///
-/// # Errors
-/// `NoSuchBucket`, `StaleSettings`, `NoSuchKey`, `NoSuchVersion`, `DeleteMarker`, `Invalid`.
+/// Sets the canned ACL of the specified version, or of the key's current version if none is specified.
 pub fn set_object(
     step: &mut Step<'_>,
     (actor, bucket): (Actor, BucketRef),
     (key, version): (&str, Option<VersionName>),
-    seen: Option<&Seen>,
+    seen: Option<&ObservedVersion>,
     acl: CannedAcl,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     bounds::check_key(key)?;
-    let bucket = authority::check_bucket(step, bucket)?;
-    authority::check_actor(step, actor)?;
-    let mut row = version::to_change(step, bucket.bucket, key, version, seen)?;
+    let bucket = revalidate::check_bucket(step, bucket)?;
+    revalidate::check_actor(step, actor)?;
+    let mut row = version::for_update(step, bucket.bucket, key, version, seen)?;
     row.metadata.set_grants(row.metadata.stored_for(), acl.grants());
     let reply = Reply::Changed {
         version: row.version,
-        name: bucket.versioning.shown(row.name()),
+        name: bucket.versioning.visible_name(row.name()),
     };
-    version::put_back(step, bucket.bucket, key, row)?;
+    version::overwrite(step, bucket.bucket, key, row)?;
     Ok(reply)
 }

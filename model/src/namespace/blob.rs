@@ -1,34 +1,37 @@
-//! Blobs on their way in: slices of a long body, committed while it uploads and invisible until finalized,
-//! and the last step, which makes of a blob the extent that a version or a part owns.
+//! Blobs that are being written.
+//!
+//! A long body is committed in slices while it uploads. The slices accumulate in a building blob, which
+//! belongs to the gateway's session and is invisible to readers. Finalizing commits the last chunks and turns
+//! the blob into an extent that a version or a part owns. A small blob can be stored inline in the FAT
+//! instead.
 
 use crate::fat;
-use crate::fat::rows::{ChunkNote, ChunkRow, CopyPlace, InlineRow};
+use crate::fat::rows::{ChunkLocation, ChunkNote, ChunkRow, InlineRow};
 use crate::ids::{BlobId, SessionId};
 use crate::limits::{
-    CHUNK_BYTES_MAX, CHUNKS_PER_SLICE, FRAME_BYTES, HELD_BYTES_MAX, INLINE_BYTES_MAX, PART_BYTES_MAX,
+    CHUNK_BYTES_MAX, CHUNKS_PER_SLICE, FRAME_BYTES, IN_ROW_BYTES_MAX, INLINE_BYTES_MAX, PART_BYTES_MAX,
 };
 use crate::namespace::request::SliceCommand;
 use crate::namespace::rows::{BlobOwner, BlobRow, BlobStorage, Content, Extent, WrappedKey};
 use crate::namespace::{bounds, keys};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
 use crate::units::stored_bytes;
 use bytes::Bytes;
 
-/// Commits the next chunks of a long body: settles their room, owned by a building blob of `session`.
+/// Commits the next chunks of a long body and their space, as part of a building blob of `session`.
 ///
-/// # Errors
-/// `Blob` when the blob is another session's or the slice is out of order; `Invalid`, `Size`; whatever
-/// settling refuses.
+/// Rejects with `Blob` if the blob belongs to another session or the slice is out of order. Also passes on
+/// rejections from committing the space.
 pub fn slice(
     step: &mut Step<'_>,
     session: SessionId,
     slice: &SliceCommand,
     notes: &[ChunkNote],
-) -> Result<Reply, Stop> {
-    let next = Next {
+) -> Result<Reply, TransitionError> {
+    let batch = ChunkBatch {
         blob: slice.blob,
         first: slice.first,
         chunk_bytes: slice.chunk_bytes,
@@ -36,27 +39,26 @@ pub fn slice(
         notes,
         class: &slice.class,
     };
-    if next.chunks.is_empty() {
+    if batch.chunks.is_empty() {
         return Err(Rejection::Invalid("a slice without chunks".to_owned()).into());
     }
-    let (chunks, bytes) = commit(step, session, &next)?;
+    let (chunks, bytes) = commit(step, session, &batch)?;
     let row = BlobRow {
         owner: BlobOwner::Building(session),
         references: 0,
         storage: BlobStorage::Chunks(chunks),
         bytes,
-        chunk_bytes: next.chunk_bytes,
+        chunk_bytes: batch.chunk_bytes,
     };
-    step.put(Column::Blobs, keys::building_blob(next.blob), &row);
+    step.put(Column::Blobs, keys::building_blob(batch.blob), &row);
     Ok(Reply::Done)
 }
 
-/// Gives up a building blob of `session`: its chunks are released. One that is not building any more, or
-/// never was, is passed over.
+/// Abandons a building blob of `session` and queues its chunks for garbage collection. Does nothing if the
+/// blob is not building.
 ///
-/// # Errors
-/// `Blob` when the blob is another session's.
-pub fn abandon(step: &mut Step<'_>, session: SessionId, blob: BlobId) -> Result<Reply, Stop> {
+/// Rejects with `Blob` if the blob belongs to another session.
+pub fn abandon(step: &mut Step<'_>, session: SessionId, blob: BlobId) -> Result<Reply, TransitionError> {
     check_session(session, blob)?;
     let key = keys::building_blob(blob);
     if let Some(row) = step.row::<BlobRow>(Column::Blobs, &key)? {
@@ -64,15 +66,12 @@ pub fn abandon(step: &mut Step<'_>, session: SessionId, blob: BlobId) -> Result<
             return Err(StoreError::Inconsistent(format!("{blob} is building inline")).into());
         };
         step.delete(Column::Blobs, key);
-        fat::release::release_blob(step, blob, chunks);
+        fat::garbage::enqueue_blob(step, blob, chunks);
     }
     Ok(Reply::Done)
 }
 
-/// Up to `limit` building blobs of `session`.
-///
-/// # Errors
-/// When the store fails.
+/// Returns up to `limit` building blobs of `session`.
 pub fn building_of_session(
     rows: &dyn Read,
     session: SessionId,
@@ -83,7 +82,7 @@ pub fn building_of_session(
     found.iter().map(|(key, _)| blob_of(key)).collect()
 }
 
-/// The blob that a key of `Column::Blobs` names.
+/// Parses the blob ID from a key of `Column::Blobs`.
 pub(crate) fn blob_of(key: &[u8]) -> Result<BlobId, StoreError> {
     let (Some(session), Some(counter)) = (
         key.get(1..9).and_then(|bytes| bytes.try_into().ok()),
@@ -100,44 +99,48 @@ pub(crate) fn blob_of(key: &[u8]) -> Result<BlobId, StoreError> {
     })
 }
 
-/// The last chunks of a blob, and what the whole must be.
+/// The last chunks of a blob, with the expected size and the key of the whole blob.
 #[derive(Debug)]
 pub(crate) struct LastChunks<'a> {
-    pub next: Next<'a>,
+    pub batch: ChunkBatch<'a>,
     /// Plaintext bytes of the whole blob.
     pub plaintext_bytes: u64,
     pub key: &'a WrappedKey,
 }
 
-/// Chunks that follow those committed so far.
+/// Chunks that follow those already committed.
 #[derive(Debug)]
-pub(crate) struct Next<'a> {
+pub(crate) struct ChunkBatch<'a> {
     pub blob: BlobId,
-    /// The number committed so far.
+    /// The number of chunks already committed, which is also the index of the first chunk in this batch.
     pub first: u32,
-    /// Plaintext bytes of each chunk but the last of the blob.
+    /// Plaintext bytes of every chunk except the blob's last.
     pub chunk_bytes: u64,
     pub chunks: &'a [ChunkRow],
-    /// What is to be remembered of each; none at all if the gateway told nothing.
+    /// The placement notes to record for each chunk. Empty if the gateway sent none.
     pub notes: &'a [ChunkNote],
-    /// Class under whose rule they were placed, with the version of the rule.
+    /// The class under which the chunks were placed, and its settings version.
     pub class: &'a (String, u64),
 }
 
-/// Ends a blob: settles its last chunks, and gives the extent of the whole. The building row, if there were
-/// slices, is gone; the caller owns the blob from now on.
-pub(crate) fn finish(step: &mut Step<'_>, session: SessionId, last: &LastChunks<'_>) -> Result<Extent, Stop> {
+/// Commits the last chunks of a blob and returns the extent that covers all of it. Deletes the building row
+/// if there were slices. The caller takes ownership of the blob.
+pub(crate) fn finish(
+    step: &mut Step<'_>,
+    session: SessionId,
+    last: &LastChunks<'_>,
+) -> Result<Extent, TransitionError> {
     bounds::check_wrapped_key(last.key)?;
-    let blob = last.next.blob;
-    if last.next.chunks.is_empty() && last.next.first == 0 {
+    let blob = last.batch.blob;
+    if last.batch.chunks.is_empty() && last.batch.first == 0 {
         return Err(Rejection::Invalid("a body of chunks without chunks".to_owned()).into());
     }
-    let (chunks, bytes) = commit(step, session, &last.next)?;
+    let (chunks, bytes) = commit(step, session, &last.batch)?;
     if bytes != last.plaintext_bytes {
-        let what = format!("has {bytes} bytes, not {}", last.plaintext_bytes);
-        return Err(Rejection::Blob(blob, what).into());
+        let message = format!("has {bytes} bytes, not {}", last.plaintext_bytes);
+        return Err(Rejection::Blob(blob, message).into());
     }
-    if last.next.first > 0 {
+    if last.batch.first > 0 {
         step.delete(Column::Blobs, keys::building_blob(blob));
     }
     Ok(Extent {
@@ -145,16 +148,17 @@ pub(crate) fn finish(step: &mut Step<'_>, session: SessionId, last: &LastChunks<
         offset: 0,
         bytes,
         blob_bytes: bytes,
-        chunk_bytes: last.next.chunk_bytes,
+        chunk_bytes: last.batch.chunk_bytes,
         storage: BlobStorage::Chunks(chunks),
         key: last.key.clone(),
     })
 }
 
-/// Keeps a small blob in the FAT itself, the smallest in the row of the version: its content.
+/// Stores a small blob inline in the FAT and returns its content. The smallest blobs are embedded in the
+/// version's row.
 ///
-/// # Errors
-/// `NotInlined` when the settings do not allow it: the gateway stores at vendors instead.
+/// Rejects with `NotInlined` if the inline settings do not allow it. The gateway then stores the blob on
+/// vendors instead.
 pub(crate) fn inline(
     step: &mut Step<'_>,
     session: SessionId,
@@ -162,12 +166,12 @@ pub(crate) fn inline(
     plaintext_bytes: u64,
     sealed: &Bytes,
     key: &WrappedKey,
-) -> Result<Content, Stop> {
+) -> Result<Content, TransitionError> {
     check_session(session, blob)?;
     bounds::check_wrapped_key(key)?;
     if plaintext_bytes == 0 || sealed.len() as u64 != stored_bytes(plaintext_bytes) {
-        let what = format!("{} sealed bytes for {plaintext_bytes}", sealed.len());
-        return Err(Rejection::Invalid(what).into());
+        let message = format!("{} sealed bytes for {plaintext_bytes}", sealed.len());
+        return Err(Rejection::Invalid(message).into());
     }
     let mut settings: InlineRow = step
         .row(Column::System, fat::keys::INLINE)?
@@ -190,18 +194,15 @@ pub(crate) fn inline(
         storage: BlobStorage::Inline,
         key: key.clone(),
     };
-    if sealed.len() <= HELD_BYTES_MAX {
+    if sealed.len() <= IN_ROW_BYTES_MAX {
         return Ok(Content::Held(extent, sealed.clone()));
     }
     put_inline(step, blob, sealed)?;
     Ok(Content::Single(extent))
 }
 
-/// Gives inlined bytes a row of their own.
-///
-/// # Errors
-/// `Blob` when there are some of this name already.
-pub(crate) fn put_inline(step: &mut Step<'_>, blob: BlobId, sealed: &Bytes) -> Result<(), Stop> {
+/// Stores inline bytes in their own row. Rejects with `Blob` if the blob already has one.
+pub(crate) fn put_inline(step: &mut Step<'_>, blob: BlobId, sealed: &Bytes) -> Result<(), TransitionError> {
     let row = fat::keys::blob(blob);
     if step.get(Column::Inline, &row)?.is_some() {
         return Err(Rejection::Blob(blob, "is stored already".to_owned()).into());
@@ -210,66 +211,72 @@ pub(crate) fn put_inline(step: &mut Step<'_>, blob: BlobId, sealed: &Bytes) -> R
     Ok(())
 }
 
-/// Settles the next chunks. Answers the blob's chunks and bytes with them.
-fn commit(step: &mut Step<'_>, session: SessionId, next: &Next<'_>) -> Result<(u32, u64), Stop> {
-    let blob = next.blob;
+/// Commits a batch of chunks. Returns the blob's total number of chunks and bytes, including the batch.
+fn commit(
+    step: &mut Step<'_>,
+    session: SessionId,
+    batch: &ChunkBatch<'_>,
+) -> Result<(u32, u64), TransitionError> {
+    let blob = batch.blob;
     check_session(session, blob)?;
-    if next.chunks.len() > CHUNKS_PER_SLICE {
-        return Err(Rejection::Invalid(format!("{} chunks at once", next.chunks.len())).into());
+    if batch.chunks.len() > CHUNKS_PER_SLICE {
+        return Err(Rejection::Invalid(format!("{} chunks at once", batch.chunks.len())).into());
     }
-    let before = committed(step, next)?;
+    let before = committed_bytes(step, batch)?;
     let mut bytes = before;
-    for chunk in next.chunks {
-        // A chunk after a short one, or longer than the others, would break the arithmetic of offsets.
-        if !bytes.is_multiple_of(next.chunk_bytes) || !(1..=next.chunk_bytes).contains(&chunk.plaintext_bytes)
+    for chunk in batch.chunks {
+        // Offset calculations require every chunk except the last to be exactly `chunk_bytes` long, and the
+        // last to be no longer.
+        if !bytes.is_multiple_of(batch.chunk_bytes)
+            || !(1..=batch.chunk_bytes).contains(&chunk.plaintext_bytes)
         {
-            let what = format!("has a chunk of {} bytes out of place", chunk.plaintext_bytes);
-            return Err(Rejection::Blob(blob, what).into());
+            let message = format!("has a chunk of {} bytes out of place", chunk.plaintext_bytes);
+            return Err(Rejection::Blob(blob, message).into());
         }
         bytes += chunk.plaintext_bytes;
     }
     if bytes > PART_BYTES_MAX {
         return Err(Rejection::Size(format!("{bytes} bytes, more than {PART_BYTES_MAX}")).into());
     }
-    if !next.chunks.is_empty() {
-        let place = CopyPlace {
+    if !batch.chunks.is_empty() {
+        let place = ChunkLocation {
             blob,
-            index: next.first,
+            index: batch.first,
         };
-        fat::settle::settle(step, session, next.class, place, next.chunks, next.notes)?;
+        fat::commit::commit_chunks(step, session, batch.class, place, batch.chunks, batch.notes)?;
     }
-    let chunks = u32::try_from(bytes.div_ceil(next.chunk_bytes))
-        .map_err(|_| Rejection::Size(format!("too many chunks of {} bytes", next.chunk_bytes)))?;
+    let chunks = u32::try_from(bytes.div_ceil(batch.chunk_bytes))
+        .map_err(|_| Rejection::Size(format!("too many chunks of {} bytes", batch.chunk_bytes)))?;
     Ok((chunks, bytes))
 }
 
-/// Plaintext bytes committed before `next`, which must begin there.
-fn committed(step: &Step<'_>, next: &Next<'_>) -> Result<u64, Stop> {
-    let refused = |what: String| Stop::from(Rejection::Blob(next.blob, what));
-    let whole_frames = next.chunk_bytes.is_multiple_of(FRAME_BYTES);
-    if !(1..=CHUNK_BYTES_MAX).contains(&next.chunk_bytes) || !whole_frames {
-        return Err(Rejection::Invalid(format!("chunks of {} bytes", next.chunk_bytes)).into());
+/// Checks that `batch` continues the blob, and returns the plaintext bytes committed before it.
+fn committed_bytes(step: &Step<'_>, batch: &ChunkBatch<'_>) -> Result<u64, TransitionError> {
+    let reject = |message: String| TransitionError::from(Rejection::Blob(batch.blob, message));
+    let whole_frames = batch.chunk_bytes.is_multiple_of(FRAME_BYTES);
+    if !(1..=CHUNK_BYTES_MAX).contains(&batch.chunk_bytes) || !whole_frames {
+        return Err(Rejection::Invalid(format!("chunks of {} bytes", batch.chunk_bytes)).into());
     }
-    if next.first == 0 {
-        // A blob's first chunk row is there from its first slice on, until it is erased.
-        return match step.get(Column::Chunks, &fat::keys::chunk(next.blob, 0))? {
+    if batch.first == 0 {
+        // A blob's first chunk row exists from its first slice until the chunk is deleted.
+        return match step.get(Column::Chunks, &fat::keys::chunk(batch.blob, 0))? {
             None => Ok(0),
-            Some(_) => Err(refused("has chunks already".to_owned())),
+            Some(_) => Err(reject("has chunks already".to_owned())),
         };
     }
-    let Some(row) = step.row::<BlobRow>(Column::Blobs, &keys::building_blob(next.blob))? else {
-        return Err(refused("is not building".to_owned()));
+    let Some(row) = step.row::<BlobRow>(Column::Blobs, &keys::building_blob(batch.blob))? else {
+        return Err(reject("is not building".to_owned()));
     };
-    if row.storage != BlobStorage::Chunks(next.first) {
-        return Err(refused(format!(
+    if row.storage != BlobStorage::Chunks(batch.first) {
+        return Err(reject(format!(
             "goes on at {:?}, not {}",
-            row.storage, next.first
+            row.storage, batch.first
         )));
     }
-    if row.chunk_bytes != next.chunk_bytes {
-        return Err(refused(format!(
+    if row.chunk_bytes != batch.chunk_bytes {
+        return Err(reject(format!(
             "has chunks of {} bytes, not {}",
-            row.chunk_bytes, next.chunk_bytes
+            row.chunk_bytes, batch.chunk_bytes
         )));
     }
     Ok(row.bytes)

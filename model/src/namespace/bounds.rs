@@ -1,5 +1,7 @@
-//! Bounds of the values that a command brings along. A gateway checks them first and answers in S3's words;
-//! here they keep rows and log entries small whatever a gateway does.
+//! Size limits for the values in a command.
+//!
+//! Gateways check these limits first and return S3 errors. Checking them again here keeps rows and log
+//! entries small even if a gateway misbehaves.
 
 use crate::checksum::{Checksum, ChecksumAlgorithm};
 use crate::limits::{
@@ -13,10 +15,7 @@ fn invalid(what: impl Into<String>) -> Rejection {
     Rejection::Invalid(what.into())
 }
 
-/// An object key: 1 to `limits::KEY_BYTES_MAX` bytes, any of them.
-///
-/// # Errors
-/// `Invalid`.
+/// Checks that an object key is 1 to `limits::KEY_BYTES_MAX` bytes long. Any bytes are allowed.
 pub fn check_key(key: &str) -> Result<(), Rejection> {
     if (1..=KEY_BYTES_MAX).contains(&key.len()) {
         Ok(())
@@ -25,10 +24,8 @@ pub fn check_key(key: &str) -> Result<(), Rejection> {
     }
 }
 
-/// A name of `what` (user, access key): 1 to `limits::NAME_BYTES_MAX` bytes.
-///
-/// # Errors
-/// `Invalid`.
+/// Checks that a name is 1 to `limits::NAME_BYTES_MAX` bytes long. `what` is the kind of name, such as user
+/// or access key.
 pub fn check_name(what: &str, name: &str) -> Result<(), Rejection> {
     if (1..=NAME_BYTES_MAX).contains(&name.len()) {
         Ok(())
@@ -37,11 +34,10 @@ pub fn check_name(what: &str, name: &str) -> Result<(), Rejection> {
     }
 }
 
-/// Headers, user metadata and tags: names are not empty, and each kind is bounded: headers and metadata in bytes
-/// of names and values, tags as [`check_tags`] says.
+/// Checks the limits on headers, user metadata and tags.
 ///
-/// # Errors
-/// `Invalid`, or `Size` for user metadata that is too long.
+/// Names must not be empty. Headers and user metadata are each limited by the total bytes of their names and
+/// values, and are rejected with `Size` if they are too long. For tags, see [`check_tags`].
 pub fn check_metadata(metadata: &Metadata) -> Result<(), Rejection> {
     let bytes = |pairs: &[(String, String)]| -> usize {
         pairs.iter().map(|(name, value)| name.len() + value.len()).sum()
@@ -73,10 +69,7 @@ pub fn check_metadata(metadata: &Metadata) -> Result<(), Rejection> {
     check_tags(&metadata.tags)
 }
 
-/// Tags: bounded in number and in characters, each key once.
-///
-/// # Errors
-/// `Invalid`.
+/// Checks the number of tags, their lengths in characters, and that their keys are unique.
 pub fn check_tags(tags: &[(String, String)]) -> Result<(), Rejection> {
     if tags.len() > TAGS_PER_OBJECT {
         return Err(invalid(format!(
@@ -104,10 +97,8 @@ pub fn check_tags(tags: &[(String, String)]) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// A checksum is as long as its algorithm says, and its algorithm known at the cluster's format `level`.
-///
-/// # Errors
-/// `Invalid`.
+/// Checks that a checksum has the right length for its algorithm, and that format `level` supports the
+/// algorithm.
 pub fn check_checksum(level: u32, checksum: Option<&Checksum>) -> Result<(), Rejection> {
     let Some(checksum) = checksum else { return Ok(()) };
     check_level(level, checksum.algorithm.level())?;
@@ -126,10 +117,7 @@ pub fn check_checksum(level: u32, checksum: Option<&Checksum>) -> Result<(), Rej
     }
 }
 
-/// A wrapped key or sealed secret is bounded.
-///
-/// # Errors
-/// `Invalid`.
+/// Checks the size of a wrapped key or sealed secret.
 pub fn check_wrapped_key(key: &WrappedKey) -> Result<(), Rejection> {
     if key.bytes.len() <= WRAPPED_KEY_BYTES_MAX {
         Ok(())

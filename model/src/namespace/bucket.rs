@@ -1,46 +1,39 @@
-//! Buckets: create and delete. Whether a name is one S3 allows is the gateway's judgement.
+//! Creating, configuring and deleting buckets. Gateways check that bucket names follow the S3 naming rules.
 
 use crate::cluster_time::WallTime;
 use crate::fat::cluster;
 use crate::ids::{AccountId, BucketId, UserId};
 use crate::limits::{BUCKET_NAME_BYTES_MAX, BUCKETS_PER_USER, NAME_BYTES_MAX};
 use crate::namespace::request::{Actor, BucketRef};
-use crate::namespace::rows::{BucketAccess, BucketRow, BucketUsageRow, Quota, Share, Versioning};
-use crate::namespace::{authority, document, features, grants, keys, lock};
+use crate::namespace::rows::{BucketAccess, BucketRow, BucketUsageRow, Quota, QuotaUtilization, Versioning};
+use crate::namespace::{document, features, grants, keys, lock, revalidate};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::ops::ControlFlow;
 
-/// A bucket to be made.
 #[derive(Clone, Copy, Debug)]
 pub struct NewBucket<'a> {
-    /// Its name.
     pub name: &'a str,
-    /// Region named.
     pub region: &'a str,
-    /// Who may reach it.
     pub access: BucketAccess,
-    /// When.
     pub now: WallTime,
 }
 
-/// Makes a bucket.
-///
-/// # Errors
-/// `BucketExists`, `TooManyBuckets`, `StaleSettings`, `Invalid`.
-pub fn create(step: &mut Step<'_>, actor: Actor, new: &NewBucket<'_>) -> Result<Reply, Stop> {
+/// Creates a bucket. Rejects with `BucketExists` if the name is taken, or with `TooManyBuckets` at the user's
+/// or account's limit.
+pub fn create(step: &mut Step<'_>, actor: Actor, new: &NewBucket<'_>) -> Result<Reply, TransitionError> {
     let NewBucket { name, region, .. } = *new;
     if !(1..=BUCKET_NAME_BYTES_MAX).contains(&name.len()) {
         return Err(Rejection::Invalid(format!("a bucket name of {} bytes", name.len())).into());
     }
-    // A region may be left unnamed.
+    // The region may be empty.
     if region.len() > NAME_BYTES_MAX {
         return Err(Rejection::Invalid(format!("a region of {} bytes", region.len())).into());
     }
-    authority::check_actor(step, actor)?;
+    revalidate::check_actor(step, actor)?;
     if let Some(existing) = by_name(step, name)? {
         return Err(Rejection::BucketExists {
             bucket: existing.bucket,
@@ -48,12 +41,12 @@ pub fn create(step: &mut Step<'_>, actor: Actor, new: &NewBucket<'_>) -> Result<
         }
         .into());
     }
-    let made = made_by(step, actor.user)?;
-    let counted = match limited_account(step.level, actor.user) {
-        Some(account) => made_in(step, account)?,
-        None => made,
+    let created_count = count_by_creator(step, actor.user)?;
+    let counted_toward_limit = match limited_account(step.level, actor.user) {
+        Some(account) => count_in_account(step, account)?,
+        None => created_count,
     };
-    if counted >= BUCKETS_PER_USER {
+    if counted_toward_limit >= BUCKETS_PER_USER {
         return Err(Rejection::TooManyBuckets.into());
     }
     let bucket = BucketId(cluster::mint(step, |counters| &mut counters.bucket)?);
@@ -79,22 +72,19 @@ pub fn create(step: &mut Step<'_>, actor: Actor, new: &NewBucket<'_>) -> Result<
         keys::bucket_usage(bucket),
         &BucketUsageRow::default(),
     );
-    count(step, actor.user, made + 1);
+    set_count(step, actor.user, created_count + 1);
     Ok(Reply::Bucket(bucket))
 }
 
-/// Sets whether the bucket keeps old versions. Once it did it can only be suspended.
-///
-/// # Errors
-/// `NoSuchBucket`, `StaleSettings`, `Invalid`.
+/// Sets the bucket's versioning state. Once enabled, versioning can be suspended but not turned off.
 pub fn set_versioning(
     step: &mut Step<'_>,
     actor: Actor,
     bucket: BucketRef,
     versioning: Versioning,
-) -> Result<Reply, Stop> {
-    let mut row = authority::check_bucket(step, bucket)?;
-    authority::check_actor(step, actor)?;
+) -> Result<Reply, TransitionError> {
+    let mut row = revalidate::check_bucket(step, bucket)?;
+    revalidate::check_actor(step, actor)?;
     if versioning == Versioning::Off {
         return Err(Rejection::Invalid("versioning can be suspended, not taken away".to_owned()).into());
     }
@@ -107,11 +97,8 @@ pub fn set_versioning(
     Ok(Reply::Done)
 }
 
-/// Sets what a bucket may hold. What it holds already stays.
-///
-/// # Errors
-/// `NoSuchBucket`.
-pub fn set_quota(step: &mut Step<'_>, bucket: BucketId, quota: Quota) -> Result<Reply, Stop> {
+/// Sets a bucket's quota. Existing data is kept even if it exceeds the new quota.
+pub fn set_quota(step: &mut Step<'_>, bucket: BucketId, quota: Quota) -> Result<Reply, TransitionError> {
     let row: Option<BucketRow> = step.row(Column::Buckets, &keys::bucket(bucket))?;
     let mut row = row.ok_or(Rejection::NoSuchBucket)?;
     if row.quota != quota {
@@ -121,32 +108,28 @@ pub fn set_quota(step: &mut Step<'_>, bucket: BucketId, quota: Quota) -> Result<
     Ok(Reply::Done)
 }
 
-/// Writes a bucket's row with the next settings version: what gateways decided before does not hold any more.
-pub(crate) fn settings_changed(step: &mut Step<'_>, mut row: BucketRow) -> Result<(), Stop> {
+/// Writes a bucket's row with the next settings version, which invalidates the decisions that gateways made
+/// under the old one.
+pub(crate) fn settings_changed(step: &mut Step<'_>, mut row: BucketRow) -> Result<(), TransitionError> {
     row.settings_version = cluster::next_settings_version(step, row.settings_version)?;
     step.put(Column::Buckets, keys::bucket(row.bucket), &row);
     Ok(())
 }
 
-/// What buckets hold and may hold, all together.
+/// Usage and quota statistics across buckets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// The sum of their usages.
     pub usage: BucketUsageRow,
-    /// Buckets without a quota.
     pub without_quota: u64,
-    /// Buckets that are not near theirs.
+    /// Buckets that are below 90% of all their quotas.
     pub within_quota: u64,
-    /// Buckets that hold nine tenths of a bound of theirs, or more.
+    /// Buckets that have reached 90% of a quota, but not the quota itself.
     pub near_quota: u64,
-    /// Buckets that hold as much as a bound of theirs, or more.
+    /// Buckets that have reached or exceeded a quota.
     pub full: u64,
 }
 
-/// What buckets hold and may hold, all together: of as many as `limit`, the oldest.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the usage and quota statistics of the oldest `limit` buckets.
 pub fn totals(rows: &dyn Read, limit: usize) -> Result<Totals, StoreError> {
     let mut totals = Totals::default();
     for (_, row) in rows.rows::<BucketRow>(Column::Buckets, &KeyRange::prefix(keys::BUCKETS), limit)? {
@@ -154,30 +137,27 @@ pub fn totals(rows: &dyn Read, limit: usize) -> Result<Totals, StoreError> {
             .row(Column::Buckets, &keys::bucket_usage(row.bucket))?
             .unwrap_or_default();
         totals.usage = totals.usage.plus(&usage);
-        let count = match row.quota.share(&usage) {
+        let count = match row.quota.utilization(&usage) {
             None => &mut totals.without_quota,
-            Some(Share::Below) => &mut totals.within_quota,
-            Some(Share::Near) => &mut totals.near_quota,
-            Some(Share::Full) => &mut totals.full,
+            Some(QuotaUtilization::Below) => &mut totals.within_quota,
+            Some(QuotaUtilization::Near) => &mut totals.near_quota,
+            Some(QuotaUtilization::Full) => &mut totals.full,
         };
         *count += 1;
     }
     Ok(totals)
 }
 
-/// Deletes an empty bucket: one without versions, delete markers and open uploads.
-///
-/// # Errors
-/// `BucketNotEmpty`, `NoSuchBucket`, `StaleSettings`.
-pub fn delete(step: &mut Step<'_>, actor: Actor, bucket: BucketRef) -> Result<Reply, Stop> {
-    let row = authority::check_bucket(step, bucket)?;
-    authority::check_actor(step, actor)?;
+/// Deletes a bucket. Rejects with `BucketNotEmpty` if it has versions, delete markers or open uploads.
+pub fn delete(step: &mut Step<'_>, actor: Actor, bucket: BucketRef) -> Result<Reply, TransitionError> {
+    let row = revalidate::check_bucket(step, bucket)?;
+    revalidate::check_actor(step, actor)?;
     let versions = KeyRange::prefix(&row.bucket.0.to_be_bytes());
     let uploads = KeyRange::prefix(&keys::uploads_in_bucket(row.bucket));
     if has_rows(step, Column::Versions, &versions)? || has_rows(step, Column::Uploads, &uploads)? {
         return Err(Rejection::BucketNotEmpty.into());
     }
-    let made = made_by(step, row.creator)?
+    let created_count = count_by_creator(step, row.creator)?
         .checked_sub(1)
         .ok_or_else(|| StoreError::Inconsistent(format!("{} made fewer buckets than none", row.creator)))?;
     step.delete(Column::Buckets, keys::bucket(row.bucket));
@@ -188,14 +168,11 @@ pub fn delete(step: &mut Step<'_>, actor: Actor, bucket: BucketRef) -> Result<Re
     }
     document::delete_all(step, row.bucket)?;
     features::forget_bucket(step, row.bucket)?;
-    count(step, row.creator, made);
+    set_count(step, row.creator, created_count);
     Ok(Reply::Done)
 }
 
-/// A bucket by its name.
-///
-/// # Errors
-/// When the store fails or the name leads nowhere.
+/// Looks up a bucket by name. Fails if the name index points to a missing bucket.
 pub fn by_name(rows: &dyn Read, name: &str) -> Result<Option<BucketRow>, StoreError> {
     let Some(id) = rows.get(Column::Buckets, &keys::bucket_by_name(name))? else {
         return Ok(None);
@@ -203,29 +180,32 @@ pub fn by_name(rows: &dyn Read, name: &str) -> Result<Option<BucketRow>, StoreEr
     by_index(rows, &id).map(Some)
 }
 
-/// The bucket that the value of a name's row names.
+/// Returns the bucket that a value in the name index points to.
 pub(crate) fn by_index(rows: &dyn Read, id: &[u8]) -> Result<BucketRow, StoreError> {
     let id = BucketId(number(id)?);
     rows.row(Column::Buckets, &keys::bucket(id))?
         .ok_or_else(|| StoreError::Inconsistent(format!("a name leads to {id}, which is not there")))
 }
 
-/// Buckets that a user made and that still exist.
-pub(crate) fn made_by(rows: &dyn Read, user: UserId) -> Result<u64, StoreError> {
+/// Returns the number of existing buckets that `user` created.
+pub(crate) fn count_by_creator(rows: &dyn Read, user: UserId) -> Result<u64, StoreError> {
     match rows.get(Column::Buckets, &keys::bucket_count(user))? {
         Some(bytes) => number(&bytes),
         None => Ok(0),
     }
 }
 
-/// The account whose users and roles have the limits of one user together, since it makes them itself. Users of the first account
-/// have their own.
+/// Returns the account whose shared limits apply to `user`, or `None` if the user has its own limits.
+///
+/// An account creates its own users and roles, so together they get the limits of a single user. In the first
+/// account each user has separate limits.
 pub(crate) fn limited_account(level: u32, user: UserId) -> Option<AccountId> {
     Some(AccountId::of(user)).filter(|account| level >= super::FEATURES_LEVEL && *account != AccountId::FIRST)
 }
 
-/// Buckets of an account. Whoever made one that is still there has a row that counts them, with its id at the end of the key.
-pub(crate) fn made_in(rows: &dyn Read, account: AccountId) -> Result<u64, StoreError> {
+/// Returns the number of buckets in an account. Every creator of an existing bucket has a counter row whose
+/// key ends with the creator's ID.
+pub(crate) fn count_in_account(rows: &dyn Read, account: AccountId) -> Result<u64, StoreError> {
     let sample = keys::bucket_count(account.root());
     let prefix = &sample[..sample.len() - size_of::<u64>()];
     let mut counts = Vec::new();
@@ -244,12 +224,16 @@ pub(crate) fn made_in(rows: &dyn Read, account: AccountId) -> Result<u64, StoreE
     counts.into_iter().sum()
 }
 
-fn count(step: &mut Step<'_>, user: UserId, made: u64) {
+fn set_count(step: &mut Step<'_>, user: UserId, created_count: u64) {
     let key = keys::bucket_count(user);
-    if made == 0 {
+    if created_count == 0 {
         step.delete(Column::Buckets, key);
     } else {
-        step.put_bytes(Column::Buckets, key, Bytes::copy_from_slice(&made.to_be_bytes()));
+        step.put_bytes(
+            Column::Buckets,
+            key,
+            Bytes::copy_from_slice(&created_count.to_be_bytes()),
+        );
     }
 }
 

@@ -1,110 +1,112 @@
-//! A user takes an object back: the very version that has arrived is removed for good, and whoever held copies of it is to sign
-//! that they are erased ([`crate::fat::checkout`]).
+//! Checkout: a user takes an object out of the store. The exact version that the user downloaded is
+//! permanently deleted, and the vendors that stored its copies must sign deletion receipts
+//! ([`crate::fat::checkout`]).
 
 use crate::fat;
-use crate::fat::rows::{CheckoutId, CheckoutPlace, CheckoutRow};
+use crate::fat::rows::{CheckoutId, CheckoutLocation, CheckoutRow};
 use crate::ids::BlobId;
 use crate::namespace::lock::Removal;
 use crate::namespace::request::CheckOut;
 use crate::namespace::rows::{BlobRow, BlobStorage, Content, Extent, ManifestRow, VersionEntry, VersionRow};
-use crate::namespace::{authority, bounds, delete, keys, outbox, version};
+use crate::namespace::{bounds, delete, keys, outbox, revalidate, version};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 
-/// Releases an object that has arrived at its user. The same again changes nothing, and is answered the same.
+/// Releases an object that the user has downloaded. Repeating the command changes nothing and returns the
+/// same reply.
 ///
-/// # Errors
-/// `Invalid` when the offer has run out or was another's, `NoSuchVersion` when the version is gone; `NoSuchBucket`,
-/// `StaleSettings`.
-pub fn release(step: &mut Step<'_>, it: &CheckOut) -> Result<Reply, Stop> {
+/// Rejects with `Invalid` if the offer has expired or was for another user or version, and with
+/// `NoSuchVersion` if the version has been deleted.
+pub fn release(step: &mut Step<'_>, command: &CheckOut) -> Result<Reply, TransitionError> {
     fat::checkout::check_level(step)?;
-    bounds::check_key(&it.key)?;
-    if let Some(done) = fat::checkout::get(step, it.id)? {
-        if (done.user, done.version) == (it.actor.user, it.version) {
+    bounds::check_key(&command.key)?;
+    if let Some(existing) = fat::checkout::get(step, command.id)? {
+        if (existing.user, existing.version) == (command.actor.user, command.version) {
             return Ok(Reply::Done);
         }
         return Err(Rejection::Invalid("the offer was for another object".to_owned()).into());
     }
-    if step.at.cluster_time > it.expires {
+    if step.at.cluster_time > command.expires {
         return Err(Rejection::Invalid("the offer has run out".to_owned()).into());
     }
-    let bucket = authority::check_bucket(step, it.bucket)?;
-    authority::check_actor(step, it.actor)?;
-    let found = version::of_id(step, bucket.bucket, &it.key, it.version)?;
+    let bucket = revalidate::check_bucket(step, command.bucket)?;
+    revalidate::check_actor(step, command.actor)?;
+    let found = version::of_id(step, bucket.bucket, &command.key, command.version)?;
     let Some(VersionEntry::Object(object)) = found else {
         return Err(Rejection::NoSuchVersion.into());
     };
     let row = CheckoutRow {
-        user: it.actor.user,
+        user: command.actor.user,
         bucket: bucket.name.clone(),
-        key: it.key.clone(),
+        key: command.key.clone(),
         version: object.version,
-        name: bucket.versioning.shown(object.name()),
+        name: bucket.versioning.visible_name(object.name()),
         etag: object.etag,
         bytes: object.bytes,
-        released: it.now,
+        released: command.now,
         since: step.at.cluster_time,
-        place: place(&object),
+        place: storage_location(&object),
         shared_bytes: 0,
         open: 0,
         vendors: Vec::new(),
     };
-    fat::checkout::begin(step, it.id, &row)?;
-    follow(step, it.id, &object)?;
-    let live = version::live(step, bucket.bucket, &it.key)?;
+    fat::checkout::begin(step, command.id, &row)?;
+    track_content(step, command.id, &object)?;
+    let live = version::live(step, bucket.bucket, &command.key)?;
     delete::one_version(
         step,
         &bucket,
-        &it.key,
+        &command.key,
         object.name(),
         live.as_ref(),
-        Removal::at(it.now),
+        Removal::at(command.now),
     )?;
     let change = outbox::Change {
-        key: &it.key,
+        key: &command.key,
         version: row.name,
         event: outbox::Event::Delete,
-        user: Some(it.actor.user),
-        now: Some(it.now),
+        user: Some(command.actor.user),
+        now: Some(command.now),
     };
     outbox::record(step, &bucket, &change)?;
     Ok(Reply::Done)
 }
 
-fn place(object: &VersionRow) -> CheckoutPlace {
+fn storage_location(object: &VersionRow) -> CheckoutLocation {
     match &object.content {
-        Content::Empty => CheckoutPlace::Nowhere,
-        content if content.is_inlined() => CheckoutPlace::Table,
-        _ => CheckoutPlace::Vendors,
+        Content::Empty => CheckoutLocation::Nowhere,
+        content if content.is_inlined() => CheckoutLocation::Table,
+        _ => CheckoutLocation::Vendors,
     }
 }
 
-/// Notes what leaves with the last reference to it, which the object is about to give up, and what stays.
-fn follow(step: &mut Step<'_>, id: CheckoutId, object: &VersionRow) -> Result<(), StoreError> {
+/// Records in the checkout which data will be deleted because the object holds the last reference to it, and
+/// which data remains because it is shared.
+fn track_content(step: &mut Step<'_>, id: CheckoutId, object: &VersionRow) -> Result<(), StoreError> {
     match &object.content {
         Content::Empty | Content::Held(..) => Ok(()),
-        Content::Single(extent) => blob_leaves(step, id, extent),
+        Content::Single(extent) => track_blob(step, id, extent),
         Content::Shared(extent) => match references(step, extent.blob)? {
-            0 | 1 => blob_leaves(step, id, extent),
-            _ => fat::checkout::bytes_stay(step, id, (extent.blob, extent.bytes)),
+            0 | 1 => track_blob(step, id, extent),
+            _ => fat::checkout::record_shared_bytes(step, id, (extent.blob, extent.bytes)),
         },
         Content::Manifest(manifest) => {
             let row: Option<ManifestRow> = step.row(Column::Manifests, &keys::manifest(*manifest))?;
             match row.map_or(0, |row| row.references) {
-                0 | 1 => fat::checkout::manifest_leaves(step, id, *manifest),
-                _ => fat::checkout::bytes_stay(step, id, (BlobId::default(), object.bytes)),
+                0 | 1 => fat::checkout::track_manifest(step, id, *manifest),
+                _ => fat::checkout::record_shared_bytes(step, id, (BlobId::default(), object.bytes)),
             }
         }
     }
 }
 
-/// Inlined bytes go with the command, and nobody has to be waited for.
-fn blob_leaves(step: &mut Step<'_>, id: CheckoutId, extent: &Extent) -> Result<(), StoreError> {
+/// Inline bytes are deleted by the command itself, so there is no vendor to wait for.
+fn track_blob(step: &mut Step<'_>, id: CheckoutId, extent: &Extent) -> Result<(), StoreError> {
     match extent.storage {
         BlobStorage::Inline => Ok(()),
-        BlobStorage::Chunks(_) => fat::checkout::blob_leaves(step, id, extent.blob),
+        BlobStorage::Chunks(_) => fat::checkout::track_blob(step, id, extent.blob),
     }
 }
 
@@ -113,10 +115,15 @@ fn references(rows: &dyn Read, blob: BlobId) -> Result<u32, StoreError> {
     Ok(row.map_or(0, |row| row.references))
 }
 
-/// A manifest that leaves for `id` has let go of an extent: its blob leaves too, unless others refer to it.
-pub(crate) fn let_go(step: &mut Step<'_>, id: CheckoutId, extent: &Extent) -> Result<(), StoreError> {
+/// Called when a manifest that is being deleted for checkout `id` has dropped its reference to an extent. The
+/// extent's blob is also deleted, unless it has other references.
+pub(crate) fn extent_dereferenced(
+    step: &mut Step<'_>,
+    id: CheckoutId,
+    extent: &Extent,
+) -> Result<(), StoreError> {
     match references(step, extent.blob)? {
-        0 => blob_leaves(step, id, extent),
-        _ => fat::checkout::bytes_stay(step, id, (extent.blob, extent.bytes)),
+        0 => track_blob(step, id, extent),
+        _ => fat::checkout::record_shared_bytes(step, id, (extent.blob, extent.bytes)),
     }
 }

@@ -1,7 +1,8 @@
-//! Which storage classes are in use: those that hold a chunk, and those that a bucket's lifecycle rules move objects to.
+//! Finds the storage classes that are in use: those that hold a chunk, and those that a bucket's lifecycle
+//! rules transition objects to.
 //!
-//! No row counts chunks by class, so the answer needs a search, which runs in bounded steps. The search returns one row as
-//! evidence for each class. A single read then shows whether the class is still in use.
+//! No row counts chunks by class, so this needs a search, which runs in bounded steps. The search returns one
+//! row as evidence for each class. A single read then shows whether the class is still in use.
 
 use crate::fat::query::scan_rows;
 use crate::fat::rows::{Health, StoredChunk};
@@ -12,20 +13,16 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 
-/// A row that may use a class, by its key. It is also the position of a search.
+/// The key of a row that may use a class. It also serves as the cursor of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Evidence {
     /// The lifecycle rules of a bucket.
     Rules(Bytes),
-    /// A chunk.
     Chunk(Bytes),
 }
 
 impl Evidence {
-    /// Whether the row still uses `class`.
-    ///
-    /// # Errors
-    /// When the store fails.
+    /// Returns whether the row still uses `class`.
     pub fn uses(&self, rows: &dyn Read, class: &str) -> Result<bool, StoreError> {
         Ok(match self {
             Self::Rules(key) => {
@@ -48,11 +45,8 @@ fn destinations(lifecycle: &BucketLifecycle) -> impl Iterator<Item = &String> {
     })
 }
 
-/// Reads about `limit` rows and rules after `after`, and adds the classes that they use to `found`. Returns where to
-/// continue, or `None` at the end.
-///
-/// # Errors
-/// When the store fails.
+/// Reads about `limit` rows and rules after `after`, and adds the classes that they use to `found`. Returns
+/// the cursor for the next call, or `None` at the end.
 pub fn search(
     rows: &dyn Read,
     after: Option<&Evidence>,

@@ -1,8 +1,11 @@
-//! Completing a multipart upload: a manifest built in slices, each with references of its own to the parts'
-//! blobs, then turned into a version in one command.
+//! Completion of multipart uploads.
 //!
-//! The upload's `generation` is what a complete was begun under: a part that comes meanwhile raises it, and
-//! the complete starts again. The manifest left behind is dropped by the next complete or by the abort.
+//! An upload can have too many parts for one command, so its manifest is built in slices. Each slice takes
+//! its own references to the parts' blobs. One final command then turns the manifest into a version.
+//!
+//! The manifest records the upload's `generation` at the start of the completion. A part that is uploaded in
+//! the meantime increments the generation, and the completion has to start over. The abandoned manifest is
+//! dropped by the next completion or when the upload is aborted.
 
 use crate::checksum::Checksum;
 use crate::cluster_time::ClusterTime;
@@ -19,22 +22,21 @@ use crate::namespace::rows::{
     UploadRow, UploadState, VersionRow,
 };
 use crate::namespace::successor::Target;
-use crate::namespace::{authority, bounds, keys, release, upload, version};
+use crate::namespace::{bounds, keys, refcount, revalidate, upload, version};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::Column;
 use bytes::Bytes;
 
-/// Adds the next listed parts to the manifest that a complete is building: all of them, or as many as a page of
-/// extents has room for, but at least one. The answer says how many.
+/// Adds the next listed parts to the manifest that is being built. Adds as many as fit in one page of
+/// extents, but at least one. The reply lists the parts that were added.
 ///
-/// # Errors
-/// `NoSuchBucket`, `StaleSettings`, `NoSuchUpload`, `PartsChanged`, `InvalidPart`, `InvalidPartOrder`,
-/// `PartTooSmall`, `Size`, `Invalid`.
-pub fn slice(step: &mut Step<'_>, slice: &CompleteSlice) -> Result<Reply, Stop> {
-    authority::check_bucket(step, slice.bucket)?;
-    authority::check_actor(step, slice.actor)?;
+/// Rejects with `PartsChanged` if the completion must start over, and with `InvalidPart`, `InvalidPartOrder`
+/// or `PartTooSmall` for an invalid part list.
+pub fn slice(step: &mut Step<'_>, slice: &CompleteSlice) -> Result<Reply, TransitionError> {
+    revalidate::check_bucket(step, slice.bucket)?;
+    revalidate::check_actor(step, slice.actor)?;
     let mut upload =
         upload::named(step, slice.bucket.bucket, &slice.key, slice.upload)?.ok_or(Rejection::NoSuchUpload)?;
     if let UploadState::Completed {
@@ -63,7 +65,7 @@ pub fn slice(step: &mut Step<'_>, slice: &CompleteSlice) -> Result<Reply, Stop> 
         return Err(Rejection::Invalid("parts after the last ones".to_owned()).into());
     }
     let mut extents = Vec::with_capacity(slice.parts.len());
-    let mut known = Vec::with_capacity(slice.parts.len());
+    let mut added = Vec::with_capacity(slice.parts.len());
     let mut parts = Vec::with_capacity(slice.parts.len());
     let page_start = row.bytes;
     for (index, listed) in slice.parts.iter().enumerate() {
@@ -79,31 +81,31 @@ pub fn slice(step: &mut Step<'_>, slice: &CompleteSlice) -> Result<Reply, Stop> 
             bytes,
             checksum: part.checksum.clone(),
         });
-        known.push((part.etag, part.checksum, bytes));
+        added.push((part.etag, part.checksum, bytes));
         row.bytes = row.bytes.saturating_add(bytes);
         for extent in part.extents {
-            release::refer(step, extent.blob)?;
+            refcount::add_blob_reference(step, extent.blob)?;
             extents.push(extent);
         }
     }
-    building.closed = slice.last && known.len() == slice.parts.len();
+    building.closed = slice.last && added.len() == slice.parts.len();
     row.building = Some(building);
     add_pages(step, manifest, &mut row, page_start, &extents)?;
     add_parts(step, manifest, &mut row, parts)?;
     step.put(Column::Manifests, keys::manifest(manifest), &row);
     Ok(Reply::Manifest {
         manifest,
-        parts: known,
+        parts: added,
     })
 }
 
-/// Begins a manifest; one left by an earlier complete is released.
+/// Starts a new manifest. A manifest left by an earlier completion attempt is queued for garbage collection.
 fn begin(
     step: &mut Step<'_>,
     upload: &mut UploadRow,
-) -> Result<(ManifestId, ManifestRow, ManifestBuilding), Stop> {
+) -> Result<(ManifestId, ManifestRow, ManifestBuilding), TransitionError> {
     if let UploadState::Completing { manifest } = upload.state {
-        fat::release::release_manifest(step, manifest);
+        fat::garbage::enqueue_manifest(step, manifest);
     }
     let manifest = ManifestId(cluster::mint(step, |counters| &mut counters.manifest)?);
     upload.state = UploadState::Completing { manifest };
@@ -124,12 +126,13 @@ fn begin(
     Ok((manifest, row, building))
 }
 
-/// The manifest that this upload's complete is building, if no part has come since it was begun.
+/// Returns the manifest that is being built for this upload, or `PartsChanged` if a part was uploaded since
+/// it was started.
 fn resume(
     step: &Step<'_>,
     upload: &UploadRow,
     manifest: ManifestId,
-) -> Result<(ManifestId, ManifestRow, ManifestBuilding), Stop> {
+) -> Result<(ManifestId, ManifestRow, ManifestBuilding), TransitionError> {
     if upload.state != (UploadState::Completing { manifest }) {
         return Err(Rejection::PartsChanged.into());
     }
@@ -145,14 +148,15 @@ fn resume(
     }
 }
 
-/// The part as listed: after `last_part`, there, the same, and large enough.
+/// Returns a listed part after checking that it follows `last_part`, exists, matches the listed ETag and
+/// checksum, and is large enough.
 fn check_part(
     step: &Step<'_>,
     upload: &UploadRow,
     last_part: u32,
     listed: &ListedPart,
     may_be_short: bool,
-) -> Result<PartRow, Stop> {
+) -> Result<PartRow, TransitionError> {
     let number = listed.number;
     if number <= last_part {
         return Err(Rejection::InvalidPartOrder.into());
@@ -163,10 +167,10 @@ fn check_part(
     let part: PartRow = step
         .row(Column::Uploads, &keys::part(upload.upload, number))?
         .ok_or(Rejection::InvalidPart(number))?;
-    let same_checksum = |wanted| {
+    let same_checksum = |expected| {
         part.checksum
             .as_ref()
-            .is_some_and(|checksum: &Checksum| checksum.value == wanted)
+            .is_some_and(|checksum: &Checksum| checksum.value == expected)
     };
     if part.etag != listed.etag || !listed.checksum.as_ref().is_none_or(same_checksum) {
         return Err(Rejection::InvalidPart(number).into());
@@ -178,21 +182,22 @@ fn check_part(
     Ok(part)
 }
 
-/// Writes the slice's extents as pages of which the first begins at `page_start`, and counts them.
+/// Writes the slice's extents as pages, starting at byte `page_start`, and updates the manifest's extent
+/// count.
 pub(super) fn add_pages(
     step: &mut Step<'_>,
     manifest: ManifestId,
     row: &mut ManifestRow,
     mut page_start: u64,
     extents: &[Extent],
-) -> Result<(), Stop> {
-    let most = if step.level < 3 {
+) -> Result<(), TransitionError> {
+    let max_bytes = if step.level < 3 {
         OBJECT_BYTES_MAX_1
     } else {
         OBJECT_BYTES_MAX
     };
-    if row.bytes > most {
-        return Err(Rejection::Size(format!("{} bytes, more than {most}", row.bytes)).into());
+    if row.bytes > max_bytes {
+        return Err(Rejection::Size(format!("{} bytes, more than {max_bytes}", row.bytes)).into());
     }
     let total = row.extents as usize + extents.len();
     if total > EXTENTS_PER_VERSION {
@@ -208,32 +213,31 @@ pub(super) fn add_pages(
     Ok(())
 }
 
-/// Writes where the slice's parts are, and counts them.
+/// Writes the positions of the slice's parts, and updates the manifest's part count.
 pub(super) fn add_parts(
     step: &mut Step<'_>,
     manifest: ManifestId,
     row: &mut ManifestRow,
     parts: Vec<ObjectPart>,
-) -> Result<(), Stop> {
+) -> Result<(), TransitionError> {
     let key = keys::manifest_parts(manifest, row.parts + 1);
-    // At most `limits::PARTS_PER_UPLOAD`: each has a greater number than the one before.
+    // Part numbers strictly increase, so the count is at most `limits::PARTS_PER_UPLOAD`.
     row.parts += u32::try_from(parts.len()).map_err(|_| Rejection::Size("too many parts".to_owned()))?;
     step.put(Column::Manifests, key, &ManifestParts { parts });
     Ok(())
 }
 
-/// Turns a finished manifest into an object version. Of an upload that is completed already it answers the
-/// same again.
+/// Turns a finished manifest into an object version. Returns the same reply again if the upload is already
+/// completed.
 ///
-/// # Errors
-/// `NoSuchBucket`, `StaleSettings`, `NoSuchUpload`, `PartsChanged`, `NoSuchKey`, `PreconditionFailed`,
-/// `Size`, `QuotaExceeded`, `Invalid`.
-pub fn complete(step: &mut Step<'_>, complete: &CompleteUpload) -> Result<Reply, Stop> {
+/// Rejects with `PartsChanged` if the completion must start over. Write conditions and quotas are also
+/// checked here.
+pub fn complete(step: &mut Step<'_>, complete: &CompleteUpload) -> Result<Reply, TransitionError> {
     let bucket = complete.bucket.bucket;
     let key = complete.key.as_str();
     bounds::check_checksum(step.level, complete.checksum.as_ref())?;
-    let bucket_row = authority::check_bucket(step, complete.bucket)?;
-    authority::check_actor(step, complete.actor)?;
+    let bucket_row = revalidate::check_bucket(step, complete.bucket)?;
+    revalidate::check_actor(step, complete.actor)?;
     let mut upload = upload::named(step, bucket, key, complete.upload)?.ok_or(Rejection::NoSuchUpload)?;
     if let UploadState::Completed {
         version,
@@ -262,7 +266,7 @@ pub fn complete(step: &mut Step<'_>, complete: &CompleteUpload) -> Result<Reply,
     }
     let target = Target::find(step, &bucket_row, key)?;
     version::check_conditions(step.level, target.live(), &complete.conditions)?;
-    let cleared = target.clear_all(step)?.closing(&upload);
+    let cleared = target.clear_all(step)?.closing_upload(&upload);
     let new = VersionRow {
         version: VersionId {
             order: step.at.index,
@@ -276,13 +280,13 @@ pub fn complete(step: &mut Step<'_>, complete: &CompleteUpload) -> Result<Reply,
         class: upload.class.clone(),
         metadata: std::mem::take(&mut upload.metadata),
         checksum: complete.checksum.clone(),
-        content: own(step, manifest, row),
+        content: attach_manifest(step, manifest, row),
     };
-    // A repeated complete is checked and answered by it.
+    // Keep the encryption settings, which are needed to validate and respond to a repeated completion.
     upload
         .metadata
-        .change_extras(|kept| kept.encryption.clone_from(&new.metadata.extras().encryption));
-    let name = bucket_row.versioning.shown(new.name());
+        .change_extras(|extras| extras.encryption.clone_from(&new.metadata.extras().encryption));
+    let name = bucket_row.versioning.visible_name(new.name());
     let (version, etag, checksum) = (new.version, new.etag, new.checksum.clone());
     cleared.put(step, new)?;
     let at = step.at.cluster_time;
@@ -302,11 +306,11 @@ pub fn complete(step: &mut Step<'_>, complete: &CompleteUpload) -> Result<Reply,
     })
 }
 
-/// Makes the manifest the version's; one without extents is not kept.
-fn own(step: &mut Step<'_>, manifest: ManifestId, mut row: ManifestRow) -> Content {
+/// Transfers the manifest to the new version. A manifest without extents is deleted instead.
+fn attach_manifest(step: &mut Step<'_>, manifest: ManifestId, mut row: ManifestRow) -> Content {
     let key = keys::manifest(manifest);
     if row.extents == 0 {
-        // Of one part without bytes: every other one but the last must have some.
+        // There is exactly one, empty part, because only the last part may be empty.
         step.delete(Column::Manifests, keys::manifest_parts(manifest, 1));
         step.delete(Column::Manifests, key);
         return Content::Empty;
@@ -317,8 +321,9 @@ fn own(step: &mut Step<'_>, manifest: ManifestId, mut row: ManifestRow) -> Conte
     Content::Manifest(manifest)
 }
 
-/// Keeps the upload's row as the memory of its completion at `at`. Metadata went with the version.
-fn finish(step: &mut Step<'_>, upload: &UploadRow, at: ClusterTime) -> Result<(), Stop> {
+/// Keeps the upload's row as the record of its completion at time `at`. The metadata has moved to the
+/// version.
+fn finish(step: &mut Step<'_>, upload: &UploadRow, at: ClusterTime) -> Result<(), TransitionError> {
     step.put(Column::Uploads, keys::upload(upload.upload), upload);
     let index = keys::completed_upload(at, upload.upload);
     step.put_bytes(Column::Uploads, index, Bytes::new());

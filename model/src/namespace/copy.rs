@@ -1,31 +1,29 @@
-//! Copying an object within the FAT: the copy refers to the same bytes, which are kept until the last reference
-//! goes. Nothing is read and nothing is sent.
+//! Server-side copy of an object within the FAT. The copy references the same data, which is kept until its
+//! last reference is dropped. No data is read or transferred.
 
 use crate::ids::{BucketId, VersionId};
 use crate::namespace::request::{CopyObject, CopySource};
 use crate::namespace::rows::{Content, VersionEntry, VersionRow};
 use crate::namespace::successor::Target;
-use crate::namespace::{authority, blob, bounds, release, version};
+use crate::namespace::{blob, bounds, refcount, revalidate, version};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 
-/// Makes a version of the target's key with the bytes of the version that the gateway read of the source, which
-/// must be the current one still, unless it was asked for by its name. What the target replaces is released in the
-/// same command. Source and target may be the same key: what is replaced then may be the source itself, whose
-/// content goes on under other headers.
+/// Creates a version of the target key that references the data of the source version that the gateway read.
+/// The version that it replaces is queued for garbage collection in the same command.
 ///
-/// # Errors
-/// `NoSuchBucket`, `StaleSettings`, `SourceChanged`, `NoSuchKey`, `PreconditionFailed`,
-/// `Invalid`, `Size`.
-pub fn object(step: &mut Step<'_>, copy: &CopyObject) -> Result<Reply, Stop> {
+/// Unless the request specified a version ID, the source version must still be current, or the copy is
+/// rejected with `SourceChanged`. Source and target may be the same key. The replaced version may then be the
+/// source itself, in which case its content is kept under the new headers.
+pub fn object(step: &mut Step<'_>, copy: &CopyObject) -> Result<Reply, TransitionError> {
     bounds::check_key(&copy.key)?;
     bounds::check_key(&copy.source_key)?;
     bounds::check_metadata(&copy.metadata)?;
     bounds::check_checksum(step.level, copy.checksum.as_ref())?;
-    authority::check_bucket(step, copy.source)?;
-    let bucket = authority::check_bucket(step, copy.target)?;
-    authority::check_actor(step, copy.actor)?;
+    revalidate::check_bucket(step, copy.source)?;
+    let bucket = revalidate::check_bucket(step, copy.target)?;
+    revalidate::check_actor(step, copy.actor)?;
     let target = Target::find(step, &bucket, &copy.key)?;
     version::check_conditions(step.level, target.live(), &copy.conditions)?;
     let source = source(step, copy.source.bucket, &copy.source_key, &copy.version)?;
@@ -50,7 +48,7 @@ pub fn object(step: &mut Step<'_>, copy: &CopyObject) -> Result<Reply, Stop> {
         bytes: source.bytes,
         etag: source.etag,
         modified: copy.now,
-        // Its bytes stay where they are, so its class does too.
+        // The data does not move, so the copy keeps the source's class.
         class: source.class,
         metadata: copy.metadata.clone(),
         checksum: copy.checksum.clone().or(source.checksum),
@@ -58,7 +56,7 @@ pub fn object(step: &mut Step<'_>, copy: &CopyObject) -> Result<Reply, Stop> {
     };
     let reply = Reply::Stored {
         version: row.version,
-        name: bucket.versioning.shown(row.name()),
+        name: bucket.versioning.visible_name(row.name()),
         etag: row.etag,
         checksum: row.checksum.clone(),
     };
@@ -66,13 +64,13 @@ pub fn object(step: &mut Step<'_>, copy: &CopyObject) -> Result<Reply, Stop> {
     Ok(reply)
 }
 
-/// The version to be copied.
+/// Returns the version to copy, or `SourceChanged` if it is not what the gateway read.
 pub(crate) fn source(
     step: &Step<'_>,
     bucket: BucketId,
     key: &str,
     source: &CopySource,
-) -> Result<VersionRow, Stop> {
+) -> Result<VersionRow, TransitionError> {
     let (id, current, class) = match source {
         CopySource::Current(id) => (*id, true, None),
         CopySource::Named(id) => (*id, false, None),
@@ -91,29 +89,34 @@ pub(crate) fn source(
     }
 }
 
-/// What another version refers to the source's bytes by. A blob that was the source's alone gets a row, which
-/// counts both from now on.
-fn share(step: &mut Step<'_>, bucket: BucketId, key: &str, source: &VersionRow) -> Result<Content, Stop> {
+/// Adds a reference to the source's data and returns the content for the new version. A blob that the source
+/// owned exclusively gets a row that counts both references.
+fn share(
+    step: &mut Step<'_>,
+    bucket: BucketId,
+    key: &str,
+    source: &VersionRow,
+) -> Result<Content, TransitionError> {
     match &source.content {
         Content::Empty => {}
         Content::Single(extent) | Content::Held(extent, _) => {
             share_own(step, bucket, key, source)?;
-            release::refer(step, extent.blob)?;
+            refcount::add_blob_reference(step, extent.blob)?;
             return Ok(Content::Shared(extent.clone()));
         }
-        Content::Shared(extent) => release::refer(step, extent.blob)?,
-        Content::Manifest(manifest) => release::refer_manifest(step, *manifest)?,
+        Content::Shared(extent) => refcount::add_blob_reference(step, extent.blob)?,
+        Content::Manifest(manifest) => refcount::add_manifest_reference(step, *manifest)?,
     }
     Ok(source.content.clone())
 }
 
-/// If a version has a blob of its own, makes it a shared one, to which the version refers.
+/// If the version owns its blob exclusively, converts it to a shared blob that the version references.
 pub(crate) fn share_own(
     step: &mut Step<'_>,
     bucket: BucketId,
     key: &str,
     source: &VersionRow,
-) -> Result<(), Stop> {
+) -> Result<(), TransitionError> {
     let extent = match &source.content {
         Content::Single(extent) => extent,
         Content::Held(extent, sealed) => {
@@ -122,11 +125,11 @@ pub(crate) fn share_own(
         }
         Content::Empty | Content::Manifest(_) | Content::Shared(_) => return Ok(()),
     };
-    release::share(step, extent)?;
+    refcount::share(step, extent)?;
     let shared = VersionRow {
         content: Content::Shared(extent.clone()),
         ..source.clone()
     };
-    version::put_back(step, bucket, key, shared)?;
+    version::overwrite(step, bucket, key, shared)?;
     Ok(())
 }

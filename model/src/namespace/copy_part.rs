@@ -1,48 +1,48 @@
-//! Copying bytes of an object into a part of an upload within the FAT: the part refers to the same blobs, which are
-//! kept until the last reference goes. Nothing is read and nothing is sent.
+//! Server-side copy of an object's byte range into a part of an upload. The part references the same blobs,
+//! which are kept until their last reference is dropped. No data is read or transferred.
 
 use crate::checksum::Etag;
 use crate::ids::ManifestId;
 use crate::limits::{EXTENTS_PER_PART, PART_BYTES_MAX};
 use crate::namespace::request::CopyPart;
 use crate::namespace::rows::{BlobStorage, Content, Extent, PartRow, VersionRow};
-use crate::namespace::{authority, bounds, copy, locate, release, upload};
+use crate::namespace::{bounds, copy, locate, refcount, revalidate, upload};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::StoreError;
 use std::ops::{ControlFlow, Range};
 
-/// Makes a part, or replaces it, of bytes of the version that the gateway read of the source, which must be the current
-/// one still, unless it was asked for by its name. Both must have the same class, since the bytes stay where they are.
+/// Creates or replaces a part from a range of the source version that the gateway read.
 ///
-/// # Errors
-/// `NoSuchBucket`, `StaleSettings`, `NoSuchUpload`, `SourceChanged`, `TooManyExtents`, `Size`, `QuotaExceeded`, `Invalid`.
-pub fn copy(step: &mut Step<'_>, command: &CopyPart) -> Result<Reply, Stop> {
+/// Unless the request specified a version ID, the source version must still be current, or the copy is
+/// rejected with `SourceChanged`. The source and the upload must have the same class, because the data does
+/// not move. Rejects with `TooManyExtents` if the range spans too many extents.
+pub fn copy(step: &mut Step<'_>, command: &CopyPart) -> Result<Reply, TransitionError> {
     upload::check_part_number(command.number)?;
     if !matches!(command.etag, Etag::Md5(_)) {
         return Err(Rejection::Invalid("a part's entity tag is one digest".to_owned()).into());
     }
     bounds::check_key(&command.source_key)?;
     bounds::check_checksum(step.level, command.checksum.as_ref())?;
-    authority::check_bucket(step, command.source)?;
-    let target = authority::check_bucket(step, command.target)?;
-    authority::check_actor(step, command.actor)?;
+    revalidate::check_bucket(step, command.source)?;
+    let target = revalidate::check_bucket(step, command.target)?;
+    revalidate::check_actor(step, command.actor)?;
     let upload = upload::open(step, command.target, &command.key, command.upload)?;
     let bucket = command.source.bucket;
     let source = copy::source(step, bucket, &command.source_key, &command.version)?;
     if source.class != upload.class {
-        // A lifecycle rule may have changed it since the gateway looked.
+        // A lifecycle rule may have changed the class since the gateway read the source.
         if step.level >= super::FEATURES_LEVEL {
             return Err(Rejection::SourceChanged.into());
         }
-        let what = format!("a part of {} in {}", source.class, upload.class);
-        return Err(Rejection::Invalid(what).into());
+        let message = format!("a part of {} in {}", source.class, upload.class);
+        return Err(Rejection::Invalid(message).into());
     }
     let extents = extents(step, &source, range(&source, command)?)?;
     copy::share_own(step, bucket, &command.source_key, &source)?;
     for extent in &extents {
-        release::refer(step, extent.blob)?;
+        refcount::add_blob_reference(step, extent.blob)?;
     }
     let part = PartRow {
         extents,
@@ -54,7 +54,7 @@ pub fn copy(step: &mut Step<'_>, command: &CopyPart) -> Result<Reply, Stop> {
     Ok(Reply::Done)
 }
 
-/// The bytes that are to be copied.
+/// Validates and returns the byte range to copy.
 fn range(source: &VersionRow, command: &CopyPart) -> Result<Range<u64>, Rejection> {
     let end = command
         .first
@@ -73,34 +73,42 @@ fn range(source: &VersionRow, command: &CopyPart) -> Result<Range<u64>, Rejectio
     Ok(command.first..end)
 }
 
-/// Extents that cover these bytes of a version.
-fn extents(step: &Step<'_>, source: &VersionRow, wanted: Range<u64>) -> Result<Vec<Extent>, Stop> {
+/// Returns the extents that cover a byte range of a version.
+fn extents(
+    step: &Step<'_>,
+    source: &VersionRow,
+    byte_range: Range<u64>,
+) -> Result<Vec<Extent>, TransitionError> {
     let extents = match &source.content {
         Content::Empty => Vec::new(),
         Content::Single(extent) | Content::Shared(extent) | Content::Held(extent, _) => {
-            cut(extent, 0, &wanted).into_iter().collect()
+            clip_extent(extent, 0, &byte_range).into_iter().collect()
         }
-        Content::Manifest(manifest) => of_manifest(step, *manifest, &wanted)?,
+        Content::Manifest(manifest) => extents_in_manifest(step, *manifest, &byte_range)?,
     };
     if extents.iter().any(|extent| extent.storage == BlobStorage::Inline) {
         return Err(Rejection::Invalid("a part is never inlined".to_owned()).into());
     }
     let bytes: u64 = extents.iter().map(|extent| extent.bytes).sum();
-    if bytes != wanted.end - wanted.start {
-        let what = format!("bytes of version {} are nowhere", source.version);
-        return Err(StoreError::Inconsistent(what).into());
+    if bytes != byte_range.end - byte_range.start {
+        let message = format!("bytes of version {} are nowhere", source.version);
+        return Err(StoreError::Inconsistent(message).into());
     }
     Ok(extents)
 }
 
-fn of_manifest(step: &Step<'_>, manifest: ManifestId, wanted: &Range<u64>) -> Result<Vec<Extent>, Stop> {
+fn extents_in_manifest(
+    step: &Step<'_>,
+    manifest: ManifestId,
+    byte_range: &Range<u64>,
+) -> Result<Vec<Extent>, TransitionError> {
     let mut found = Vec::new();
     let mut too_many = false;
-    locate::manifest_extents(step, manifest, wanted.start, |start, extent| {
-        if start >= wanted.end {
+    locate::manifest_extents(step, manifest, byte_range.start, |start, extent| {
+        if start >= byte_range.end {
             return Ok(ControlFlow::Break(()));
         }
-        found.extend(cut(extent, start, wanted));
+        found.extend(clip_extent(extent, start, byte_range));
         too_many = found.len() > EXTENTS_PER_PART;
         Ok(if too_many {
             ControlFlow::Break(())
@@ -114,10 +122,10 @@ fn of_manifest(step: &Step<'_>, manifest: ManifestId, wanted: &Range<u64>) -> Re
     Ok(found)
 }
 
-/// What is wanted of an extent that begins at byte `start` of the whole.
-fn cut(extent: &Extent, start: u64, wanted: &Range<u64>) -> Option<Extent> {
-    let first = wanted.start.max(start);
-    let end = wanted.end.min(start + extent.bytes);
+/// Returns the part of an extent that overlaps `byte_range`. The extent begins at byte `start` of the object.
+fn clip_extent(extent: &Extent, start: u64, byte_range: &Range<u64>) -> Option<Extent> {
+    let first = byte_range.start.max(start);
+    let end = byte_range.end.min(start + extent.bytes);
     (first < end).then(|| Extent {
         offset: extent.offset + (first - start),
         bytes: end - first,

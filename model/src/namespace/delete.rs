@@ -1,5 +1,5 @@
-//! Deleting: of what is current, which leaves a delete marker where old versions are kept, and of one version for
-//! good.
+//! Object deletion. Deleting without a version ID leaves a delete marker in a versioned bucket. Deleting a
+//! specific version removes it permanently.
 
 use crate::ids::{BucketId, VersionId, VersionName};
 use crate::namespace::lifecycle::schedule;
@@ -7,22 +7,24 @@ use crate::namespace::lock::{self, Removal};
 use crate::namespace::request::DeleteObject;
 use crate::namespace::rows::{BucketRow, DeleteMarkerRow, LiveRow, VersionEntry, Versioning};
 use crate::namespace::successor::Target;
-use crate::namespace::{authority, bounds, keys, release, usage, version};
+use crate::namespace::{bounds, keys, refcount, revalidate, usage, version};
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::Column;
 
-/// Deletes an object, or one version of it. What is removed for good is released.
+/// Deletes an object or one of its versions. Permanently removed data is queued for garbage collection.
 ///
-/// Conditions are on the key's current version, whatever is named (S3 user guide, "How to perform conditional
-/// deletes").
-///
-/// # Errors
-/// `NoSuchBucket`, `StaleSettings`, `Invalid`, `Lock`, and `NoSuchKey` or `PreconditionFailed` by the conditions.
-pub fn object(step: &mut Step<'_>, delete: &DeleteObject, removal: Removal) -> Result<Reply, Stop> {
+/// Conditions apply to the key's current version even if a version ID is specified (S3 user guide, "How to
+/// perform conditional deletes"). Rejects with `NoSuchKey` or `PreconditionFailed` if they fail, and with
+/// `Lock` if object lock protects the version.
+pub fn object(
+    step: &mut Step<'_>,
+    delete: &DeleteObject,
+    removal: Removal,
+) -> Result<Reply, TransitionError> {
     bounds::check_key(&delete.key)?;
-    let bucket = authority::check_bucket(step, delete.bucket)?;
-    authority::check_actor(step, delete.actor)?;
+    let bucket = revalidate::check_bucket(step, delete.bucket)?;
+    revalidate::check_actor(step, delete.actor)?;
     let target = Target::find(step, &bucket, &delete.key)?;
     version::check_conditions(step.level, target.live(), &delete.conditions)?;
     match delete.version {
@@ -31,17 +33,17 @@ pub fn object(step: &mut Step<'_>, delete: &DeleteObject, removal: Removal) -> R
     }
 }
 
-/// Deletes without a name.
+/// Handles a delete without a version ID.
 fn current(
     step: &mut Step<'_>,
     bucket: &BucketRow,
     target: Target<'_>,
     delete: &DeleteObject,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     let existed = target.live().is_some();
     if bucket.versioning == Versioning::Off {
         if existed {
-            target.clear_all(step)?.put_nothing(step)?;
+            target.clear_all(step)?.leave_empty(step)?;
         }
         return Ok(Reply::Deleted {
             existed,
@@ -66,16 +68,16 @@ fn current(
     })
 }
 
-/// Removes a version or a delete marker for good. If it was the newest, the next one takes its place.
+/// Permanently removes a version or a delete marker. If it was the newest, the next newest takes its place.
 pub(crate) fn one_version(
     step: &mut Step<'_>,
-    of: &BucketRow,
+    bucket_row: &BucketRow,
     key: &str,
     name: VersionName,
     live: Option<&LiveRow>,
     removal: Removal,
-) -> Result<Reply, Stop> {
-    let bucket = of.bucket;
+) -> Result<Reply, TransitionError> {
+    let bucket = bucket_row.bucket;
     let found = version::named(step, bucket, key, name)?;
     let reply = Reply::Deleted {
         existed: found.is_some(),
@@ -93,15 +95,15 @@ pub(crate) fn one_version(
     match &removed {
         VersionEntry::Object(row) => {
             (versions, bytes) = (1, row.bytes);
-            release::content(step, &row.content)?;
+            refcount::removed_content(step, &row.content)?;
         }
         VersionEntry::DeleteMarker(_) => delete_markers = 1,
     }
     let is_live = match (was_live, live, &removed) {
         (true, ..) => {
-            // Where no old versions are kept there is none, and looking for one would wade through what the key's
-            // former versions left in the store.
-            let next = match of.versioning {
+            // An unversioned bucket has no older version. Searching for one would scan the tombstones that
+            // the key's former versions left in the store.
+            let next = match bucket_row.versioning {
                 Versioning::Off => None,
                 Versioning::Enabled | Versioning::Suspended => version::newest(step, bucket, key, Some(id))?,
             };
@@ -111,7 +113,7 @@ pub(crate) fn one_version(
             }
             is_live
         }
-        // The marker may have been the newest.
+        // The delete marker may have been the newest entry.
         (false, None, VersionEntry::DeleteMarker(_)) => {
             let next = version::newest(step, bucket, key, None)?;
             make_live(step, bucket, key, next.as_ref())
@@ -119,8 +121,8 @@ pub(crate) fn one_version(
         (false, ..) => live.is_some(),
     };
     schedule::version_removed(step, bucket, key, id)?;
-    if of.versioning != Versioning::Off && (was_live || live.is_none()) {
-        schedule::newest_uncovered(step, bucket, key)?;
+    if bucket_row.versioning != Versioning::Off && (was_live || live.is_none()) {
+        schedule::reschedule_newest(step, bucket, key)?;
     }
     usage::change(step, bucket, |usage| {
         usage.objects = usage.objects.checked_sub(u64::from(live.is_some()))?;
@@ -133,7 +135,8 @@ pub(crate) fn one_version(
     Ok(reply)
 }
 
-/// Makes the newest of a key live, unless it is a delete marker or there is none. Answers whether it did.
+/// Makes a key's newest entry the live version, unless it is a delete marker or there is none. Returns
+/// whether it did.
 fn make_live(step: &mut Step<'_>, bucket: BucketId, key: &str, newest: Option<&VersionEntry>) -> bool {
     let Some(VersionEntry::Object(row)) = newest else {
         return false;

@@ -1,35 +1,32 @@
-//! Documents of a bucket's settings: texts that gateways understand and this table only keeps. What they say
-//! is the gateways' judgement, made under the bucket's settings version, which every change raises.
+//! Bucket configuration documents, which the state machine stores but only gateways interpret. A gateway's
+//! decisions are tied to the bucket's settings version, which every change increments.
 
 use crate::fat::cluster;
 use crate::ids::BucketId;
 use crate::limits::BUCKET_DOCUMENT_BYTES_MAX;
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::rows::{BucketDocumentKind, BucketDocumentRow, BucketRow};
-use crate::namespace::{authority, keys};
+use crate::namespace::{keys, revalidate};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 
-/// Sets a document, or deletes it.
-///
-/// # Errors
-/// `Invalid`, `NoSuchBucket`, `StaleSettings`.
+/// Sets a document, or deletes it if `document` is `None`.
 pub fn set(
     step: &mut Step<'_>,
     actor: Actor,
     bucket: BucketRef,
     kind: BucketDocumentKind,
     document: Option<&str>,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     if let Some(text) = document
         && !(1..=BUCKET_DOCUMENT_BYTES_MAX).contains(&text.len())
     {
         return Err(Rejection::Invalid(format!("a bucket's document of {} bytes", text.len())).into());
     }
-    let row = authority::check_bucket(step, bucket)?;
-    authority::check_actor(step, actor)?;
+    let row = revalidate::check_bucket(step, bucket)?;
+    revalidate::check_actor(step, actor)?;
     if get(step, row.bucket, kind)?.as_deref() == document {
         return Ok(Reply::Done);
     }
@@ -49,10 +46,6 @@ pub fn set(
     Ok(Reply::Done)
 }
 
-/// A document of a bucket.
-///
-/// # Errors
-/// When the store fails.
 pub fn get(
     rows: &dyn Read,
     bucket: BucketId,
@@ -63,14 +56,14 @@ pub fn get(
     Ok(row.map(|row| row.text))
 }
 
-/// The documents of a bucket by which gateways judge requests.
-///
-/// # Errors
-/// When the store fails.
-pub fn judged_by(rows: &dyn Read, bucket: BucketId) -> Result<Vec<(BucketDocumentKind, String)>, StoreError> {
+/// Returns the documents of a bucket that gateways need to evaluate requests.
+pub fn for_request_evaluation(
+    rows: &dyn Read,
+    bucket: BucketId,
+) -> Result<Vec<(BucketDocumentKind, String)>, StoreError> {
     let mut found = Vec::new();
     for kind in BucketDocumentKind::ALL {
-        if kind.is_judged_by()
+        if kind.affects_requests()
             && let Some(text) = get(rows, bucket, kind)?
         {
             found.push((kind, text));
@@ -79,7 +72,7 @@ pub fn judged_by(rows: &dyn Read, bucket: BucketId) -> Result<Vec<(BucketDocumen
     Ok(found)
 }
 
-/// A bucket goes, and its documents with it.
+/// Deletes the documents of a bucket that is being deleted.
 pub(super) fn delete_all(step: &mut Step<'_>, bucket: BucketId) -> Result<(), StoreError> {
     for kind in BucketDocumentKind::ALL {
         let key = keys::bucket_document(bucket, kind);

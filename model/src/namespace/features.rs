@@ -1,21 +1,21 @@
-//! Settings of a bucket that have rows of their own beside its row: all together, for gateways and for the bucket's end.
+//! Bucket settings that are stored in separate rows from the bucket itself. This module reads them together
+//! for gateways, and deletes them with the bucket.
 
 use crate::ids::BucketId;
 use crate::namespace::{grants, lifecycle, lock, outbox, reports};
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Read, StoreError};
 use serde::{Deserialize, Serialize};
 
-/// Those that gateways go by. Each change raises the bucket's settings version.
+/// The settings that gateways need. Every change increments the bucket's settings version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketFeatures {
-    /// Its owner and its grants, where its row does not say all of them.
+    /// The bucket's ownership settings and grants, if its own row does not fully describe them.
     pub grants: Option<grants::BucketGrants>,
-    /// Its object lock, if that is enabled.
+    /// `None` unless object lock is enabled.
     pub lock: Option<lock::BucketLock>,
-    /// Its lifecycle rules.
     pub lifecycle: Option<lifecycle::BucketLifecycle>,
-    /// Whether it has notification rules.
+    /// Whether the bucket has notification rules.
     pub notifies: bool,
 }
 
@@ -24,12 +24,12 @@ pub(crate) fn of_bucket(rows: &dyn Read, bucket: BucketId) -> Result<BucketFeatu
         grants: grants::of_bucket(rows, bucket)?,
         lock: lock::of_bucket(rows, bucket)?,
         lifecycle: lifecycle::of_bucket(rows, bucket)?,
-        notifies: outbox::notifies(rows, bucket)?,
+        notifies: outbox::has_notifications(rows, bucket)?,
     })
 }
 
-/// A bucket goes, and these rows with it.
-pub(crate) fn forget_bucket(step: &mut Step<'_>, bucket: BucketId) -> Result<(), Stop> {
+/// Deletes these settings for a bucket that is being deleted.
+pub(crate) fn forget_bucket(step: &mut Step<'_>, bucket: BucketId) -> Result<(), TransitionError> {
     if step.level < super::FEATURES_LEVEL {
         return Ok(());
     }

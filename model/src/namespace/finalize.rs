@@ -1,31 +1,35 @@
-//! Making an object visible: one command, all or nothing.
+//! Finalizing an object, which makes it visible atomically in a single command.
 
 use crate::fat::rows::ChunkNote;
 use crate::ids::{SessionId, VersionId};
-use crate::namespace::blob::{self, LastChunks, Next};
+use crate::namespace::blob::{self, ChunkBatch, LastChunks};
 use crate::namespace::request::{Body, FinalizeObject};
 use crate::namespace::rows::{Content, VersionRow};
 use crate::namespace::successor::Target;
-use crate::namespace::{authority, bounds, version};
+use crate::namespace::{bounds, revalidate, version};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 
-/// Makes a version of an object, and makes it the current one. What it replaces is released in the same command.
+/// Creates a version of an object and makes it current. The version that it replaces is queued for garbage
+/// collection in the same command.
 ///
-/// Beside hot rows it reads the version that is replaced, and whether a blob of its own is new; it writes the live row,
-/// the version, and what the body brings. Where old versions are kept it reads the live row too.
+/// Apart from hot rows, this reads the replaced version and checks that the object's own blob is new. In a
+/// versioned bucket it also reads the live row. It writes the live row, the version and the rows of the body.
 ///
-/// # Errors
-/// `NoSuchBucket`, `StaleSettings`, `NoSuchClass`, `NoSuchKey`, `PreconditionFailed`, `Invalid`, `Size`,
-/// `NotInlined`, `Blob`, and whatever settling refuses.
-pub fn object(step: &mut Step<'_>, session: SessionId, finalize: &FinalizeObject) -> Result<Reply, Stop> {
+/// Passes on rejections from the write conditions, from inlining (`NotInlined`), and from committing the blob
+/// and its space.
+pub fn object(
+    step: &mut Step<'_>,
+    session: SessionId,
+    finalize: &FinalizeObject,
+) -> Result<Reply, TransitionError> {
     bounds::check_key(&finalize.key)?;
     bounds::check_metadata(&finalize.metadata)?;
     bounds::check_checksum(step.level, finalize.checksum.as_ref())?;
-    let bucket = authority::check_bucket(step, finalize.bucket)?;
-    authority::check_actor(step, finalize.actor)?;
-    authority::check_class(step, &finalize.class)?;
+    let bucket = revalidate::check_bucket(step, finalize.bucket)?;
+    revalidate::check_actor(step, finalize.actor)?;
+    revalidate::check_class(step, &finalize.class)?;
     let target = Target::find(step, &bucket, &finalize.key)?;
     version::check_conditions(step.level, target.live(), &finalize.conditions)?;
     let cleared = target.clear_all(step)?;
@@ -47,7 +51,7 @@ pub fn object(step: &mut Step<'_>, session: SessionId, finalize: &FinalizeObject
     };
     let reply = Reply::Stored {
         version: row.version,
-        name: bucket.versioning.shown(row.name()),
+        name: bucket.versioning.visible_name(row.name()),
         etag: row.etag,
         checksum: row.checksum.clone(),
     };
@@ -55,13 +59,13 @@ pub fn object(step: &mut Step<'_>, session: SessionId, finalize: &FinalizeObject
     Ok(reply)
 }
 
-/// Stores a body of `class`: what its owner's content is.
+/// Stores a body in `class`, and returns the content for the version or part that owns it.
 pub(crate) fn store_body(
     step: &mut Step<'_>,
     session: SessionId,
     class: &str,
     body: &Body,
-) -> Result<Content, Stop> {
+) -> Result<Content, TransitionError> {
     let notes: &[ChunkNote] = match body {
         Body::NotedChunks { notes, .. } => notes,
         _ => &[],
@@ -93,7 +97,7 @@ pub(crate) fn store_body(
             key,
             class: placed,
         } => {
-            let next = Next {
+            let batch = ChunkBatch {
                 blob: *blob,
                 first: *first,
                 chunk_bytes: *chunk_bytes,
@@ -106,7 +110,7 @@ pub(crate) fn store_body(
                 session,
                 class,
                 &LastChunks {
-                    next,
+                    batch,
                     plaintext_bytes: *plaintext_bytes,
                     key,
                 },
@@ -115,17 +119,17 @@ pub(crate) fn store_body(
     }
 }
 
-/// Ends a body at vendors that is asked to be of `class`.
+/// Finishes a body that is stored on vendors, after checking that it was placed under the requested `class`.
 fn finish(
     step: &mut Step<'_>,
     session: SessionId,
     class: &str,
     last: &LastChunks<'_>,
-) -> Result<Content, Stop> {
-    let placed = &last.next.class.0;
+) -> Result<Content, TransitionError> {
+    let placed = &last.batch.class.0;
     if placed != class {
-        let what = format!("placed as {placed}, asked as {class}");
-        return Err(Rejection::Invalid(what).into());
+        let message = format!("placed as {placed}, asked as {class}");
+        return Err(Rejection::Invalid(message).into());
     }
     blob::finish(step, session, last).map(Content::Single)
 }

@@ -1,5 +1,5 @@
-//! Row keys of the namespace's columns. Object keys are escaped where something follows them, so that byte
-//! order stays the order of keys.
+//! Row keys of the namespace's columns. An object key is escaped wherever other bytes follow it, so that rows
+//! sort in object key order.
 
 use crate::ids::{AccountId, BlobId, BucketId, ManifestId, SessionId, UploadId, UserId, VersionId};
 use crate::namespace::rows::{BucketDocumentKind, LimitScope};
@@ -9,34 +9,34 @@ fn join(parts: &[&[u8]]) -> Bytes {
     Bytes::from(parts.concat())
 }
 
-/// `Column::Buckets`: what [`bucket`]'s keys begin with.
+/// `Column::Buckets`: the prefix of [`bucket`].
 pub const BUCKETS: &[u8] = b"i";
 
-/// `Column::Buckets`: `i` then the id.
+/// `Column::Buckets`: `i`, bucket ID.
 #[must_use]
 pub fn bucket(bucket: BucketId) -> Bytes {
     join(&[BUCKETS, &bucket.0.to_be_bytes()])
 }
 
-/// `Column::Buckets`: `n` then the name; the value is the id, 8 bytes.
+/// `Column::Buckets`: `n`, name. The value is the 8-byte bucket ID.
 #[must_use]
 pub fn bucket_by_name(name: &str) -> Bytes {
     join(&[b"n", name.as_bytes()])
 }
 
-/// `Column::Buckets`: `u` then the id: usage.
+/// `Column::Buckets`: `u`, bucket ID.
 #[must_use]
 pub fn bucket_usage(bucket: BucketId) -> Bytes {
     join(&[b"u", &bucket.0.to_be_bytes()])
 }
 
-/// `Column::Buckets`: `d`, then the id, then the kind's byte: a document of the bucket's settings.
+/// `Column::Buckets`: `d`, bucket ID, one byte for the kind of configuration document.
 #[must_use]
 pub fn bucket_document(bucket: BucketId, kind: BucketDocumentKind) -> Bytes {
     join(&[b"d", &bucket.0.to_be_bytes(), &[kind.byte()]])
 }
 
-/// `Column::Buckets`: `k` then the id: its object lock.
+/// `Column::Buckets`: `k`, bucket ID. The value is the bucket's object lock configuration.
 #[must_use]
 pub fn bucket_lock(bucket: BucketId) -> Bytes {
     join(&[b"k", &bucket.0.to_be_bytes()])
@@ -45,46 +45,48 @@ pub fn bucket_lock(bucket: BucketId) -> Bytes {
 /// `Column::Buckets`: the prefix of [`account_quota`].
 pub(crate) const ACCOUNT_QUOTAS: &[u8] = b"Qa";
 
-/// `Column::Buckets`: `Qa` then the account's number: its storage quota.
+/// `Column::Buckets`: `Qa`, account number. The value is the account's storage quota.
 pub(crate) fn account_quota(account: AccountId) -> Bytes {
     join(&[ACCOUNT_QUOTAS, &account.0.to_be_bytes()])
 }
 
-/// `Column::Buckets`: `c` then the user: how many buckets it made, 8 bytes.
+/// `Column::Buckets`: `c`, user ID. The value is the 8-byte count of the existing buckets that the user
+/// created.
 #[must_use]
 pub fn bucket_count(creator: UserId) -> Bytes {
     join(&[b"c", &creator.0.to_be_bytes()])
 }
 
-/// `Column::Blobs`: `b` then the blob, whose first part is its session: building blobs.
+/// `Column::Blobs`: `b`, blob ID. The blob ID starts with its session ID.
 #[must_use]
 pub fn building_blob(blob: BlobId) -> Bytes {
     join(&[b"b", &blob.to_bytes()])
 }
 
-/// `Column::Blobs`: prefix of a session's building blobs.
+/// `Column::Blobs`: the prefix of a session's building blobs.
 #[must_use]
 pub fn building_blobs(session: SessionId) -> Bytes {
     join(&[b"b", &session.0.to_be_bytes()])
 }
 
-/// `Column::Blobs`: `s` then the blob: shared blobs. Apart from the building ones, so that the end of a
-/// session finds those without passing over every part it ever stored.
+/// `Column::Blobs`: `s`, blob ID. Shared blobs are stored separately so that, when a session ends, its
+/// building blobs can be found without scanning every part that it ever stored.
 #[must_use]
 pub fn shared_blob(blob: BlobId) -> Bytes {
     join(&[b"s", &blob.to_bytes()])
 }
 
-/// `Column::Live`: bucket, then the key's bytes.
+/// `Column::Live`: bucket ID, unescaped object key.
 #[must_use]
 pub fn live(bucket: BucketId, key: &str) -> Bytes {
     join(&[&bucket.0.to_be_bytes(), key.as_bytes()])
 }
 
-/// What ends an escaped key: less than any escaped byte.
+/// The terminator of an escaped key. It sorts before any escaped byte.
 const KEY_END: [u8; 2] = [0, 1];
 
-/// `key` with 0x00 written as 0x00 0xFF and 0x00 0x01 at its end: whatever follows, order is that of keys.
+/// Appends `key` with each 0x00 written as 0x00 0xFF, and 0x00 0x01 as the terminator. This preserves key
+/// order regardless of the bytes that follow.
 fn escaped(key: &str, into: &mut Vec<u8>) {
     for part in key.split_inclusive('\0') {
         into.extend_from_slice(part.as_bytes());
@@ -95,7 +97,7 @@ fn escaped(key: &str, into: &mut Vec<u8>) {
     into.extend_from_slice(&KEY_END);
 }
 
-/// `Column::Versions`: prefix of all versions of a key.
+/// `Column::Versions`: the prefix of all versions of a key.
 #[must_use]
 pub fn versions(bucket: BucketId, key: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(8 + key.len() + 2 + 16);
@@ -104,7 +106,8 @@ pub fn versions(bucket: BucketId, key: &str) -> Vec<u8> {
     bytes
 }
 
-/// `Column::Versions`: bucket, escaped key, then the version with its order inverted: newest first.
+/// `Column::Versions`: bucket ID, escaped key, version ID. The version's order is inverted so that the newest
+/// sorts first.
 #[must_use]
 pub fn version(bucket: BucketId, key: &str, version: VersionId) -> Bytes {
     let mut bytes = versions(bucket, key);
@@ -113,11 +116,12 @@ pub fn version(bucket: BucketId, key: &str, version: VersionId) -> Bytes {
     Bytes::from(bytes)
 }
 
-/// What ends the key of [`null_version`]: more than any order inverted, for no version is made at log index 0.
+/// The suffix of [`null_version`]. It is greater than any inverted order, because no version is created at
+/// log index 0.
 const NULL_VERSION: [u8; 8] = [u8::MAX; 8];
 
-/// `Column::Versions`: bucket, escaped key, then what sorts behind all other versions of the key: its `null` version,
-/// or where that is.
+/// `Column::Versions`: bucket ID, escaped key, and a suffix that sorts after all other versions of the key.
+/// The value is the key's `null` version, or a pointer to it.
 #[must_use]
 pub fn null_version(bucket: BucketId, key: &str) -> Bytes {
     let mut bytes = versions(bucket, key);
@@ -125,18 +129,17 @@ pub fn null_version(bucket: BucketId, key: &str) -> Bytes {
     Bytes::from(bytes)
 }
 
-/// What the key of a row of `Column::Versions` names.
+/// A parsed row key of `Column::Versions`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VersionKey {
-    /// The bucket.
     pub bucket: BucketId,
     /// The object's key.
     pub key: String,
-    /// The version; `None`: the key's `null` version, or where that is.
+    /// `None` for the row that holds or points to the key's `null` version.
     pub version: Option<VersionId>,
 }
 
-/// The inverse of [`version`] and [`null_version`]. `None` for keys of any other shape.
+/// The inverse of [`version`] and [`null_version`]. Returns `None` for a row key in any other format.
 #[must_use]
 pub fn parse_version(row_key: &[u8]) -> Option<VersionKey> {
     let (bucket, rest) = row_key.split_first_chunk()?;
@@ -169,52 +172,53 @@ pub fn parse_version(row_key: &[u8]) -> Option<VersionKey> {
     })
 }
 
-/// `Column::Versions`: prefix of the versions of all keys that start with `prefix`.
+/// `Column::Versions`: the prefix of the versions of all keys that start with `prefix`.
 #[must_use]
 pub fn versions_with_prefix(bucket: BucketId, prefix: &str) -> Vec<u8> {
     let mut bytes = versions(bucket, prefix);
-    // Without the end of the key: a prefix ends where more may follow.
+    // Drop the terminator so that longer keys also match.
     bytes.truncate(bytes.len() - KEY_END.len());
     bytes
 }
 
-/// `Column::Manifests`: `m` then the id.
+/// `Column::Manifests`: `m`, manifest ID.
 #[must_use]
 pub fn manifest(manifest: ManifestId) -> Bytes {
     join(&[b"m", &manifest.0.to_be_bytes()])
 }
 
-/// `Column::Manifests`: `p`, manifest, first plaintext offset of the page.
+/// `Column::Manifests`: `p`, manifest ID, first plaintext offset of the page.
 #[must_use]
 pub fn manifest_page(manifest: ManifestId, offset: u64) -> Bytes {
     join(&[b"p", &manifest.0.to_be_bytes(), &offset.to_be_bytes()])
 }
 
-/// `Column::Manifests`: prefix of a manifest's pages.
+/// `Column::Manifests`: the prefix of a manifest's pages.
 #[must_use]
 pub fn manifest_pages(manifest: ManifestId) -> Bytes {
     join(&[b"p", &manifest.0.to_be_bytes()])
 }
 
-/// `Column::Manifests`: `n`, manifest, number of the first part in the row.
+/// `Column::Manifests`: `n`, manifest ID, number of the first part in the row.
 #[must_use]
 pub fn manifest_parts(manifest: ManifestId, number: u32) -> Bytes {
     join(&[b"n", &manifest.0.to_be_bytes(), &number.to_be_bytes()])
 }
 
-/// `Column::Manifests`: prefix of a manifest's parts.
+/// `Column::Manifests`: the prefix of a manifest's parts.
 #[must_use]
 pub fn manifest_all_parts(manifest: ManifestId) -> Bytes {
     join(&[b"n", &manifest.0.to_be_bytes()])
 }
 
-/// `Column::Uploads`: `u` then the id.
+/// `Column::Uploads`: `u`, upload ID.
 #[must_use]
 pub fn upload(upload: UploadId) -> Bytes {
     join(&[b"u", &upload.0.to_be_bytes()])
 }
 
-/// `Column::Uploads`: `b`, bucket, escaped key, upload: uploads of a bucket in key order; empty value.
+/// `Column::Uploads`: `b`, bucket ID, escaped key, upload ID. Indexes a bucket's uploads in key order. The
+/// value is empty.
 #[must_use]
 pub fn upload_in_bucket(bucket: BucketId, key: &str, upload: UploadId) -> Bytes {
     let mut bytes = vec![b'b'];
@@ -223,7 +227,7 @@ pub fn upload_in_bucket(bucket: BucketId, key: &str, upload: UploadId) -> Bytes 
     Bytes::from(bytes)
 }
 
-/// `Column::Uploads`: prefix of [`upload_in_bucket`] for all keys that start with `prefix`.
+/// `Column::Uploads`: the prefix of [`upload_in_bucket`] for all keys that start with `prefix`.
 #[must_use]
 pub fn uploads_with_prefix(bucket: BucketId, prefix: &str) -> Bytes {
     let mut bytes = vec![b'b'];
@@ -231,43 +235,44 @@ pub fn uploads_with_prefix(bucket: BucketId, prefix: &str) -> Bytes {
     Bytes::from(bytes)
 }
 
-/// `Column::Uploads`: prefix of [`upload_in_bucket`] for all uploads of a bucket.
+/// `Column::Uploads`: the prefix of [`upload_in_bucket`] for all uploads of a bucket.
 #[must_use]
 pub fn uploads_in_bucket(bucket: BucketId) -> Bytes {
     join(&[b"b", &bucket.0.to_be_bytes()])
 }
 
-/// `Column::Uploads`: `d`, then the cluster time of completion and the upload: what to forget; empty value.
+/// `Column::Uploads`: `d`, cluster time of completion, upload ID. Indexes completed uploads for later
+/// deletion. The value is empty.
 #[must_use]
 pub fn completed_upload(at: crate::cluster_time::ClusterTime, upload: UploadId) -> Bytes {
     join(&[b"d", &at.0.to_be_bytes(), &upload.0.to_be_bytes()])
 }
 
-/// `Column::Uploads`: `p`, upload, part number.
+/// `Column::Uploads`: `p`, upload ID, part number.
 #[must_use]
 pub fn part(upload: UploadId, number: u32) -> Bytes {
     join(&[b"p", &upload.0.to_be_bytes(), &number.to_be_bytes()])
 }
 
-/// `Column::Uploads`: prefix of an upload's parts.
+/// `Column::Uploads`: the prefix of an upload's parts.
 #[must_use]
 pub fn parts(upload: UploadId) -> Bytes {
     join(&[b"p", &upload.0.to_be_bytes()])
 }
 
-/// `Column::Users`: `i` then the id.
+/// `Column::Users`: `i`, user ID.
 #[must_use]
 pub fn user(user: UserId) -> Bytes {
     join(&[b"i", &user.0.to_be_bytes()])
 }
 
-/// `Column::Users`: `n` then the name; the value is the id, 8 bytes.
+/// `Column::Users`: `n`, name. The value is the 8-byte user ID.
 #[must_use]
 pub fn user_by_name(name: &str) -> Bytes {
     join(&[b"n", name.as_bytes()])
 }
 
-/// `Column::Users`: `k` then the access key.
+/// `Column::Users`: `k`, access key.
 #[must_use]
 pub fn access_key(access_key: &str) -> Bytes {
     join(&[b"k", access_key.as_bytes()])
@@ -276,7 +281,8 @@ pub fn access_key(access_key: &str) -> Bytes {
 /// `Column::Users`: the prefix of [`reservation_limit`].
 pub(crate) const RESERVATION_LIMITS: &[u8] = b"Qr";
 
-/// `Column::Users`: `Qr` alone for the default limit; followed by `a` and the account, or by `u` and the user.
+/// `Column::Users`: `Qr` alone for the default limit. Otherwise it is followed by `a` and the account, or by
+/// `u` and the user.
 pub(crate) fn reservation_limit(scope: LimitScope) -> Bytes {
     match scope {
         LimitScope::Default => Bytes::from_static(RESERVATION_LIMITS),

@@ -1,5 +1,5 @@
-//! Listing keys: range scans over the live rows that seek past each common prefix, so that every row looked
-//! at gives a key or a common prefix of the answer.
+//! Lists keys with range scans over the live rows. The scan seeks past each common prefix, so every row that
+//! it reads adds a key or a common prefix to the response.
 
 use crate::limits::LIST_PAGE_KEYS_MAX;
 use crate::namespace::keys;
@@ -10,42 +10,37 @@ use crate::store::{Column, Direction, KeyRange, Read, StoreError, after_prefix};
 use bytes::Bytes;
 use std::ops::{Bound, ControlFlow};
 
-/// Lists keys of a bucket in UTF-8 byte order. Keys and common prefixes count alike: as entries of the
-/// answer, each greater than `after` and at most once. At most `limit` entries and one row beyond are looked
-/// at, which is within `limits::LIST_SCAN_ROWS_MAX`.
-///
-/// # Errors
-/// When the store fails or a row does not decode.
+/// Lists the keys of a bucket in UTF-8 byte order. Keys and common prefixes both count as entries; each is
+/// greater than `after` and appears at most once. Reads at most `limit` entries plus one row, which is within
+/// `limits::LIST_SCAN_ROWS_MAX`.
 pub fn list(rows: &dyn Read, request: &ListRequest) -> Result<ListReply, StoreError> {
     let mut page = Page::new(request);
     let Some(mut start) = page.start() else {
         return Ok(page.reply);
     };
-    let whole = KeyRange::prefix(&keys::live(request.bucket, &request.prefix));
+    let prefix_range = KeyRange::prefix(&keys::live(request.bucket, &request.prefix));
     loop {
-        let mut next = Ok(After::End);
-        let range = whole.clone().from(start);
+        let mut next = Ok(ScanAction::End);
+        let range = prefix_range.clone().from(start);
         rows.scan(Column::Live, &range, Direction::Forward, &mut |key, value| {
             match page.add(key, value) {
-                Ok(After::NextRow) => return ControlFlow::Continue(()),
+                Ok(ScanAction::NextRow) => return ControlFlow::Continue(()),
                 other => next = other,
             }
             ControlFlow::Break(())
         })?;
         match next? {
-            After::Seek(bound) => start = bound,
-            After::NextRow | After::End => return Ok(page.reply),
+            ScanAction::Seek(bound) => start = bound,
+            ScanAction::NextRow | ScanAction::End => return Ok(page.reply),
         }
     }
 }
 
-/// How a scan goes on after a row.
-enum After {
-    /// With the next row.
+/// How the scan continues after a row.
+enum ScanAction {
     NextRow,
-    /// From here on, behind a common prefix.
+    /// Skip past a common prefix and continue from this bound.
     Seek(Bound<Bytes>),
-    /// Not at all.
     End,
 }
 
@@ -67,7 +62,7 @@ impl<'a> Page<'a> {
         }
     }
 
-    /// Where to begin; `None` if there is nothing to look for.
+    /// Returns the start of the scan, or `None` if the page must be empty.
     fn start(&self) -> Option<Bound<Bytes>> {
         if self.limit == 0 {
             return None;
@@ -78,7 +73,7 @@ impl<'a> Page<'a> {
             return Some(first);
         };
         if let Some(common) = self.common_prefix(after) {
-            return behind(&keys::live(bucket, common));
+            return seek_past(&keys::live(bucket, common));
         }
         if after.as_str() < self.request.prefix.as_str() {
             return Some(first);
@@ -86,35 +81,35 @@ impl<'a> Page<'a> {
         Some(Bound::Excluded(keys::live(bucket, after)))
     }
 
-    /// The common prefix that `key` is folded into.
+    /// Returns the common prefix that `key` is rolled up into.
     fn common_prefix<'k>(&self, key: &'k str) -> Option<&'k str> {
         common_prefix(&self.request.prefix, &self.request.delimiter, key)
     }
 
-    /// Takes one row.
-    fn add(&mut self, row_key: &[u8], value: &[u8]) -> Result<After, StoreError> {
+    fn add(&mut self, row_key: &[u8], value: &[u8]) -> Result<ScanAction, StoreError> {
         let key = row_key
             .get(size_of::<u64>()..)
             .and_then(|key| std::str::from_utf8(key).ok())
             .ok_or_else(|| StoreError::Inconsistent("a key among live rows is not UTF-8".to_owned()))?;
         if self.reply.objects.len() + self.reply.common_prefixes.len() == self.limit {
             self.reply.next = self.last.take();
-            return Ok(After::End);
+            return Ok(ScanAction::End);
         }
         if let Some(common) = self.common_prefix(key) {
             self.last = Some(common.to_owned());
             self.reply.common_prefixes.push(common.to_owned());
-            let bound = behind(&keys::live(self.request.bucket, common));
-            return Ok(bound.map_or(After::End, After::Seek));
+            let bound = seek_past(&keys::live(self.request.bucket, common));
+            return Ok(bound.map_or(ScanAction::End, ScanAction::Seek));
         }
         let row: LiveRow = decode_row(Column::Live, value)?;
         self.last = Some(key.to_owned());
         self.reply.objects.push((key.to_owned(), row));
-        Ok(After::NextRow)
+        Ok(ScanAction::NextRow)
     }
 }
 
-/// The common prefix that `key` is folded into by a listing of `prefix` with `delimiter`; none if that is empty.
+/// Returns the common prefix that `key` is rolled up into when listing `prefix` with `delimiter`. Returns
+/// `None` if the delimiter is empty.
 pub(super) fn common_prefix<'k>(prefix: &str, delimiter: &str, key: &'k str) -> Option<&'k str> {
     if delimiter.is_empty() {
         return None;
@@ -123,7 +118,7 @@ pub(super) fn common_prefix<'k>(prefix: &str, delimiter: &str, key: &'k str) -> 
     Some(&key[..prefix.len() + at + delimiter.len()])
 }
 
-/// The first place behind all keys that start with `prefix`.
-pub(super) fn behind(prefix: &[u8]) -> Option<Bound<Bytes>> {
+/// Returns the first position after all keys that start with `prefix`.
+pub(super) fn seek_past(prefix: &[u8]) -> Option<Bound<Bytes>> {
     after_prefix(prefix).map(Bound::Included)
 }

@@ -1,9 +1,10 @@
-//! Listing open uploads: as objects are listed ([`super::list`]), but several may have one key.
+//! Lists open uploads. This works like listing objects ([`super::list`]), except that a key can have several
+//! uploads.
 
 use crate::ids::UploadId;
 use crate::limits::LIST_PAGE_KEYS_MAX;
 use crate::namespace::keys;
-use crate::namespace::list::{behind, common_prefix};
+use crate::namespace::list::{common_prefix, seek_past};
 use crate::namespace::lookup::{UploadsReply, UploadsRequest};
 use crate::namespace::rows::{UploadRow, UploadRow3};
 use crate::step::ReadRows;
@@ -11,22 +12,22 @@ use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::ops::{Bound, ControlFlow};
 
-/// Lists the open uploads of a bucket in the order of their keys, those of one key in the order in which they were
-/// begun. At most `limit` entries and one row beyond are looked at, two reads for each.
+/// Lists the open uploads of a bucket by key, and within a key in order of creation. Visits at most `limit`
+/// entries plus one row, with two reads for each.
 ///
 /// # Errors
-/// When the store fails or an index row leads nowhere.
+/// Fails if the store fails or an index row refers to a missing upload.
 pub fn list(rows: &dyn Read, request: &UploadsRequest) -> Result<UploadsReply, StoreError> {
     let limit = request.limit.min(LIST_PAGE_KEYS_MAX);
     let mut reply = UploadsReply::default();
     if limit == 0 {
         return Ok(reply);
     }
-    let whole = KeyRange::prefix(&keys::uploads_with_prefix(request.bucket, &request.prefix));
+    let prefix_range = KeyRange::prefix(&keys::uploads_with_prefix(request.bucket, &request.prefix));
     let mut last = None;
     let mut next = start(request);
     while let Some(bound) = next.take() {
-        let Some(row) = first(rows, whole.clone().from(bound))? else {
+        let Some(row) = first(rows, prefix_range.clone().from(bound))? else {
             break;
         };
         if reply.uploads.len() + reply.common_prefixes.len() == limit {
@@ -36,7 +37,7 @@ pub fn list(rows: &dyn Read, request: &UploadsRequest) -> Result<UploadsReply, S
         match common_prefix(&request.prefix, &request.delimiter, &row.key) {
             Some(common) => {
                 let common = common.to_owned();
-                next = behind(&keys::uploads_with_prefix(request.bucket, &common));
+                next = seek_past(&keys::uploads_with_prefix(request.bucket, &common));
                 last = Some((common.clone(), None));
                 reply.common_prefixes.push(common);
             }
@@ -51,7 +52,7 @@ pub fn list(rows: &dyn Read, request: &UploadsRequest) -> Result<UploadsReply, S
     Ok(reply)
 }
 
-/// Where to begin; `None` if nothing can come after.
+/// Returns the start of the scan, or `None` if no entry can follow.
 fn start(request: &UploadsRequest) -> Option<Bound<Bytes>> {
     let bucket = request.bucket;
     let first = keys::uploads_with_prefix(bucket, &request.prefix);
@@ -59,7 +60,7 @@ fn start(request: &UploadsRequest) -> Option<Bound<Bytes>> {
         return Some(Bound::Included(first));
     };
     if let Some(common) = common_prefix(&request.prefix, &request.delimiter, key) {
-        return behind(&keys::uploads_with_prefix(bucket, common));
+        return seek_past(&keys::uploads_with_prefix(bucket, common));
     }
     if key.as_str() < request.prefix.as_str() {
         return Some(Bound::Included(first));
@@ -68,16 +69,16 @@ fn start(request: &UploadsRequest) -> Option<Bound<Bytes>> {
     Some(Bound::Excluded(keys::upload_in_bucket(bucket, key, upload)))
 }
 
-/// The upload of the first index row in `range`.
+/// Returns the upload that the first index row in `range` refers to.
 fn first(rows: &dyn Read, range: KeyRange) -> Result<Option<UploadRow>, StoreError> {
     let mut found = None;
     rows.scan(Column::Uploads, &range, Direction::Forward, &mut |key, _| {
         found = Some(crate::fat::keys::tail::<8>(key));
         ControlFlow::Break(())
     })?;
-    let lost = || StoreError::Inconsistent("an index row of uploads leads nowhere".to_owned());
+    let dangling = || StoreError::Inconsistent("an index row of uploads leads nowhere".to_owned());
     let Some(id) = found else { return Ok(None) };
-    let upload = UploadId(u64::from_be_bytes(id.ok_or_else(lost)?));
+    let upload = UploadId(u64::from_be_bytes(id.ok_or_else(dangling)?));
     let row: Option<UploadRow> = rows.row(Column::Uploads, &keys::upload(upload))?;
-    row.ok_or_else(lost).map(Some)
+    row.ok_or_else(dangling).map(Some)
 }

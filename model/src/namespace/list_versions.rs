@@ -1,10 +1,10 @@
-//! Listing versions and delete markers: as objects are listed ([`super::list`]), but each key may have many, newest
-//! first. What is looked at beside the entries of the answer is one row for each key at most: where its `null`
-//! version is.
+//! Lists versions and delete markers. This works like listing objects ([`super::list`]), except that a key
+//! can have many entries, which are listed newest first. In addition to the returned entries, the scan reads
+//! at most one row per key: the pointer to its `null` version.
 
 use crate::ids::{VersionId, VersionName};
 use crate::limits::LIST_PAGE_KEYS_MAX;
-use crate::namespace::list::{behind, common_prefix};
+use crate::namespace::list::{common_prefix, seek_past};
 use crate::namespace::lookup::{ListedVersion, VersionsReply, VersionsRequest};
 use crate::namespace::rows::{LiveRow, NullRow, VersionEntry};
 use crate::namespace::{keys, version};
@@ -12,52 +12,47 @@ use crate::store::{KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::ops::{Bound, ControlFlow};
 
-/// Lists the versions and delete markers of a bucket in the order of their keys, those of one key newest first. Common
-/// prefixes count as entries. At most `limit` entries, one row beyond and one row per key are looked at, which is
-/// within `limits::LIST_SCAN_ROWS_MAX`.
-///
-/// # Errors
-/// When the store fails or a row does not decode.
+/// Lists the versions and delete markers of a bucket by key, and within a key newest first. Common prefixes
+/// count as entries. Reads at most `limit` entries, one extra row and one row per key, which is within
+/// `limits::LIST_SCAN_ROWS_MAX`.
 pub fn list(rows: &dyn Read, request: &VersionsRequest) -> Result<VersionsReply, StoreError> {
     let mut page = Page::new(request);
     if page.limit == 0 {
         return Ok(page.reply);
     }
-    let whole = KeyRange::prefix(&keys::versions_with_prefix(request.bucket, &request.prefix));
+    let prefix_range = KeyRange::prefix(&keys::versions_with_prefix(request.bucket, &request.prefix));
     let mut next = page.start(rows)?;
     while let Some(start) = next.take() {
-        version::scan(rows, &whole.clone().from(start), |key, entry| {
+        version::scan(rows, &prefix_range.clone().from(start), |key, entry| {
             match page.add(&key.key, entry) {
-                After::NextRow => Ok(ControlFlow::Continue(())),
-                After::Seek(bound) => {
+                ScanAction::NextRow => Ok(ControlFlow::Continue(())),
+                ScanAction::Seek(bound) => {
                     next = bound;
                     Ok(ControlFlow::Break(()))
                 }
-                After::End => Ok(ControlFlow::Break(())),
+                ScanAction::End => Ok(ControlFlow::Break(())),
             }
         })?;
     }
     Ok(page.reply)
 }
 
-/// How a scan goes on after a row.
-enum After {
-    /// With the next row.
+/// How the scan continues after a row.
+enum ScanAction {
     NextRow,
-    /// From here on, behind a common prefix; not at all if nothing can follow.
+    /// Skip past a common prefix and continue from this bound. `None` if no key can follow.
     Seek(Option<Bound<Bytes>>),
-    /// Not at all.
     End,
 }
 
 struct Page<'a> {
     request: &'a VersionsRequest,
     limit: usize,
-    /// The key looked at last, if the newest of it was seen.
+    /// The last key that was visited, if its newest entry has been seen.
     key: Option<String>,
-    /// The entry added last, as `after`.
+    /// The last entry that was added, in the form of `after`.
     last: Option<(String, Option<VersionName>)>,
-    /// The newest of the key in the midst of which the page begins.
+    /// If the page starts in the middle of a key, the newest version of that key.
     newest: Option<VersionId>,
     reply: VersionsReply,
 }
@@ -74,7 +69,7 @@ impl<'a> Page<'a> {
         }
     }
 
-    /// Where to begin; `None` if nothing can follow.
+    /// Returns the start of the scan, or `None` if no entry can follow.
     fn start(&mut self, rows: &dyn Read) -> Result<Option<Bound<Bytes>>, StoreError> {
         let request = self.request;
         let first = || {
@@ -87,20 +82,26 @@ impl<'a> Page<'a> {
             return Ok(Some(first()));
         };
         if let Some(common) = self.common_prefix(key) {
-            return Ok(behind(&keys::versions_with_prefix(request.bucket, common)));
+            return Ok(seek_past(&keys::versions_with_prefix(request.bucket, common)));
         }
         if !key.starts_with(&request.prefix) && key.as_str() < request.prefix.as_str() {
             return Ok(Some(first()));
         }
         let Some(name) = name else {
-            return Ok(behind(&keys::versions(request.bucket, key)));
+            return Ok(seek_past(&keys::versions(request.bucket, key)));
         };
-        self.within(rows, key, *name).map(Some)
+        self.start_after_version(rows, key, *name).map(Some)
     }
 
-    /// Where to go on behind the version `name` of `key`. If its `null` version is asked for and is gone, with the
-    /// newest of the key: rather twice than not at all.
-    fn within(&mut self, rows: &dyn Read, key: &str, name: VersionName) -> Result<Bound<Bytes>, StoreError> {
+    /// Returns the position after version `name` of `key`. If `name` is the `null` version and it has been
+    /// deleted, the listing restarts at the key's newest version, because repeating entries is better than
+    /// skipping them.
+    fn start_after_version(
+        &mut self,
+        rows: &dyn Read,
+        key: &str,
+        name: VersionName,
+    ) -> Result<Bound<Bytes>, StoreError> {
         let bucket = self.request.bucket;
         let after = match name {
             VersionName::Id(version) => keys::version(bucket, key, version),
@@ -115,21 +116,23 @@ impl<'a> Page<'a> {
         Ok(Bound::Excluded(after))
     }
 
-    /// The common prefix that `key` is folded into.
+    /// Returns the common prefix that `key` is rolled up into.
     fn common_prefix<'k>(&self, key: &'k str) -> Option<&'k str> {
         common_prefix(&self.request.prefix, &self.request.delimiter, key)
     }
 
-    /// Takes one row.
-    fn add(&mut self, key: &str, entry: VersionEntry) -> After {
+    fn add(&mut self, key: &str, entry: VersionEntry) -> ScanAction {
         if self.reply.versions.len() + self.reply.common_prefixes.len() == self.limit {
             self.reply.next = self.last.take();
-            return After::End;
+            return ScanAction::End;
         }
         if let Some(common) = self.common_prefix(key) {
             self.last = Some((common.to_owned(), None));
             self.reply.common_prefixes.push(common.to_owned());
-            return After::Seek(behind(&keys::versions_with_prefix(self.request.bucket, common)));
+            return ScanAction::Seek(seek_past(&keys::versions_with_prefix(
+                self.request.bucket,
+                common,
+            )));
         }
         let is_first = self.key.as_deref() != Some(key);
         let is_latest = is_first || self.newest == Some(entry.version());
@@ -143,6 +146,6 @@ impl<'a> Page<'a> {
         };
         self.last = Some((key.to_owned(), Some(name)));
         self.reply.versions.push((key.to_owned(), is_latest, listed));
-        After::NextRow
+        ScanAction::NextRow
     }
 }

@@ -1,44 +1,46 @@
-//! Where an object's bytes are now: spans of extents, page by page, each with its chunk and the copies.
+//! Finds the current location of an object's bytes. The result is a paged list of spans of extents, each with
+//! its chunk and that chunk's copies.
 
 use crate::fat;
 use crate::fat::rows::{ChunkRow, StoredChunk};
 use crate::ids::ManifestId;
 use crate::limits::{CHUNK_BYTES_MAX, LOCATE_PAGE_CHUNKS, PART_BYTES_MAX};
-use crate::namespace::lookup::{ByteRange, LocateSource, LocatedPart, LocatedSpan, PageSize, SpanPlace};
+use crate::namespace::lookup::{ByteRange, LocateSource, LocatedPart, LocatedSpan, PageSize, SpanLocation};
 use crate::namespace::rows::{BlobStorage, Content, Extent, ManifestPage, VersionRow};
 use crate::namespace::{keys, parts};
 use crate::step::ReadRows;
 use crate::store::{Column, KeyRange, Read, StoreError};
 use std::ops::{Bound, ControlFlow, Range};
 
-/// The first page of where the bytes of `range` of a live version are, and the part, if `range` names one that is
-/// there. Empty where the range, cut to the object, is; all bytes of a version that holds them in its own row.
+/// Returns the first page of locations for `range` of a live version, and the part if `range` names one that
+/// exists. The page is empty if the range is empty after it is clamped to the object. A version that stores
+/// its bytes in its own row returns all of them.
 ///
 /// # Errors
-/// When the store fails, or bytes of the version are nowhere.
+/// Fails if the store fails or the version's bytes cannot be located.
 pub fn version(
     rows: &dyn Read,
     version: &VersionRow,
     range: ByteRange,
     page: PageSize,
 ) -> Result<(Vec<LocatedSpan>, Option<LocatedPart>), StoreError> {
-    let (wanted, part) = match range {
+    let (requested, part) = match range {
         ByteRange::Part(number) => {
             let part = parts::one(rows, version, number)?;
             let located = part.as_ref().map(|located| &located.part);
-            let wanted = located.map_or(0..0, |part| cut(part.offset, part.bytes, version.bytes));
-            (wanted, part)
+            let requested = located.map_or(0..0, |part| clamp_range(part.offset, part.bytes, version.bytes));
+            (requested, part)
         }
-        ByteRange::From { first, bytes } => (cut(first, bytes, version.bytes), None),
+        ByteRange::From { first, bytes } => (clamp_range(first, bytes, version.bytes), None),
         ByteRange::Last(bytes) => (version.bytes.saturating_sub(bytes)..version.bytes, None),
     };
-    Ok((first_page(rows, version, wanted, page)?, part))
+    Ok((first_page(rows, version, requested, page)?, part))
 }
 
 fn first_page(
     rows: &dyn Read,
     version: &VersionRow,
-    wanted: Range<u64>,
+    requested: Range<u64>,
     page: PageSize,
 ) -> Result<Vec<LocatedSpan>, StoreError> {
     let chunks = usize::try_from(page.0).map_or(LOCATE_PAGE_CHUNKS, |chunks| chunks.min(LOCATE_PAGE_CHUNKS));
@@ -46,18 +48,19 @@ fn first_page(
         return Ok(Vec::new());
     }
     if let Content::Held(extent, sealed) = &version.content {
-        // All of them, whatever is wanted: they come whole, and cannot be asked for by their extent later on.
+        // Return all bytes regardless of the range: they are stored as one unit, and cannot be requested by
+        // extent later.
         return Ok(vec![LocatedSpan {
             offset: 0,
             bytes: extent.bytes,
             extent: extent.clone(),
-            place: SpanPlace::Inline(sealed.clone()),
+            place: SpanLocation::Inline(sealed.clone()),
         }]);
     }
-    if wanted.is_empty() {
+    if requested.is_empty() {
         return Ok(Vec::new());
     }
-    let mut spans = Spans::new(wanted, chunks);
+    let mut spans = Spans::new(requested, chunks);
     match &version.content {
         Content::Empty | Content::Held(..) => {}
         Content::Single(extent) | Content::Shared(extent) => {
@@ -74,10 +77,8 @@ fn first_page(
     Ok(spans.found)
 }
 
-/// Further locations, from `offset` on. Empty when the source is gone, or nothing of it lies there.
-///
-/// # Errors
-/// When the store fails.
+/// Returns further locations, starting at `offset`. The result is empty if the source has been deleted or has
+/// no bytes in the range.
 pub fn source(
     rows: &dyn Read,
     source: &LocateSource,
@@ -86,7 +87,7 @@ pub fn source(
 ) -> Result<Vec<LocatedSpan>, StoreError> {
     let mut spans = Spans::new(offset..offset.saturating_add(bytes), LOCATE_PAGE_CHUNKS);
     match source {
-        LocateSource::Extent(extent) if is_sound(extent) => {
+        LocateSource::Extent(extent) if is_well_formed(extent) => {
             spans.extent(rows, 0, extent)?;
         }
         LocateSource::Extent(_) => {}
@@ -95,8 +96,9 @@ pub fn source(
     Ok(spans.found)
 }
 
-/// Whether an extent that a gateway brings can be one: offsets in it must not overflow.
-fn is_sound(extent: &Extent) -> bool {
+/// Returns whether an extent that a gateway supplied is well formed, so that offsets within it cannot
+/// overflow.
+fn is_well_formed(extent: &Extent) -> bool {
     let chunks = (1..=CHUNK_BYTES_MAX).contains(&extent.chunk_bytes);
     extent.blob_bytes <= PART_BYTES_MAX
         && extent
@@ -106,67 +108,66 @@ fn is_sound(extent: &Extent) -> bool {
         && (chunks || extent.storage == BlobStorage::Inline)
 }
 
-/// A range cut to an object of `object_bytes` bytes.
-fn cut(first: u64, bytes: u64, object_bytes: u64) -> Range<u64> {
+/// Clamps a range to an object of `object_bytes` bytes.
+fn clamp_range(first: u64, bytes: u64, object_bytes: u64) -> Range<u64> {
     let first = first.min(object_bytes);
     first..first.saturating_add(bytes).min(object_bytes)
 }
 
-/// Spans found so far, and what is still wanted.
+/// Collects the spans of one page.
 struct Spans {
-    /// Wanted and not found yet.
-    wanted: Range<u64>,
-    /// Chunks that may still be answered.
+    /// The part of the requested range that has not been located yet.
+    remaining: Range<u64>,
+    /// How many more chunks fit in the page.
     chunks_left: usize,
     found: Vec<LocatedSpan>,
 }
 
-/// Whether to go on behind an extent.
+/// Whether to continue after an extent.
 #[derive(PartialEq)]
-enum Then {
-    GoOn,
+enum ExtentFlow {
+    Continue,
     Stop,
 }
 
 impl Spans {
-    fn new(wanted: Range<u64>, chunks_left: usize) -> Self {
+    fn new(remaining: Range<u64>, chunks_left: usize) -> Self {
         Self {
-            wanted,
+            remaining,
             chunks_left,
             found: Vec::new(),
         }
     }
 
-    fn done(&self) -> bool {
-        self.wanted.is_empty() || self.chunks_left == 0
+    fn is_done(&self) -> bool {
+        self.remaining.is_empty() || self.chunks_left == 0
     }
 
-    /// Adds the spans of a manifest's extents: seeks back to the page that holds the first byte wanted, and
-    /// goes on page by page.
+    /// Adds the spans of a manifest's extents, starting with the page that contains the first remaining byte.
     fn manifest(&mut self, rows: &dyn Read, manifest: ManifestId) -> Result<(), StoreError> {
-        if self.done() {
+        if self.is_done() {
             return Ok(());
         }
-        manifest_extents(rows, manifest, self.wanted.start, |start, extent| {
+        manifest_extents(rows, manifest, self.remaining.start, |start, extent| {
             Ok(match self.extent(rows, start, extent)? {
-                Then::GoOn => ControlFlow::Continue(()),
-                Then::Stop => ControlFlow::Break(()),
+                ExtentFlow::Continue => ControlFlow::Continue(()),
+                ExtentFlow::Stop => ControlFlow::Break(()),
             })
         })
     }
 
-    /// Adds the spans of what is wanted of an extent that begins at byte `start` of the whole.
-    fn extent(&mut self, rows: &dyn Read, start: u64, extent: &Extent) -> Result<Then, StoreError> {
-        if self.done() {
-            return Ok(Then::Stop);
+    /// Adds the spans for the requested bytes of an extent that begins at offset `start` of the source.
+    fn extent(&mut self, rows: &dyn Read, start: u64, extent: &Extent) -> Result<ExtentFlow, StoreError> {
+        if self.is_done() {
+            return Ok(ExtentFlow::Stop);
         }
         let end = start + extent.bytes;
-        if self.wanted.start >= end {
-            return Ok(Then::GoOn);
+        if self.remaining.start >= end {
+            return Ok(ExtentFlow::Continue);
         }
-        if self.wanted.start < start {
-            // A page before this one is gone: the source is being drained.
-            return Ok(Then::Stop);
+        if self.remaining.start < start {
+            // An earlier page has been deleted: the source is being garbage-collected.
+            return Ok(ExtentFlow::Stop);
         }
         match extent.storage {
             BlobStorage::Inline => self.inline(rows, end, extent),
@@ -174,70 +175,67 @@ impl Spans {
         }
     }
 
-    fn inline(&mut self, rows: &dyn Read, end: u64, extent: &Extent) -> Result<Then, StoreError> {
+    fn inline(&mut self, rows: &dyn Read, end: u64, extent: &Extent) -> Result<ExtentFlow, StoreError> {
         let Some(sealed) = rows.get(Column::Inline, &fat::keys::blob(extent.blob))? else {
-            return Ok(Then::Stop);
+            return Ok(ExtentFlow::Stop);
         };
-        let bytes = self.wanted.end.min(end) - self.wanted.start;
-        self.push(bytes, extent, SpanPlace::Inline(sealed));
-        Ok(Then::GoOn)
+        let bytes = self.remaining.end.min(end) - self.remaining.start;
+        self.push(bytes, extent, SpanLocation::Inline(sealed));
+        Ok(ExtentFlow::Continue)
     }
 
-    fn chunks(&mut self, rows: &dyn Read, start: u64, extent: &Extent) -> Result<Then, StoreError> {
+    fn chunks(&mut self, rows: &dyn Read, start: u64, extent: &Extent) -> Result<ExtentFlow, StoreError> {
         let end = start + extent.bytes;
-        // Offsets in the blob.
-        let first = self.wanted.start - start + extent.offset;
-        let behind = self.wanted.end.min(end) - start + extent.offset;
+        // These offsets are relative to the blob.
+        let first = self.remaining.start - start + extent.offset;
+        let stop = self.remaining.end.min(end) - start + extent.offset;
         let mut found = Vec::new();
-        let range = chunk_range(extent, first, behind)?;
+        let range = chunk_range(extent, first, stop)?;
         scan_chunks(rows, &range, self.chunks_left, &mut found)?;
         for (index, row) in found {
             let chunk_start = u64::from(index) * extent.chunk_bytes;
-            let at = self.wanted.start - start + extent.offset;
+            let at = self.remaining.start - start + extent.offset;
             let chunk_end = chunk_start + row.plaintext_bytes;
             if at < chunk_start || at >= chunk_end {
-                // A chunk row before this one is gone: the blob is being drained.
-                return Ok(Then::Stop);
+                // An earlier chunk row has been deleted: the blob is being garbage-collected.
+                return Ok(ExtentFlow::Stop);
             }
-            let place = SpanPlace::Chunk {
+            let place = SpanLocation::Chunk {
                 index,
                 offset: at - chunk_start,
                 row,
             };
-            self.push(behind.min(chunk_end) - at, extent, place);
+            self.push(stop.min(chunk_end) - at, extent, place);
         }
-        if self.wanted.start == end {
-            Ok(Then::GoOn)
+        if self.remaining.start == end {
+            Ok(ExtentFlow::Continue)
         } else {
-            Ok(Then::Stop)
+            Ok(ExtentFlow::Stop)
         }
     }
 
-    /// Adds a span of `bytes` bytes at the first byte wanted.
-    fn push(&mut self, bytes: u64, extent: &Extent, place: SpanPlace) {
+    /// Adds a span of `bytes` bytes at the start of the remaining range.
+    fn push(&mut self, bytes: u64, extent: &Extent, place: SpanLocation) {
         self.found.push(LocatedSpan {
-            offset: self.wanted.start,
+            offset: self.remaining.start,
             bytes,
             extent: extent.clone(),
             place,
         });
-        self.wanted.start += bytes;
+        self.remaining.start += bytes;
         self.chunks_left -= 1;
     }
 }
 
-/// Visits the extents of a manifest in order, with the byte that each begins with: seeks back to the page that holds
-/// byte `offset`, and goes on page by page until told to stop.
-///
-/// # Errors
-/// When the store fails, or `visit` does.
+/// Visits the extents of a manifest in order, with their start offsets. Begins with the page that contains
+/// `offset` and continues until `visit` breaks.
 pub(crate) fn manifest_extents(
     rows: &dyn Read,
     manifest: ManifestId,
     offset: u64,
     mut visit: impl FnMut(u64, &Extent) -> Result<ControlFlow<()>, StoreError>,
 ) -> Result<(), StoreError> {
-    let Some((mut start, mut page)) = page_with(rows, manifest, offset)? else {
+    let Some((mut start, mut page)) = page_containing(rows, manifest, offset)? else {
         return Ok(());
     };
     loop {
@@ -247,7 +245,7 @@ pub(crate) fn manifest_extents(
             }
             start += extent.bytes;
         }
-        // Pages follow each other without gaps: the next one is named by the byte behind this one.
+        // Pages are contiguous, so the next page's key is the end offset of this one.
         match rows.row(Column::Manifests, &keys::manifest_page(manifest, start))? {
             Some(next) => page = next,
             None => return Ok(()),
@@ -255,8 +253,8 @@ pub(crate) fn manifest_extents(
     }
 }
 
-/// The page of `manifest` that holds byte `offset`, and the byte it begins with.
-fn page_with(
+/// Returns the start offset and the contents of the page of `manifest` that contains `offset`.
+fn page_containing(
     rows: &dyn Read,
     manifest: ManifestId,
     offset: u64,
@@ -273,8 +271,8 @@ fn page_with(
     Ok(Some((u64::from_be_bytes(start), page)))
 }
 
-/// Keys of the chunk rows that hold bytes `first..behind` of the extent's blob.
-fn chunk_range(extent: &Extent, first: u64, behind: u64) -> Result<KeyRange, StoreError> {
+/// Returns the key range of the chunk rows that contain bytes `first..stop` of the extent's blob.
+fn chunk_range(extent: &Extent, first: u64, stop: u64) -> Result<KeyRange, StoreError> {
     let index = |byte: u64| {
         byte.checked_div(extent.chunk_bytes)
             .and_then(|index| u32::try_from(index).ok())
@@ -282,11 +280,11 @@ fn chunk_range(extent: &Extent, first: u64, behind: u64) -> Result<KeyRange, Sto
     };
     Ok(KeyRange {
         start: Bound::Included(fat::keys::chunk(extent.blob, index(first)?)),
-        end: Bound::Included(fat::keys::chunk(extent.blob, index(behind - 1)?)),
+        end: Bound::Included(fat::keys::chunk(extent.blob, index(stop - 1)?)),
     })
 }
 
-/// Up to `limit` chunk rows of `range`, with their indexes.
+/// Appends up to `limit` chunk rows of `range` to `found`, with their indexes.
 fn scan_chunks(
     rows: &dyn Read,
     range: &KeyRange,

@@ -1,42 +1,44 @@
-//! Object lock: versions that nobody can remove until a date, or while they are under a legal hold.
+//! Object lock: a version cannot be deleted until its retention date, or while it is under a legal hold.
 //!
-//! A bucket with object lock keeps old versions for good, so no write replaces one. The only other way out is
-//! `delete::one_version`, which asks [`check_removal`], whoever calls it.
+//! Versioning stays enabled in a bucket with object lock, so a write never replaces a version. The only other
+//! way to remove one is `delete::one_version`, which calls [`check_removal`] for every caller.
 //!
-//! A retention is over when its date has come by the clock of whoever asks *and* its time has passed in cluster time. So no wall
-//! clock that is set ahead ends it, and time in which the cluster stood still lengthens it.
+//! A retention expires only when its date has passed on the requester's clock *and* its duration has elapsed
+//! in cluster time. A wall clock that is set forward therefore cannot end it early, and cluster downtime
+//! extends it.
 
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::codec::versioned;
-use crate::fat::account::DAY_MS;
+use crate::fat::ledger::DAY_MS;
 use crate::ids::{BucketId, VersionName};
-use crate::namespace::request::{Actor, BucketRef, DeleteObject, Seen};
+use crate::namespace::request::{Actor, BucketRef, DeleteObject, ObservedVersion};
 use crate::namespace::rows::{BucketRow, Metadata, VersionRow, Versioning};
-use crate::namespace::{authority, bounds, bucket, delete, keys, version};
+use crate::namespace::{bounds, bucket, delete, keys, revalidate, version};
 use crate::rejection::LockProblem;
 use crate::reply::Reply;
 use crate::retention::Mode;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use serde::{Deserialize, Serialize};
 
-/// Cluster time may lag by so many ms without lengthening a retention: it loses some at each election and restart. It is also the
-/// most that wrong clocks can take off one.
+/// How far cluster time may lag without extending a retention. Cluster time falls behind slightly at every
+/// election and restart. This is also the most that incorrect clocks can shorten a retention.
 pub const CLUSTER_TIME_LAG_MS: u64 = 60_000;
 
-/// Until when a version cannot be removed.
+/// The period during which a version cannot be deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
-    /// Who can end it early.
+    /// Determines who can end the retention early.
     pub mode: Mode,
-    /// Its date.
+    /// The retain-until date.
     pub until: WallTime,
-    /// The same in cluster time. Set where it is decided, whatever a command says.
+    /// The same deadline in cluster time. Computed when the command is applied; the value in the command is
+    /// ignored.
     pub until_cluster_time: ClusterTime,
 }
 
 impl Retention {
-    /// One that is asked for.
+    /// Creates a requested retention, without its deadline in cluster time.
     #[must_use]
     pub fn new(mode: Mode, until: WallTime) -> Self {
         Self {
@@ -46,8 +48,9 @@ impl Retention {
         }
     }
 
-    /// The same, counted from the moment that is `now` for whoever asks and `cluster_time` here.
-    fn counted_from(self, now: WallTime, cluster_time: ClusterTime) -> Self {
+    /// Sets the deadline in cluster time, given that `now` on the requester's clock corresponds to
+    /// `cluster_time`.
+    fn with_cluster_deadline(self, now: WallTime, cluster_time: ClusterTime) -> Self {
         let left_ms = self.until.0.saturating_sub(now.0);
         Self {
             until_cluster_time: cluster_time.plus(left_ms.saturating_sub(CLUSTER_TIME_LAG_MS)),
@@ -55,7 +58,7 @@ impl Retention {
         }
     }
 
-    /// For how many ms it lasts from that moment on; 0 when it is over.
+    /// Returns the remaining duration, or 0 if the retention has expired.
     #[must_use]
     pub fn left_ms(&self, now: WallTime, cluster_time: ClusterTime) -> u64 {
         self.until
@@ -64,7 +67,7 @@ impl Retention {
             .max(self.until_cluster_time.since(cluster_time))
     }
 
-    fn check_end(&self, removal: Removal, cluster_time: ClusterTime) -> Result<(), LockProblem> {
+    fn check_can_end(&self, removal: Removal, cluster_time: ClusterTime) -> Result<(), LockProblem> {
         match self.left_ms(removal.now, cluster_time) {
             0 => Ok(()),
             _ if removal.bypass && self.mode == Mode::Governance => Ok(()),
@@ -77,12 +80,13 @@ impl Retention {
     }
 }
 
-/// How long a default retention lasts.
+/// The duration of a default retention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Period {
     /// Days of 24 hours.
     Days(u32),
-    /// Years, with as many leap days as so many can have: never less than the calendar's.
+    /// Years, including the maximum possible number of leap days, so the period is never shorter than by the
+    /// calendar.
     Years(u32),
 }
 
@@ -96,97 +100,95 @@ impl Period {
     }
 }
 
-/// The row of a bucket in which object lock is enabled. It stays as long as the bucket.
+/// The row of a bucket that has object lock enabled. It exists until the bucket is deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketLock {
-    /// The retention of new versions that name none.
+    /// The retention of new versions that do not specify one.
     pub default: Option<(Mode, Period)>,
 }
 
 versioned!(BucketLock);
 
-/// Under which circumstances a version, or its retention, is to go.
+/// The context of a request to remove a version or its retention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Removal {
-    /// What the clock of whoever asks says.
+    /// The time on the requester's clock.
     pub now: WallTime,
-    /// Whether a retention in governance mode is bypassed. Who may is the gateway's judgement.
+    /// Whether to bypass a retention in governance mode. The gateway checks the permission to do so.
     pub bypass: bool,
 }
 
 impl Removal {
-    /// One that bypasses nothing.
+    /// Creates a removal that does not bypass governance mode.
     #[must_use]
     pub fn at(now: WallTime) -> Self {
         Self { now, bypass: false }
     }
 }
 
-/// Changes of locks.
+/// Commands that change object lock settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LockCommand {
-    /// Enables object lock in a bucket that keeps old versions, or changes its default. Answers `Reply::Done`.
+    /// Enables object lock on a versioned bucket, or changes its default retention. Returns `Reply::Done`.
     Configure {
-        /// Who.
         actor: Actor,
-        /// The bucket as decided under.
         bucket: BucketRef,
-        /// What holds from now on.
         lock: BucketLock,
     },
-    /// Changes the lock of a version. Answers `Reply::Changed`.
+    /// Changes the retention or legal hold of a version. Returns `Reply::Changed`.
     Change(ChangeLock),
-    /// `SessionCommand::DeleteObject` that bypasses a retention in governance mode.
+    /// Like `SessionCommand::DeleteObject`, but bypasses a retention in governance mode.
     DeleteBypassing(DeleteObject),
 }
 
 /// See [`LockCommand::Change`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeLock {
-    /// Who.
     pub actor: Actor,
-    /// The bucket as decided under.
     pub bucket: BucketRef,
-    /// The key.
     pub key: String,
-    /// The version; `None` for the current one.
+    /// `None` selects the current version.
     pub version: Option<VersionName>,
-    /// What the gateway saw of that version, if it decided by that.
-    pub seen: Option<Seen>,
-    /// What changes.
+    /// The state of the version that the gateway saw, if its authorization depended on it.
+    pub seen: Option<ObservedVersion>,
     pub change: LockChange,
 }
 
-/// What changes of a version's lock.
+/// A change to a version's lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LockChange {
-    /// Its retention, to this one or none. All but lengthening it ends the one that is there.
+    /// Sets or removes the retention. Any change other than an extension counts as ending the existing
+    /// retention.
     Retention(Option<Retention>, Removal),
-    /// Whether it is under a legal hold.
+    /// Sets or clears the legal hold.
     LegalHold(bool),
 }
 
-pub(crate) fn decide(step: &mut Step<'_>, command: &LockCommand) -> Result<Reply, Stop> {
+pub(crate) fn decide(step: &mut Step<'_>, command: &LockCommand) -> Result<Reply, TransitionError> {
     match command {
         LockCommand::Configure { actor, bucket, lock } => {
-            let row = authority::check_bucket(step, *bucket)?;
-            authority::check_actor(step, *actor)?;
+            let row = revalidate::check_bucket(step, *bucket)?;
+            revalidate::check_actor(step, *actor)?;
             configure(step, row, *lock).map(|()| Reply::Done)
         }
-        LockCommand::Change(asked) => change(step, asked),
-        LockCommand::DeleteBypassing(asked) => delete::object(
+        LockCommand::Change(request) => change(step, request),
+        LockCommand::DeleteBypassing(request) => delete::object(
             step,
-            asked,
+            request,
             Removal {
-                now: asked.now,
+                now: request.now,
                 bypass: true,
             },
         ),
     }
 }
 
-/// Enables object lock, and writes the bucket's row with the next settings version.
-pub(crate) fn configure(step: &mut Step<'_>, row: BucketRow, lock: BucketLock) -> Result<(), Stop> {
+/// Enables object lock and increments the bucket's settings version.
+pub(crate) fn configure(
+    step: &mut Step<'_>,
+    row: BucketRow,
+    lock: BucketLock,
+) -> Result<(), TransitionError> {
     if row.versioning != Versioning::Enabled {
         return Err(LockProblem::NeedsVersioning.into());
     }
@@ -194,24 +196,24 @@ pub(crate) fn configure(step: &mut Step<'_>, row: BucketRow, lock: BucketLock) -
     bucket::settings_changed(step, row)
 }
 
-fn change(step: &mut Step<'_>, asked: &ChangeLock) -> Result<Reply, Stop> {
-    bounds::check_key(&asked.key)?;
-    let bucket = authority::check_bucket(step, asked.bucket)?;
-    authority::check_actor(step, asked.actor)?;
+fn change(step: &mut Step<'_>, request: &ChangeLock) -> Result<Reply, TransitionError> {
+    bounds::check_key(&request.key)?;
+    let bucket = revalidate::check_bucket(step, request.bucket)?;
+    revalidate::check_actor(step, request.actor)?;
     of_bucket(step, bucket.bucket)?.ok_or(LockProblem::NotEnabled)?;
-    let mut row = version::to_change(
+    let mut row = version::for_update(
         step,
         bucket.bucket,
-        &asked.key,
-        asked.version,
-        asked.seen.as_ref(),
+        &request.key,
+        request.version,
+        request.seen.as_ref(),
     )?;
-    match asked.change {
+    match request.change {
         LockChange::LegalHold(is_on) => row.metadata.change_extras(|it| it.legal_hold = Some(is_on)),
-        LockChange::Retention(wanted, removal) => {
+        LockChange::Retention(requested, removal) => {
             let next = next_retention(
                 row.metadata.extras().retention,
-                wanted,
+                requested,
                 removal,
                 step.at.cluster_time,
             )?;
@@ -220,34 +222,34 @@ fn change(step: &mut Step<'_>, asked: &ChangeLock) -> Result<Reply, Stop> {
     }
     let reply = Reply::Changed {
         version: row.version,
-        name: bucket.versioning.shown(row.name()),
+        name: bucket.versioning.visible_name(row.name()),
     };
-    version::put_back(step, bucket.bucket, &asked.key, row)?;
+    version::overwrite(step, bucket.bucket, &request.key, row)?;
     Ok(reply)
 }
 
 fn next_retention(
     before: Option<Retention>,
-    wanted: Option<Retention>,
+    requested: Option<Retention>,
     removal: Removal,
     cluster_time: ClusterTime,
 ) -> Result<Option<Retention>, LockProblem> {
-    let mut next = wanted.map(|it| it.counted_from(removal.now, cluster_time));
+    let mut next = requested.map(|it| it.with_cluster_deadline(removal.now, cluster_time));
     match (before, &mut next) {
         (Some(before), Some(next)) if next.mode == before.mode && next.until >= before.until => {
-            // Else setting it again under a clock that is ahead would shorten it.
+            // Otherwise, setting the retention again from a clock that runs ahead would shorten it.
             next.until_cluster_time = next.until_cluster_time.max(before.until_cluster_time);
         }
-        (Some(before), _) => before.check_end(removal, cluster_time)?,
+        (Some(before), _) => before.check_can_end(removal, cluster_time)?,
         (None, _) => {}
     }
     Ok(next)
 }
 
-/// Whether a version may be removed.
+/// Checks that a version may be deleted.
 ///
 /// # Errors
-/// `LegalHold`, `Retained`.
+/// Returns `LegalHold` or `Retained` if the version is locked.
 pub fn check_removal(
     metadata: &Metadata,
     removal: Removal,
@@ -259,16 +261,20 @@ pub fn check_removal(
     }
     extras
         .retention
-        .map_or(Ok(()), |it| it.check_end(removal, cluster_time))
+        .map_or(Ok(()), |it| it.check_can_end(removal, cluster_time))
 }
 
-/// Begins the retention of a new version: its own, or the bucket's default.
-pub(crate) fn lock_new(step: &Step<'_>, bucket: BucketId, row: &mut VersionRow) -> Result<(), Stop> {
-    let asked = row.metadata.extras();
-    // Where new versions are `null` there is no object lock.
+/// Starts the retention of a new version, using the bucket's default if the version specifies none.
+pub(crate) fn lock_new_version(
+    step: &Step<'_>,
+    bucket: BucketId,
+    row: &mut VersionRow,
+) -> Result<(), TransitionError> {
+    let requested = row.metadata.extras();
+    // A bucket that writes `null` versions cannot have object lock.
     let lock = if row.null { None } else { of_bucket(step, bucket)? };
     let Some(lock) = lock else {
-        return match (asked.retention, asked.legal_hold) {
+        return match (requested.retention, requested.legal_hold) {
             (None, None) => Ok(()),
             _ => Err(LockProblem::NotEnabled.into()),
         };
@@ -277,16 +283,16 @@ pub(crate) fn lock_new(step: &Step<'_>, bucket: BucketId, row: &mut VersionRow) 
     let default = lock
         .default
         .map(|(mode, period)| Retention::new(mode, WallTime(now.0.saturating_add(period.ms()))));
-    let retention = asked
+    let retention = requested
         .retention
         .or(default)
-        .map(|it| it.counted_from(now, step.at.cluster_time));
+        .map(|it| it.with_cluster_deadline(now, step.at.cluster_time));
     row.metadata.change_extras(|it| it.retention = retention);
     Ok(())
 }
 
-/// Refuses to change the versioning of a bucket with object lock.
-pub(crate) fn check_suspension(rows: &dyn Read, bucket: BucketId) -> Result<(), Stop> {
+/// Rejects a change to the versioning state of a bucket that has object lock.
+pub(crate) fn check_suspension(rows: &dyn Read, bucket: BucketId) -> Result<(), TransitionError> {
     match of_bucket(rows, bucket)? {
         Some(_) => Err(LockProblem::NeedsVersioning.into()),
         None => Ok(()),

@@ -10,89 +10,81 @@ use crate::namespace::rows::{
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// A bucket as gateways need to know it.
+/// The bucket settings that gateways need.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketSettings {
-    /// Its row.
     pub row: BucketRow,
-    /// The documents by which requests are judged (`BucketDocumentKind::is_judged_by`), each kind once at most.
+    /// The documents that requests are evaluated against (`BucketDocumentKind::affects_requests`), at most
+    /// one of each kind.
     pub documents: Vec<(BucketDocumentKind, String)>,
 }
 
-/// Which plaintext bytes of an object.
+/// A range of an object's plaintext bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ByteRange {
-    /// From this byte on, this many at most.
-    From {
-        /// First byte.
-        first: u64,
-        /// Number of bytes at most.
-        bytes: u64,
-    },
-    /// The last so many bytes.
+    /// Up to `bytes` bytes, starting at offset `first`.
+    From { first: u64, bytes: u64 },
+    /// The last N bytes.
     Last(u64),
-    /// Those of the part of this number.
+    /// The bytes of the part with this number.
     Part(u32),
 }
 
-/// Most chunks of a page, at most `limits::LOCATE_PAGE_CHUNKS`.
+/// The maximum number of chunks in a page, up to `limits::LOCATE_PAGE_CHUNKS`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PageSize(pub u32);
 
-/// What there is under a key, or under a version's name.
+/// The result of looking up a key or a specific version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Found {
-    /// Nothing.
+pub enum ObjectLookup {
     Nothing,
-    /// A delete marker: the newest of the key, or the one named.
+    /// The key's newest entry, or the requested version, is a delete marker.
     DeleteMarker(DeleteMarkerRow),
-    /// A version.
-    Object(Box<ObjectAnswer>),
+    Object(Box<LocatedObject>),
 }
 
-/// A version and where the wanted bytes are.
+/// A version and the locations of the requested bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ObjectAnswer {
-    /// The version.
+pub struct LocatedObject {
     pub version: VersionRow,
-    /// Spans of the wanted range, without gaps; maybe fewer bytes than wanted.
+    /// Contiguous spans of the requested range. They may cover only its beginning.
     pub spans: Vec<LocatedSpan>,
-    /// The part that was asked for by `ByteRange::Part`, if there is one.
+    /// The part that `ByteRange::Part` requested, if it exists.
     pub part: Option<LocatedPart>,
 }
 
-/// What later pages of `Query::Locate` go by; valid while a session holds back erases.
+/// Identifies the content for later pages of `Query::Locate`. It is valid for as long as a session delays the
+/// deletion of copies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LocateSource {
-    /// A single extent; offsets count from the extent's start.
+    /// A single extent. Offsets are relative to the start of the extent.
     Extent(Extent),
-    /// A manifest; offsets count from the object's start.
+    /// A manifest. Offsets are relative to the start of the object.
     Manifest(ManifestId),
 }
 
-/// A span of an object and where its bytes are now.
+/// A span of an object and its current location.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocatedSpan {
-    /// First plaintext byte in the object (in the extent for `LocateSource::Extent`).
+    /// The plaintext offset in the object, or in the extent for `LocateSource::Extent`.
     pub offset: u64,
-    /// Plaintext bytes of the span.
+    /// The plaintext length.
     pub bytes: u64,
-    /// The extent it lies in.
+    /// The extent that contains the span.
     pub extent: Extent,
-    /// The bytes themselves, or the chunk.
-    pub place: SpanPlace,
+    pub place: SpanLocation,
 }
 
-/// Where a span's bytes are.
+/// Where a span's bytes are stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SpanPlace {
-    /// The sealed frames of the whole blob.
+pub enum SpanLocation {
+    /// The encrypted frames of the whole blob.
     Inline(Bytes),
-    /// In one chunk.
+    /// The span is within one chunk.
     Chunk {
-        /// Index of the chunk in its blob.
+        /// The index of the chunk in its blob.
         index: u32,
-        /// First plaintext byte of the span within the chunk.
+        /// The plaintext offset of the span within the chunk.
         offset: u64,
         /// The chunk and its copies.
         row: ChunkRow,
@@ -102,40 +94,38 @@ pub enum SpanPlace {
 /// A part of an object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocatedPart {
-    /// The part. Without a checksum of its own if the object was not made of parts.
+    /// Has no checksum of its own unless the object is a multipart object.
     pub part: ObjectPart,
-    /// How many parts the object has; `None` if it was not made of parts, and is its only one.
+    /// The object's number of parts. `None` if it is not a multipart object, in which case the whole object
+    /// is its only part.
     pub of: Option<u32>,
 }
 
 /// A part of an upload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UploadedPart {
-    /// Its number.
     pub number: u32,
-    /// Plaintext bytes.
+    /// The plaintext size.
     pub bytes: u64,
     /// See `PartRow::etag`.
     pub etag: Etag,
-    /// Last-Modified.
     pub modified: WallTime,
-    /// Its checksum.
     pub checksum: Option<Checksum>,
 }
 
-/// Asks for keys of a bucket.
+/// A request to list the keys of a bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListRequest {
-    /// The bucket.
     pub bucket: BucketId,
-    /// Only keys that start with this.
+    /// Lists only keys with this prefix.
     pub prefix: String,
-    /// Keys that share the part up to this after the prefix are folded into a common prefix. Empty = none.
+    /// Keys that are identical up to the first delimiter after the prefix are rolled up into a common prefix.
+    /// Empty means no delimiter.
     pub delimiter: String,
-    /// Only keys greater than this; if it is (or lies under) a common prefix that was answered already,
-    /// that prefix is not answered again.
+    /// Lists only keys greater than this. If it is a common prefix that was already returned, or is under
+    /// one, that prefix is not returned again.
     pub after: Option<String>,
-    /// Most keys and common prefixes together, 0 to `limits::LIST_PAGE_KEYS_MAX`.
+    /// The maximum number of keys and common prefixes combined, from 0 to `limits::LIST_PAGE_KEYS_MAX`.
     pub limit: usize,
 }
 
@@ -144,75 +134,69 @@ pub struct ListRequest {
 pub struct ListReply {
     /// Keys with their live rows.
     pub objects: Vec<(String, LiveRow)>,
-    /// Common prefixes.
     pub common_prefixes: Vec<String>,
-    /// Where to go on (as `after`), if the page is full or the scan bound was reached.
+    /// The `after` of the next request, if the page is full or the scan limit was reached.
     pub next: Option<String>,
 }
 
-/// Asks for versions and delete markers of a bucket.
+/// A request to list the versions and delete markers of a bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionsRequest {
-    /// The bucket.
     pub bucket: BucketId,
-    /// Only keys that start with this.
+    /// Lists only keys with this prefix.
     pub prefix: String,
     /// As in `ListRequest`.
     pub delimiter: String,
-    /// Only what comes after this: after all versions of a key (or all under a common prefix), or after one of
-    /// them.
+    /// Starts after one version of a key or, if no version is given, after all versions of the key or common
+    /// prefix.
     pub after: Option<(String, Option<VersionName>)>,
-    /// Most versions, delete markers and common prefixes together, 0 to `limits::LIST_PAGE_KEYS_MAX`.
+    /// The maximum number of versions, delete markers and common prefixes combined, from 0 to
+    /// `limits::LIST_PAGE_KEYS_MAX`.
     pub limit: usize,
 }
 
 /// Versions and delete markers of a bucket, by key and then newest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionsReply {
-    /// Keys, whether it is the newest of its key, and what it is.
+    /// (key, whether this is the key's newest entry, entry).
     pub versions: Vec<(String, bool, ListedVersion)>,
-    /// Common prefixes.
     pub common_prefixes: Vec<String>,
-    /// Where to go on (as `after`), if there is more.
+    /// The `after` of the next request, if there are more entries.
     pub next: Option<(String, Option<VersionName>)>,
 }
 
-/// What a listing of versions says of one.
+/// An entry in a listing of versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ListedVersion {
-    /// A version of an object.
     Object(LiveRow),
-    /// A delete marker.
     DeleteMarker(DeleteMarkerRow),
 }
 
-/// Asks for the open uploads of a bucket.
+/// A request to list the open uploads of a bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UploadsRequest {
-    /// The bucket.
     pub bucket: BucketId,
-    /// Only keys that start with this.
+    /// Lists only keys with this prefix.
     pub prefix: String,
     /// As in `ListRequest`.
     pub delimiter: String,
-    /// Only what comes after this: after all uploads of a key (or all under a common prefix), or after one of
-    /// them.
+    /// Starts after one upload of a key or, if no upload is given, after all uploads of the key or common
+    /// prefix.
     pub after: Option<(String, Option<UploadId>)>,
-    /// Most uploads and common prefixes together, 0 to `limits::LIST_PAGE_KEYS_MAX`.
+    /// The maximum number of uploads and common prefixes combined, from 0 to `limits::LIST_PAGE_KEYS_MAX`.
     pub limit: usize,
 }
 
 /// Open uploads of a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UploadsReply {
-    /// The uploads, by key and then by age.
+    /// Ordered by key, then by age.
     pub uploads: Vec<UploadRow3>,
-    /// Common prefixes.
     pub common_prefixes: Vec<String>,
-    /// Where to go on (as `after`), if there is more.
+    /// The `after` of the next request, if there are more entries.
     pub next: Option<(String, Option<UploadId>)>,
 }
 
-/// Where a listing of a user's versions goes on: (bucket name, key, version); without a key: at that bucket or the
-/// first behind it.
-pub type UserObjectsAfter = (String, Option<(String, VersionId)>);
+/// The cursor for listing a user's versions: (bucket name, key, version). Without a key, the listing resumes
+/// at that bucket, or at the next one if it does not exist.
+pub type UserObjectsCursor = (String, Option<(String, VersionId)>);

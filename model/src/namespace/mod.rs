@@ -1,26 +1,33 @@
-//! The namespace: buckets, versions, manifests, blobs, uploads, users. It meets the FAT in settling
-//! (`fat::settle`, called by [`blob`]) and in release (`fat::release`, called by [`mod@release`], whose drains it
-//! calls back); it knows chunks only as "so many, of this blob".
+//! The namespace: buckets, versions, manifests, blobs, uploads and users.
+//!
+//! The namespace interacts with the FAT in two places. [`blob`] commits space through `fat::settle`.
+//! [`mod@refcount`] queues garbage through `fat::refcount`, and is called back as that queue is drained. The
+//! namespace knows nothing about a blob's chunks except their number.
 //!
 //! ```text
-//!   Slice ──▶ building blob ──FinalizeObject──▶ version ──replaced, deleted──▶ released
+//!   Slice ──▶ building blob ──FinalizeObject──▶ version ──replaced, deleted──▶ garbage
 //!                  │  └──────FinalizePart──▶ shared blob ◀── part, extents of manifests
-//!                  └──abandoned, session ended──▶ released         last reference ──▶ released
+//!                  └──abandoned, session ended──▶ garbage     last reference dropped ──▶ garbage
 //!
-//!   CreateUpload ──▶ Open ──CompleteSlice──▶ Completing ──CompleteUpload──▶ Completed ──a day──▶ forgotten
-//!                     └──────AbortUpload───────┘└─▶ gone, parts and manifest released
+//!   CreateUpload ──▶ Open ──CompleteSlice──▶ Completing ──CompleteUpload──▶ Completed ──one day──▶ deleted
+//!                     └──────AbortUpload───────┘└─▶ deleted; parts and manifest become garbage
 //! ```
 //!
-//! A copy refers to the manifest of its source, or makes the source's own blob a shared one. A part that is copied
-//! has extents of its own, which refer to the source's blobs.
+//! A copied object references the source's manifest, or converts the source's exclusively owned blob into a
+//! shared one. A copied part has its own extents, which reference the source's blobs.
 //!
-//! What must hold after every command is in [`crate::invariants`]: the newest version of a key is the live one, unless a
-//! delete marker is newer; at most one version of a key is `null`; a single extent's blob is its version's alone; a shared blob counts its parts, extents and versions, a manifest its
-//! versions, and a count that reached 0 stays there; a bucket's usage and the inlined bytes are exact; every chunk is
-//! somebody's, or released.
+//! [`crate::invariants`] checks that the following holds after every command:
+//!
+//! - The newest version of a key is the live one, unless a delete marker is newer.
+//! - At most one version of a key is `null`.
+//! - The blob of a single extent belongs exclusively to its version.
+//! - A shared blob counts references from parts, extents and versions, and a manifest counts references from
+//!   versions.
+//! - A reference count that has reached 0 stays at 0.
+//! - Bucket usage and the total of inline bytes are exact.
+//! - Every chunk either has an owner or is garbage.
 
 pub mod access;
-pub mod authority;
 pub mod blob;
 pub mod bounds;
 pub mod bucket;
@@ -49,10 +56,11 @@ pub mod objects;
 pub mod outbox;
 pub mod parts;
 pub mod query;
-pub mod release;
+pub mod refcount;
 pub mod reports;
 pub mod request;
 pub(crate) mod reservation;
+pub mod revalidate;
 pub mod rows;
 pub mod successor;
 pub mod tags;
@@ -62,9 +70,11 @@ pub mod usage;
 pub mod user;
 pub mod version;
 
-/// The format level that brought accounts, object lock, lifecycle rules and the other [`features`] of buckets and objects.
+/// The format level that introduced accounts, object lock, lifecycle rules and the other [`features`] of
+/// buckets and objects.
 pub const FEATURES_LEVEL: u32 = 6;
-/// The format level that brought [`tenant_limits`], the last use of access keys, and events for deletes of missing keys.
+/// The format level that introduced [`tenant_limits`], last-use tracking of access keys, and events for
+/// deletes of missing keys.
 pub const LIMITS_LEVEL: u32 = 7;
 
 #[cfg(test)]

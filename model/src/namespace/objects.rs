@@ -1,14 +1,14 @@
-//! Versions of objects that share something, found by a walk over all buckets: those that a user stored, those that have lost
-//! or unreadable chunks.
+//! Finds object versions by scanning all buckets: those that a given user stored, or those that have lost or
+//! unreadable chunks.
 
 use crate::fat;
 use crate::fat::offline::Offline;
 use crate::fat::query::scan_rows;
-use crate::fat::rows::{CopyPlace, Health};
+use crate::fat::rows::{ChunkLocation, Health};
 use crate::ids::{UserId, VersionId};
 use crate::limits::LIST_SCAN_ROWS_MAX;
 use crate::namespace::keys::{self, VersionKey};
-use crate::namespace::lookup::UserObjectsAfter;
+use crate::namespace::lookup::UserObjectsCursor;
 use crate::namespace::rows::{
     BlobStorage, BucketRow, Content, Extent, ManifestPage, VersionEntry, VersionRow,
 };
@@ -18,29 +18,28 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::{Bound, ControlFlow};
 
-/// (bucket name, key, version) of each, and where to go on.
-pub type Objects = (Vec<(String, String, VersionRow)>, Option<UserObjectsAfter>);
+/// The (bucket name, key, version) of each match, and the cursor for the next page.
+pub type ObjectsPage = (Vec<(String, String, VersionRow)>, Option<UserObjectsCursor>);
 
-/// Versions that `user` stored, old ones among them, bucket by bucket in the order of names. Looks at no more than
-/// `limit` (and `limits::LIST_SCAN_ROWS_MAX`) versions and delete markers, and each bucket counts as one.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the versions that `user` stored, including noncurrent ones, ordered by bucket name. Examines at
+/// most `limit` versions and delete markers, capped at `limits::LIST_SCAN_ROWS_MAX`. Each bucket also counts
+/// as one.
 pub fn of_user(
     rows: &dyn Read,
     user: UserId,
-    after: Option<&UserObjectsAfter>,
+    after: Option<&UserObjectsCursor>,
     limit: usize,
-) -> Result<Objects, StoreError> {
+) -> Result<ObjectsPage, StoreError> {
     walk(rows, after, limit, |version, _| Ok(version.creator == user))
 }
 
-/// Versions with chunks of which no copy can be read now, in the same order. An object of parts counts as many times as it
-/// has extents.
-///
-/// # Errors
-/// When the store fails.
-pub fn lost(rows: &dyn Read, after: Option<&UserObjectsAfter>, limit: usize) -> Result<Objects, StoreError> {
+/// Returns the versions that have a chunk with no readable copy, in the same order as [`of_user`]. Each
+/// extent of a multipart object counts against `limit`.
+pub fn lost(
+    rows: &dyn Read,
+    after: Option<&UserObjectsCursor>,
+    limit: usize,
+) -> Result<ObjectsPage, StoreError> {
     if !is_any_lost(rows, &fat::keys::unhealthy_of(Health::Lost))? {
         return Ok((Vec::new(), None));
     }
@@ -55,26 +54,21 @@ pub const UNREADABLE_LEVEL: u32 = 7;
 /// A version of an object that cannot be read in full.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnreadableObject {
-    /// The name of its bucket.
     pub bucket: String,
-    /// Its key.
     pub key: String,
-    /// Its row, without inlined bytes.
+    /// The version's row, without inline data.
     pub version: VersionRow,
-    /// One of its chunks has no good copy left. Otherwise the copies of a chunk are only offline.
+    /// Whether one of its chunks has no good copy left. If false, the copies of a chunk are merely offline.
     pub is_lost: bool,
 }
 
-/// As [`lost`], and also the versions with chunks whose copies are all offline. Each chunk that is read counts against
-/// `limit`.
-///
-/// # Errors
-/// When the store fails.
+/// Like [`lost`], but also returns versions that have a chunk whose copies are all offline. Each chunk that
+/// is read counts against `limit`.
 pub fn unreadable(
     rows: &dyn Read,
-    after: Option<&UserObjectsAfter>,
+    after: Option<&UserObjectsCursor>,
     limit: usize,
-) -> Result<(Vec<UnreadableObject>, Option<UserObjectsAfter>), StoreError> {
+) -> Result<(Vec<UnreadableObject>, Option<UserObjectsCursor>), StoreError> {
     let offline = Offline::read(rows)?;
     let has_lost = is_any_lost(rows, &fat::keys::unhealthy_of(Health::Lost))?;
     if offline.is_empty() && !has_lost {
@@ -84,9 +78,9 @@ pub fn unreadable(
     let (found, next) = walk(rows, after, limit, |version, left| {
         let is_lost = has_lost && any_extents(rows, version, left, |extents, _| any_lost(rows, extents))?;
         let is_offline = |extents: &[Extent], left: &mut usize| any_offline(rows, &offline, extents, left);
-        let is_wanted = is_lost || (!offline.is_empty() && any_extents(rows, version, left, is_offline)?);
-        are_lost.extend(is_wanted.then_some(is_lost));
-        Ok(is_wanted)
+        let is_match = is_lost || (!offline.is_empty() && any_extents(rows, version, left, is_offline)?);
+        are_lost.extend(is_match.then_some(is_lost));
+        Ok(is_match)
     })?;
     let found = found.into_iter().zip(are_lost);
     let objects = found.map(|((bucket, key, version), is_lost)| UnreadableObject {
@@ -98,7 +92,8 @@ pub fn unreadable(
     Ok((objects.collect(), next))
 }
 
-/// Whether `test` holds for a page of the extents of `version`. The extents of a manifest are subtracted from `left`.
+/// Returns whether `test` holds for any page of the extents of `version`. The number of manifest extents read
+/// is subtracted from `left`.
 fn any_extents(
     rows: &dyn Read,
     version: &VersionRow,
@@ -122,7 +117,7 @@ fn any_extents(
     Ok(holds)
 }
 
-/// Whether one of these extents covers a chunk whose copies are all offline.
+/// Returns whether any of the extents covers a chunk whose copies are all offline.
 fn any_offline(
     rows: &dyn Read,
     offline: &Offline,
@@ -140,7 +135,7 @@ fn any_offline(
             *left = left.saturating_sub(1);
             let chunk = fat::chunks::get(
                 rows,
-                CopyPlace {
+                ChunkLocation {
                     blob: extent.blob,
                     index,
                 },
@@ -153,7 +148,7 @@ fn any_offline(
     Ok(false)
 }
 
-/// Whether one of these extents' blobs has a lost chunk.
+/// Returns whether the blob of any of the extents has a lost chunk.
 fn any_lost(rows: &dyn Read, extents: &[Extent]) -> Result<bool, StoreError> {
     for extent in extents {
         if extent.storage == BlobStorage::Inline {
@@ -181,13 +176,13 @@ fn is_any_lost(rows: &dyn Read, prefix: &[u8]) -> Result<bool, StoreError> {
     Ok(found)
 }
 
-/// Versions that are `wanted`, which may take more off the number of rows that are still looked at.
+/// Returns the versions that `filter` accepts. The filter may charge additional rows to the remaining budget.
 fn walk(
     rows: &dyn Read,
-    after: Option<&UserObjectsAfter>,
+    after: Option<&UserObjectsCursor>,
     limit: usize,
-    mut wanted: impl FnMut(&VersionRow, &mut usize) -> Result<bool, StoreError>,
-) -> Result<Objects, StoreError> {
+    mut filter: impl FnMut(&VersionRow, &mut usize) -> Result<bool, StoreError>,
+) -> Result<ObjectsPage, StoreError> {
     let mut left = limit.clamp(1, LIST_SCAN_ROWS_MAX);
     let mut found = Vec::new();
     let mut name = after.map_or_else(String::new, |(bucket, _)| bucket.clone());
@@ -200,10 +195,10 @@ fn walk(
         if resumed.take().is_some_and(|resumed| resumed != bucket.name) {
             within = None;
         }
-        if let Some(last) = walk_bucket(rows, &bucket, within.take(), (&mut left, &mut found), &mut wanted)? {
+        if let Some(last) = walk_bucket(rows, &bucket, within.take(), (&mut left, &mut found), &mut filter)? {
             return Ok((found, Some((bucket.name, last))));
         }
-        // The next name in byte order: this one with a NUL behind it.
+        // Appending a NUL gives the next name in byte order.
         name = bucket.name + "\0";
         left = left.saturating_sub(1);
         if left == 0 {
@@ -212,7 +207,7 @@ fn walk(
     }
 }
 
-/// The first bucket whose name is not below `name`.
+/// Returns the first bucket whose name is greater than or equal to `name`.
 fn bucket_from(rows: &dyn Read, name: &str) -> Result<Option<BucketRow>, StoreError> {
     let range = KeyRange {
         start: Bound::Included(keys::bucket_by_name(name)),
@@ -226,14 +221,14 @@ fn bucket_from(rows: &dyn Read, name: &str) -> Result<Option<BucketRow>, StoreEr
     id.map(|id| bucket::by_index(rows, &id)).transpose()
 }
 
-/// Adds the versions in `bucket` that are `wanted` while `left` rows may be looked at. If there may be more, answers
-/// the one looked at last; none if it was none.
+/// Adds the versions in `bucket` that `filter` accepts, examining at most `left` rows. If more rows may
+/// remain, returns `Some` with the last version examined, or `Some(None)` if none was examined.
 fn walk_bucket(
     rows: &dyn Read,
     bucket: &BucketRow,
     after: Option<(String, VersionId)>,
     (left, found): (&mut usize, &mut Vec<(String, String, VersionRow)>),
-    mut wanted: impl FnMut(&VersionRow, &mut usize) -> Result<bool, StoreError>,
+    mut filter: impl FnMut(&VersionRow, &mut usize) -> Result<bool, StoreError>,
 ) -> Result<Option<Option<(String, VersionId)>>, StoreError> {
     let mut range = KeyRange::prefix(&bucket.bucket.0.to_be_bytes());
     if let Some((key, version)) = &after {
@@ -242,7 +237,8 @@ fn walk_bucket(
     let mut last = after;
     let mut more = false;
     version::scan(rows, &range, |VersionKey { key, .. }, entry| {
-        // A `null` version that stands behind all others is not behind its id.
+        // A `null` version can be stored after all other versions instead of under its id, so the range may
+        // include it again.
         let is_after = |(last_key, last): &(String, _)| *last_key == key && *last == entry.version();
         if last.as_ref().is_some_and(is_after) {
             return Ok(ControlFlow::Continue(()));
@@ -254,7 +250,7 @@ fn walk_bucket(
         *left -= 1;
         last = Some((key.clone(), entry.version()));
         if let VersionEntry::Object(version) = entry
-            && wanted(&version, left)?
+            && filter(&version, left)?
         {
             found.push((bucket.name.clone(), key, version.without_bytes()));
         }

@@ -1,4 +1,4 @@
-//! The parts of an object that was made of parts: where each is, and a page of them.
+//! Looks up the parts of a multipart object, singly or a page at a time.
 
 use crate::checksum::Etag;
 use crate::fat;
@@ -11,10 +11,11 @@ use crate::step::ReadRows;
 use crate::store::{Column, KeyRange, Read, StoreError};
 use std::ops::Bound;
 
-/// The part of this number; `None` if there is none. An object that was not made of parts is its own part 1.
+/// Returns the part with this number, or `None` if it does not exist. An object that is not a multipart
+/// object is its own part 1.
 ///
 /// # Errors
-/// When the store fails, or a part that must be there is not.
+/// Fails if the store fails or a part that the manifest counts is missing.
 pub fn one(rows: &dyn Read, version: &VersionRow, number: u32) -> Result<Option<LocatedPart>, StoreError> {
     if number == 0 {
         return Ok(None);
@@ -25,7 +26,7 @@ pub fn one(rows: &dyn Read, version: &VersionRow, number: u32) -> Result<Option<
             bytes: version.bytes,
             checksum: None,
         };
-        // One part without bytes leaves no manifest.
+        // An upload with a single empty part has no manifest.
         let of = matches!(
             (&version.content, version.etag),
             (Content::Empty, Etag::Multipart(..))
@@ -38,7 +39,7 @@ pub fn one(rows: &dyn Read, version: &VersionRow, number: u32) -> Result<Option<
     if number > count {
         return Ok(None);
     }
-    let (first, found) = row_with(rows, *manifest, number)?;
+    let (first, found) = row_containing(rows, *manifest, number)?;
     let part = found.parts.into_iter().nth((number - first) as usize);
     let part = part.ok_or_else(|| StoreError::Inconsistent(format!("{manifest} has no part {number}")))?;
     Ok(Some(LocatedPart {
@@ -47,11 +48,12 @@ pub fn one(rows: &dyn Read, version: &VersionRow, number: u32) -> Result<Option<
     }))
 }
 
-/// Parts of a manifest behind number `after`, at most `limit` (and `limits::LIST_PAGE_KEYS_MAX`), and how many there are
-/// in all. None of none if the manifest is gone.
+/// Returns the parts of a manifest after number `after`, and the total number of parts. Returns at most
+/// `limit` parts, capped at `limits::LIST_PAGE_KEYS_MAX`. If the manifest has been deleted, returns no parts
+/// and a total of 0.
 ///
 /// # Errors
-/// When the store fails, or a part that must be there is not.
+/// Fails if the store fails or a part that the manifest counts is missing.
 pub fn page(
     rows: &dyn Read,
     manifest: ManifestId,
@@ -66,7 +68,7 @@ pub fn page(
     let mut found = Vec::with_capacity(limit);
     let mut next = after.saturating_add(1);
     while found.len() < limit {
-        let (first, row) = row_with(rows, manifest, next)?;
+        let (first, row) = row_containing(rows, manifest, next)?;
         let skipped = (next - first) as usize;
         let before = found.len();
         found.extend(row.parts.into_iter().skip(skipped).take(limit - before));
@@ -78,8 +80,12 @@ pub fn page(
     Ok((found, count))
 }
 
-/// The row that holds part `number`, and the number of the first part in it.
-fn row_with(rows: &dyn Read, manifest: ManifestId, number: u32) -> Result<(u32, ManifestParts), StoreError> {
+/// Returns the row that contains part `number`, together with the number of its first part.
+fn row_containing(
+    rows: &dyn Read,
+    manifest: ManifestId,
+    number: u32,
+) -> Result<(u32, ManifestParts), StoreError> {
     let range = KeyRange {
         start: Bound::Included(keys::manifest_parts(manifest, 0)),
         end: Bound::Included(keys::manifest_parts(manifest, number)),

@@ -4,7 +4,7 @@
 use crate::fat;
 use crate::ids::{BucketId, UserId, VersionName};
 use crate::limits::{LIST_PAGE_KEYS_MAX, LIST_SCAN_ROWS_MAX};
-use crate::namespace::lookup::{ByteRange, Found, ObjectAnswer, PageSize, UploadedPart};
+use crate::namespace::lookup::{ByteRange, LocatedObject, ObjectLookup, PageSize, UploadedPart};
 use crate::namespace::rows::{
     AccessKeyRow, BucketRow, BucketUsageRow, PartRow, UploadRow, UploadState, UserRow, VersionEntry,
     Versioning,
@@ -15,24 +15,24 @@ use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::ops::{Bound, ControlFlow};
 
-/// The current version of a key or the one named, with the first page of where its bytes are.
+/// Returns the current or the named version of a key, with the first page of its locations.
 ///
 /// # Errors
-/// When the store fails or bytes of a version are nowhere.
+/// Fails if the store fails or the version's bytes cannot be located.
 pub fn object(
     rows: &dyn Read,
     bucket: BucketId,
     key: &str,
     name: Option<VersionName>,
     range: Option<(ByteRange, PageSize)>,
-) -> Result<Found, StoreError> {
+) -> Result<ObjectLookup, StoreError> {
     let entry = match name {
         Some(name) => version::named(rows, bucket, key, name)?,
         None => newest(rows, bucket, key)?,
     };
     let version = match entry {
-        None => return Ok(Found::Nothing),
-        Some(VersionEntry::DeleteMarker(marker)) => return Ok(Found::DeleteMarker(marker)),
+        None => return Ok(ObjectLookup::Nothing),
+        Some(VersionEntry::DeleteMarker(marker)) => return Ok(ObjectLookup::DeleteMarker(marker)),
         Some(VersionEntry::Object(version)) => *version,
     };
     let (spans, part) = match range {
@@ -40,10 +40,14 @@ pub fn object(
         None => (Vec::new(), None),
     };
     let version = version.without_bytes();
-    Ok(Found::Object(Box::new(ObjectAnswer { version, spans, part })))
+    Ok(ObjectLookup::Object(Box::new(LocatedObject {
+        version,
+        spans,
+        part,
+    })))
 }
 
-/// The newest version or delete marker of a key.
+/// Returns the newest version or delete marker of a key.
 fn newest(rows: &dyn Read, bucket: BucketId, key: &str) -> Result<Option<VersionEntry>, StoreError> {
     let row: Option<BucketRow> = rows.row(Column::Buckets, &keys::bucket(bucket))?;
     if row.map(|row| row.versioning).unwrap_or_default() == Versioning::Off {
@@ -58,8 +62,8 @@ fn newest(rows: &dyn Read, bucket: BucketId, key: &str) -> Result<Option<Version
     }
 }
 
-/// Buckets by name from behind `after`, at most `limit` (and `limits::LIST_SCAN_ROWS_MAX`), and whether
-/// there are more.
+/// Returns the buckets whose names follow `after`, in name order, and whether there are more. Returns at most
+/// `limit` buckets, capped at `limits::LIST_SCAN_ROWS_MAX`.
 pub(crate) fn buckets(
     rows: &dyn Read,
     index: impl Fn(&str) -> Bytes,
@@ -87,8 +91,8 @@ pub(crate) fn buckets(
     Ok((found.collect::<Result<_, _>>()?, more))
 }
 
-/// Parts of an upload that is not completed, behind number `after`, at most `limit` (and
-/// `limits::LIST_SCAN_ROWS_MAX`), and whether there are more.
+/// Returns the parts after number `after` of an upload that is not completed, and whether there are more.
+/// Returns at most `limit` parts, capped at `limits::LIST_SCAN_ROWS_MAX`.
 pub(crate) fn upload_parts(
     rows: &dyn Read,
     upload: &UploadRow,
@@ -126,7 +130,7 @@ pub(crate) fn usage(rows: &dyn Read, buckets: &[BucketId]) -> Result<Vec<BucketU
     buckets.iter().take(LIST_PAGE_KEYS_MAX).map(of).collect()
 }
 
-pub(crate) fn users_named(rows: &dyn Read, names: &[String]) -> Result<Vec<bool>, StoreError> {
+pub(crate) fn user_names_exist(rows: &dyn Read, names: &[String]) -> Result<Vec<bool>, StoreError> {
     let is_known = |name: &String| Ok(rows.get(Column::Users, &keys::user_by_name(name))?.is_some());
     names.iter().take(LIST_PAGE_KEYS_MAX).map(is_known).collect()
 }
@@ -144,7 +148,7 @@ pub(crate) fn access_keys(rows: &dyn Read) -> Result<Vec<(String, UserId)>, Stor
     named.collect()
 }
 
-/// The text in a row's key from byte `at` on.
+/// Returns the text in a row key, starting at byte `at`.
 fn text(key: &[u8], at: usize) -> Result<&str, StoreError> {
     key.get(at..)
         .and_then(|text| std::str::from_utf8(text).ok())

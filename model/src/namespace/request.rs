@@ -8,21 +8,18 @@ use crate::namespace::rows::{Metadata, WrappedKey};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// A user and the version of its settings under which a gateway decided.
+/// A user, and the version of the user's settings that the gateway used to authorize the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Actor {
-    /// Who.
     pub user: UserId,
-    /// Version of the user's settings; 0 for the root user.
+    /// 0 for the root user.
     pub settings_version: u64,
 }
 
-/// A bucket and the version of its settings under which a gateway decided.
+/// A bucket, and the version of its settings that the gateway used to authorize the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketRef {
-    /// Which.
     pub bucket: BucketId,
-    /// Version of its settings.
     pub settings_version: u64,
 }
 
@@ -31,26 +28,27 @@ pub struct BucketRef {
 pub enum EtagMatch {
     /// `*`: any existing object.
     Any,
-    /// One of these, without quotes. Text, because clients may send what no object can have.
+    /// One of these ETags, without quotes. They are strings because clients may send values that are not
+    /// valid ETags.
     OneOf(Vec<String>),
-    /// One that looks like this. From format level 3 on.
-    Like(Box<ObjectLook>),
+    /// An object with these attributes. Requires format level 3.
+    Like(Box<ExpectedAttributes>),
 }
 
-/// What a delete may expect of the object beside its entity tag.
+/// The attributes, in addition to the ETag, that a conditional delete can require of the object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ObjectLook {
-    /// Whether there must be an object. Else nothing is expected of a key that has none.
+pub struct ExpectedAttributes {
+    /// Whether the object must exist. If false, the condition holds for a key that has no object.
     pub exists: bool,
-    /// Entity tags as of [`EtagMatch::OneOf`]; `None`: any.
+    /// As in [`EtagMatch::OneOf`]. `None` matches any ETag.
     pub etags: Option<Vec<String>>,
-    /// Its plaintext bytes.
+    /// The plaintext size.
     pub bytes: Option<u64>,
     /// Last-Modified in whole seconds since 1970.
     pub modified_seconds: Option<u64>,
 }
 
-/// S3 preconditions on the current version, checked where the write is decided.
+/// S3 preconditions on the current version. They are checked when the write is applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Conditions {
     /// The object must exist and match.
@@ -60,7 +58,7 @@ pub struct Conditions {
 }
 
 impl Conditions {
-    /// As [`crate::command::Command::level`].
+    /// See [`crate::command::Command::level`].
     #[must_use]
     pub fn level(&self) -> u32 {
         match [&self.if_match, &self.if_none_match] {
@@ -70,62 +68,52 @@ impl Conditions {
     }
 }
 
-/// The bytes of a finalize.
+/// The data that a finalize command commits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Body {
-    /// No bytes.
     Empty,
-    /// Sealed frames kept in the FAT.
+    /// Encrypted frames that are stored in the FAT.
     Inline {
-        /// The blob.
         blob: BlobId,
-        /// Plaintext bytes.
         plaintext_bytes: u64,
-        /// The frames with their tags.
+        /// The frames with their authentication tags.
         sealed: Bytes,
-        /// Its key.
+        /// The blob's data key.
         key: WrappedKey,
     },
-    /// Chunks at vendors: the last slice; earlier ones are committed under the same blob already.
+    /// Chunks stored at vendors. This is the last slice; earlier slices are already committed under the same
+    /// blob.
     Chunks {
-        /// The blob.
         blob: BlobId,
-        /// Plaintext bytes of the whole blob.
+        /// The plaintext size of the whole blob.
         plaintext_bytes: u64,
-        /// Plaintext bytes of each chunk but the last.
+        /// The plaintext size of every chunk except the last.
         chunk_bytes: u64,
-        /// Index of the first chunk below; 0 if nothing was sliced before.
+        /// The index of the first chunk in `chunks`. 0 if there were no earlier slices.
         first: u32,
-        /// The rest of the chunks, at most `limits::CHUNKS_PER_SLICE`.
+        /// The remaining chunks, at most `limits::CHUNKS_PER_SLICE`.
         chunks: Vec<ChunkRow>,
-        /// Its key.
+        /// The blob's data key.
         key: WrappedKey,
-        /// Class under whose rule it was placed, with the version of the rule.
+        /// The name and version of the class whose rule was used for placement.
         class: (String, u64),
     },
-    /// `Chunks` from format level 5 on.
+    /// Like `Chunks`, with a note for each chunk. Requires format level 5.
     NotedChunks {
-        /// As of `Chunks`.
         blob: BlobId,
-        /// As of `Chunks`.
         plaintext_bytes: u64,
-        /// As of `Chunks`.
         chunk_bytes: u64,
-        /// As of `Chunks`.
         first: u32,
-        /// As of `Chunks`.
         chunks: Vec<ChunkRow>,
-        /// What is to be remembered of each of `chunks`.
+        /// Additional information to store with each element of `chunks`.
         notes: Vec<ChunkNote>,
-        /// As of `Chunks`.
         key: WrappedKey,
-        /// As of `Chunks`.
         class: (String, u64),
     },
 }
 
 impl Body {
-    /// As [`crate::command::Command::level`].
+    /// See [`crate::command::Command::level`].
     #[must_use]
     pub fn level(&self) -> u32 {
         match self {
@@ -135,104 +123,88 @@ impl Body {
     }
 }
 
-/// The format level from which on gateways tell more of chunks than their rows.
+/// The format level from which gateways send notes along with the chunk rows.
 pub const NOTES_LEVEL: u32 = 5;
 
 /// See [`crate::command::SessionCommand::Slice`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SliceCommand {
-    /// The building blob; its first slice makes it.
+    /// The blob that is being built. Its first slice creates it.
     pub blob: BlobId,
-    /// Index of the first chunk below: the number committed so far.
+    /// The index of the first chunk in `chunks`, which equals the number of chunks committed so far.
     pub first: u32,
-    /// Plaintext bytes of each chunk but the last of the blob.
+    /// The plaintext size of every chunk except the blob's last.
     pub chunk_bytes: u64,
     /// At most `limits::CHUNKS_PER_SLICE`.
     pub chunks: Vec<ChunkRow>,
-    /// Class under whose rule they were placed, with the version of the rule.
+    /// The name and version of the class whose rule was used for placement.
     pub class: (String, u64),
 }
 
 /// See [`crate::command::SessionCommand::FinalizeObject`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinalizeObject {
-    /// Who.
     pub actor: Actor,
-    /// The bucket as decided under.
     pub bucket: BucketRef,
-    /// The key.
     pub key: String,
-    /// Conditions.
     pub conditions: Conditions,
-    /// Random part of the version's id.
+    /// The random part of the version id.
     pub random: u64,
-    /// Last-Modified.
+    /// Becomes Last-Modified.
     pub now: WallTime,
-    /// Entity tag.
     pub etag: Etag,
-    /// Checksum.
     pub checksum: Option<Checksum>,
-    /// Name of the class asked for.
+    /// The name of the requested class.
     pub class: String,
-    /// Headers and metadata.
     pub metadata: Metadata,
-    /// The bytes.
     pub body: Body,
 }
 
 /// See [`crate::command::SessionCommand::DeleteObject`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteObject {
-    /// Who.
     pub actor: Actor,
-    /// The bucket as decided under.
     pub bucket: BucketRef,
-    /// The key.
     pub key: String,
-    /// The version or delete marker to be removed for good. `None`: the current version goes; where the bucket
-    /// keeps old versions, a delete marker comes in front of it.
+    /// The version or delete marker to delete permanently. `None` deletes the current version or, in a
+    /// versioned bucket, hides it behind a delete marker.
     pub version: Option<VersionName>,
     /// Conditions on the current version.
     pub conditions: Conditions,
-    /// Random part of a delete marker's id.
+    /// The random part of the id of a new delete marker.
     pub random: u64,
-    /// When.
     pub now: WallTime,
 }
 
 /// See [`crate::command::SessionCommand::CheckOut`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckOut {
-    /// Who.
     pub actor: Actor,
-    /// The bucket as decided under.
     pub bucket: BucketRef,
-    /// The key.
     pub key: String,
-    /// The version that has arrived.
+    /// The version that the client has received.
     pub version: VersionId,
-    /// Names the release: the same one again changes nothing.
+    /// Identifies the checkout. Repeating the command with the same id has no effect.
     pub id: CheckoutId,
-    /// The offer is not good any more after this.
+    /// When the checkout offer expires.
     pub expires: ClusterTime,
-    /// When.
     pub now: WallTime,
 }
 
-/// Which version a copy is made of.
+/// The source version of a copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CopySource {
-    /// This one, which must be the current one still.
+    /// This version, which must still be current.
     Current(VersionId),
-    /// This one, which the client asked for by its name.
+    /// This version, which the client requested by id.
     Named(VersionId),
-    /// Either of them, in a bucket whose lifecycle rules may change its class meanwhile. From format level 6 on.
+    /// Either of the above, in a bucket whose lifecycle rules may change the version's class in the meantime.
+    /// Requires format level 6.
     InClass {
-        /// The version.
         version: VersionId,
-        /// Whether it must be the current one still.
+        /// Whether the version must still be current.
         current: bool,
-        /// The class that it must have still.
+        /// The class that the version must still have.
         class: String,
     },
 }
@@ -240,164 +212,134 @@ pub enum CopySource {
 /// See [`crate::command::SessionCommand::CopyObject`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyObject {
-    /// Who.
     pub actor: Actor,
-    /// The bucket of the source as decided under.
     pub source: BucketRef,
-    /// The key of the source.
     pub source_key: String,
-    /// The version that the gateway read, and made its decisions about.
+    /// The version that the gateway read and based its decisions on.
     pub version: CopySource,
-    /// The bucket of the copy as decided under.
     pub target: BucketRef,
-    /// The key of the copy.
     pub key: String,
-    /// Conditions on the copy's key.
+    /// Conditions on the destination key.
     pub conditions: Conditions,
-    /// Random part of the copy's version id.
+    /// The random part of the copy's version id.
     pub random: u64,
-    /// Last-Modified of the copy.
+    /// Becomes the copy's Last-Modified.
     pub now: WallTime,
-    /// Its headers and metadata.
     pub metadata: Metadata,
-    /// Its checksum, made of the version's bytes; `None`: the source's.
+    /// A checksum computed from the version's bytes. `None` keeps the source's checksum.
     pub checksum: Option<Checksum>,
 }
 
 /// See [`crate::command::SessionCommand::SetObjectTags`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetObjectTags {
-    /// Who.
     pub actor: Actor,
-    /// The bucket as decided under.
     pub bucket: BucketRef,
-    /// The key.
     pub key: String,
-    /// The version; `None` for the current one.
+    /// `None` selects the current version.
     pub version: Option<VersionName>,
-    /// What the gateway saw of that version, if it decided by that.
-    pub seen: Option<Seen>,
-    /// All tags that it has from now on.
+    /// The state of the version that the gateway saw, if its authorization depended on it.
+    pub seen: Option<ObservedVersion>,
+    /// Replaces all existing tags.
     pub tags: Vec<(String, String)>,
 }
 
-/// What a gateway saw of the version that a command changes: policies may ask for tags. If it is another version by
-/// now, or has other tags, what was decided does not hold any more.
+/// The state of a version at the time the gateway authorized a change to it. Policies can depend on tags, so
+/// the authorization is stale if the version or its tags have changed since.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen {
-    /// The version.
+pub struct ObservedVersion {
     pub version: VersionId,
-    /// Its tags.
     pub tags: Vec<(String, String)>,
 }
 
 /// See [`crate::command::SessionCommand::FinalizePart`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinalizePart {
-    /// Who.
     pub actor: Actor,
-    /// The bucket as decided under.
     pub bucket: BucketRef,
-    /// The key.
     pub key: String,
-    /// The upload.
     pub upload: UploadRef,
     /// 1 to `limits::PARTS_PER_UPLOAD`.
     pub number: u32,
-    /// Last-Modified.
+    /// Becomes Last-Modified.
     pub now: WallTime,
-    /// MD5 of the part.
+    /// The MD5 of the part.
     pub etag: Etag,
-    /// Checksum.
     pub checksum: Option<Checksum>,
-    /// The bytes; never `Inline`, so that parts can be referenced for good.
+    /// Never `Inline`, so that the part's data can be referenced permanently.
     pub body: Body,
 }
 
 /// See [`crate::command::SessionCommand::CopyPart`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyPart {
-    /// Who.
     pub actor: Actor,
-    /// The bucket of the source as decided under.
     pub source: BucketRef,
-    /// The key of the source.
     pub source_key: String,
-    /// The version that the gateway read, and made its decisions about.
+    /// The version that the gateway read and based its decisions on.
     pub version: CopySource,
-    /// First plaintext byte of the source that is copied.
+    /// The plaintext offset in the source of the first byte to copy.
     pub first: u64,
-    /// How many; 0 only of a source without any.
+    /// The number of bytes to copy. 0 only if the source is empty.
     pub bytes: u64,
-    /// The bucket of the upload as decided under.
     pub target: BucketRef,
-    /// The key of the upload.
     pub key: String,
-    /// The upload.
     pub upload: UploadRef,
     /// 1 to `limits::PARTS_PER_UPLOAD`.
     pub number: u32,
-    /// Last-Modified.
+    /// Becomes Last-Modified.
     pub now: WallTime,
     /// See `PartRow::etag`.
     pub etag: Etag,
-    /// Checksum, if it is known.
+    /// `None` if the checksum is not known.
     pub checksum: Option<Checksum>,
 }
 
-/// One part as a complete lists it.
+/// A part as listed in a CompleteMultipartUpload request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedPart {
-    /// Its number; rising.
+    /// Part numbers must be ascending.
     pub number: u32,
-    /// Its MD5.
+    /// The MD5 of the part.
     pub etag: Etag,
-    /// Its checksum, where the client gave one.
+    /// The part's checksum, if the client supplied one.
     pub checksum: Option<Bytes>,
 }
 
 /// See [`crate::command::SessionCommand::CompleteSlice`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompleteSlice {
-    /// Who.
     pub actor: Actor,
-    /// The bucket as decided under.
     pub bucket: BucketRef,
-    /// The key.
     pub key: String,
-    /// The upload.
     pub upload: UploadRef,
-    /// The manifest under construction; `None` begins one (and drops one left by an earlier complete).
+    /// The manifest under construction. `None` starts a new one and discards any that an earlier attempt left
+    /// behind.
     pub manifest: Option<ManifestId>,
     /// The next parts, at most `limits::EXTENTS_PER_PAGE`.
     pub parts: Vec<ListedPart>,
-    /// No further parts follow: the last part may be short, all others must not.
+    /// Whether this is the final slice. Only the last part of the upload may be below the minimum size.
     pub last: bool,
 }
 
 /// See [`crate::command::SessionCommand::CompleteUpload`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompleteUpload {
-    /// Who.
     pub actor: Actor,
-    /// The bucket as decided under.
     pub bucket: BucketRef,
-    /// The key.
     pub key: String,
-    /// The upload.
     pub upload: UploadRef,
     /// The finished manifest.
     pub manifest: ManifestId,
-    /// Conditions.
     pub conditions: Conditions,
-    /// Random part of the version's id.
+    /// The random part of the version id.
     pub random: u64,
-    /// Last-Modified.
+    /// Becomes Last-Modified.
     pub now: WallTime,
-    /// Entity tag of the whole, made by the gateway from the listed parts.
+    /// The object's ETag, which the gateway computes from the listed parts.
     pub etag: Etag,
-    /// Checksum of the whole, made by the gateway from the parts' checksums.
+    /// The object's checksum, which the gateway computes from the parts' checksums.
     pub checksum: Option<Checksum>,
-    /// Plaintext bytes the client says the object has (`x-amz-mp-object-size`).
+    /// The plaintext size that the client declared (`x-amz-mp-object-size`).
     pub expected_bytes: Option<u64>,
 }

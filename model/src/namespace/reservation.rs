@@ -12,29 +12,29 @@ use crate::namespace::rows::{ANONYMOUS_USER, ROOT_USER};
 use crate::namespace::{identity, tenant_limits};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 
-/// Makes a reservation without checking the owner's limit. `rows` were chosen by the leader.
-pub(super) fn make(
+/// Creates a reservation without checking the owner's limit. `rows` were chosen by the leader.
+pub(super) fn create(
     step: &mut Step<'_>,
     new: &NewReservation,
     rows: &[(VendorId, String, u64)],
-) -> Result<ReservationId, Stop> {
+) -> Result<ReservationId, TransitionError> {
     let validated = reservation::validate(step, new)?;
     reject_deleted(step, new.owner)?;
     let level = step.level;
     let counted_for = |user: UserId| limited_account(level, user).map_or(user, |account| account.root());
     let counts_for_owner = |user: UserId| counted_for(user) == counted_for(new.owner);
-    reservation::make(step, validated, rows, counts_for_owner)
+    reservation::create(step, validated, rows, counts_for_owner)
 }
 
-/// As [`make`], for a user who reserves for itself.
-pub(crate) fn make_within_limit(
+/// Like [`create`], but checks the limit. Used when a user reserves space for itself.
+pub(crate) fn create_within_limit(
     step: &mut Step<'_>,
     new: &NewReservation,
     rows: &[(VendorId, String, u64)],
-) -> Result<Reply, Stop> {
-    let id = make(step, new, rows)?;
+) -> Result<Reply, TransitionError> {
+    let id = create(step, new, rows)?;
     tenant_limits::reservations::check(step, id)?;
     Ok(Reply::Reservation(id))
 }
@@ -44,10 +44,10 @@ pub(crate) fn extend(
     step: &mut Step<'_>,
     user: UserId,
     id: ReservationId,
-    life_ms: u64,
+    ttl_ms: u64,
     now: WallTime,
-) -> Result<Reply, Stop> {
-    let (until, is_extended) = reservation::extend(step, user, id, life_ms, now)?;
+) -> Result<Reply, TransitionError> {
+    let (until, is_extended) = reservation::extend(step, user, id, ttl_ms, now)?;
     if is_extended && user != ROOT_USER {
         tenant_limits::reservations::check(step, id)?;
     }
@@ -55,7 +55,7 @@ pub(crate) fn extend(
 }
 
 /// Rejects the id of a user or role that has been deleted. An id that was never assigned cannot come from a race, and passes.
-fn reject_deleted(step: &Step<'_>, user: UserId) -> Result<(), Stop> {
+fn reject_deleted(step: &Step<'_>, user: UserId) -> Result<(), TransitionError> {
     if step.level < ADMIN_LEVEL || matches!(user, ROOT_USER | ANONYMOUS_USER) || identity::exists(step, user)?
     {
         return Ok(());

@@ -1,5 +1,5 @@
-//! Rows of the namespace: buckets (in a file of their own), live rows, versions, manifests, blobs, uploads, users.
-//! Keys are described in [`super::keys`].
+//! The rows of the namespace: live rows, versions, manifests, blobs, uploads and users. Bucket rows have
+//! their own file. The keys are described in [`super::keys`].
 
 mod acl;
 mod bucket;
@@ -20,72 +20,72 @@ use serde::{Deserialize, Serialize};
 pub use acl::{Grant, Grantee, OWNER_GRANT, ObjectGrants, Permission};
 pub use bucket::{
     BucketAccess, BucketDocumentKind, BucketDocumentRow, BucketRow, BucketUsageRow, CannedAcl,
-    ObjectOwnership, PublicAccessBlock, Quota, Share, Versioning,
+    ObjectOwnership, PublicAccessBlock, Quota, QuotaUtilization, Versioning,
 };
 pub use encryption::{CONTEXT_BYTES_MAX, KEY_NAME_BYTES_MAX, KmsEncryption, ObjectEncryption};
 pub use metadata::{Extras, Metadata};
 pub use replication::{ObjectReplication, Replica, ReplicaState};
 
-/// The user who holds the gateways' root keys; has no row.
+/// The user who holds the gateways' root keys. It has no row.
 pub const ROOT_USER: UserId = UserId(0);
 
-/// Whoever sends a request without credentials; has no row. What such callers store is nobody's else.
+/// The user of requests without credentials. It has no row. Objects that such requests store belong to no
+/// other user.
 pub const ANONYMOUS_USER: UserId = UserId(u64::MAX);
 
 /// A blob's data key, wrapped by a key-encryption key that only gateways hold.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WrappedKey {
-    /// Which KEK wrapped it.
+    /// The KEK that wrapped the key.
     pub kek: KekId,
     /// The wrapped key, in the gateway's format.
     pub bytes: Bytes,
 }
 
-/// Where a blob's bytes are.
+/// Where a blob's bytes are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BlobStorage {
-    /// In `Column::Inline`, or in the row of the version itself.
+    /// In `Column::Inline`, or in the version's own row.
     Inline,
     /// In this many chunk rows.
     Chunks(u32),
 }
 
-/// (blob, offset, length, wrapped key): a span of an object.
+/// A span of an object: (blob, offset, length, wrapped key).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extent {
-    /// The blob.
     pub blob: BlobId,
-    /// First plaintext byte in the blob.
+    /// The plaintext offset in the blob.
     pub offset: u64,
-    /// Plaintext bytes.
+    /// The plaintext length.
     pub bytes: u64,
-    /// Plaintext bytes of the whole blob.
+    /// The plaintext size of the whole blob.
     pub blob_bytes: u64,
-    /// Plaintext bytes of each of the blob's chunks but the last.
+    /// The plaintext size of every chunk except the blob's last.
     pub chunk_bytes: u64,
-    /// Where its bytes are.
     pub storage: BlobStorage,
-    /// Its key.
+    /// The blob's data key.
     pub key: WrappedKey,
 }
 
-/// What a version consists of.
+/// The content of a version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Content {
-    /// No bytes at all.
     Empty,
-    /// One extent; the version owns the blob, which has no row of its own.
+    /// A single extent. The version owns the blob, which has no row of its own.
     Single(Extent),
     /// The extents of a manifest.
     Manifest(ManifestId),
-    /// One extent of a blob that other versions may refer to too: the blob has a row, which counts them.
+    /// A single extent of a blob that other versions may also refer to. The blob has a row with a reference
+    /// count.
     Shared(Extent),
-    /// One extent whose bytes are here: those of a blob that is small, and the version's alone.
+    /// A single extent whose bytes are stored in this row. Used for a small blob that belongs only to this
+    /// version.
     Held(Extent, Bytes),
 }
 
 impl Content {
-    /// Its only extent, if it is of one.
+    /// Returns the extent, if the content is a single extent.
     #[must_use]
     pub fn extent(&self) -> Option<&Extent> {
         match self {
@@ -94,7 +94,7 @@ impl Content {
         }
     }
 
-    /// Whether its bytes are in the FAT itself.
+    /// Returns whether the bytes are stored in the FAT itself.
     #[must_use]
     pub fn is_inlined(&self) -> bool {
         self.extent()
@@ -105,62 +105,53 @@ impl Content {
 /// One version of an object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionRow {
-    /// Its id.
     pub version: VersionId,
-    /// Clients know it as `null`: stored while the bucket kept no old versions.
+    /// Whether clients see its id as `null`, because it was stored while versioning was not enabled.
     pub null: bool,
-    /// Who stored it.
+    /// The user who stored the version.
     pub creator: UserId,
-    /// Plaintext bytes.
+    /// The plaintext size.
     pub bytes: u64,
-    /// Entity tag.
     pub etag: Etag,
     /// Last-Modified.
     pub modified: WallTime,
-    /// Name of its class.
+    /// The name of the class.
     pub class: String,
-    /// Headers and metadata.
     pub metadata: Metadata,
-    /// Checksum, if one was given or made.
+    /// Present if the client supplied a checksum or one was computed.
     pub checksum: Option<Checksum>,
-    /// Its bytes, or where they are.
     pub content: Content,
 }
 
-/// What a delete that names no version leaves in a bucket that keeps old versions.
+/// The row that a delete without a version id creates in a versioned bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteMarkerRow {
-    /// Its id.
     pub version: VersionId,
-    /// As of a version.
+    /// See [`VersionRow::null`].
     pub null: bool,
-    /// Who deleted.
+    /// The user who deleted the object.
     pub creator: UserId,
-    /// When.
     pub modified: WallTime,
 }
 
 /// A row of `Column::Versions`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VersionEntry {
-    /// A version of an object.
     Object(Box<VersionRow>),
-    /// A delete marker.
     DeleteMarker(DeleteMarkerRow),
 }
 
-/// What stands behind all other versions of a key: its `null` version, if that was stored before its bucket kept any
-/// others, or else where it is.
+/// The row that sorts after all other versions of a key. It holds the key's `null` version if that was stored
+/// before versioning was enabled, and otherwise points to it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NullRow {
-    /// The version itself, older than all others.
+    /// The version itself, which is older than all others.
     Here(Box<VersionRow>),
-    /// It is among the others.
+    /// The `null` version is stored among the others under this id.
     At(VersionId),
 }
 
 impl VersionEntry {
-    /// Its id.
     #[must_use]
     pub fn version(&self) -> VersionId {
         match self {
@@ -169,7 +160,7 @@ impl VersionEntry {
         }
     }
 
-    /// Whether clients know it as `null`.
+    /// Returns whether clients see its id as `null`.
     #[must_use]
     pub fn is_null(&self) -> bool {
         match self {
@@ -188,13 +179,13 @@ fn name(version: VersionId, null: bool) -> VersionName {
 }
 
 impl VersionRow {
-    /// How clients name it.
+    /// Returns the version id that clients see.
     #[must_use]
     pub fn name(&self) -> VersionName {
         name(self.version, self.null)
     }
 
-    /// The same without the bytes that it may hold, for those who are only told of it.
+    /// Returns the row without its inline data, for callers that need only the metadata.
     #[must_use]
     pub fn without_bytes(self) -> Self {
         let content = match self.content {
@@ -206,7 +197,7 @@ impl VersionRow {
 }
 
 impl DeleteMarkerRow {
-    /// How clients name it.
+    /// Returns the version id that clients see.
     #[must_use]
     pub fn name(&self) -> VersionName {
         name(self.version, self.null)
@@ -214,7 +205,7 @@ impl DeleteMarkerRow {
 }
 
 impl LiveRow {
-    /// How clients name the version.
+    /// Returns the version id that clients see.
     #[must_use]
     pub fn name(&self) -> VersionName {
         name(self.version, self.null)
@@ -237,126 +228,114 @@ impl From<&VersionRow> for LiveRow {
     }
 }
 
-/// What LIST returns of a key, and where its version is.
+/// The attributes of a key that LIST returns, and a pointer to its current version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LiveRow {
     /// The current version.
     pub version: VersionId,
-    /// As of the version.
+    /// See [`VersionRow::null`].
     pub null: bool,
-    /// Plaintext bytes.
+    /// The plaintext size.
     pub bytes: u64,
-    /// Entity tag.
     pub etag: Etag,
     /// Last-Modified.
     pub modified: WallTime,
-    /// Name of its class.
+    /// The name of the class.
     pub class: String,
-    /// Its checksum's algorithm and kind.
     pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
-    /// Who stored it.
+    /// The user who stored the version.
     pub creator: UserId,
 }
 
-/// Whose a blob with a row is.
+/// The owner of a blob that has a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BlobOwner {
-    /// Being uploaded by this session; abandoned with it.
+    /// This session is uploading the blob. The blob is abandoned if the session ends.
     Building(SessionId),
     /// Referenced by parts and manifest extents.
     Shared,
 }
 
-/// A blob that has a row: being built, or referenced by parts and extents.
+/// The row of a blob that is being built, or is referenced by parts and extents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlobRow {
-    /// Whose it is.
     pub owner: BlobOwner,
-    /// References to it; 0 while building, and terminal otherwise.
+    /// The reference count. It is 0 while the blob is being built; after that, a count of 0 is final.
     pub references: u32,
-    /// Where its bytes are: `Chunks(n)` with n rows committed so far.
+    /// `Chunks(n)` means that n chunk rows have been committed so far.
     pub storage: BlobStorage,
     /// Plaintext bytes committed so far.
     pub bytes: u64,
-    /// Plaintext bytes of each chunk but the last; 0 for an inlined blob.
+    /// The plaintext size of every chunk except the last. 0 for an inline blob.
     pub chunk_bytes: u64,
 }
 
-/// A list of extents that can only grow at its end, while one version has it; its pages are rows of up to `limits::EXTENTS_PER_PAGE`.
+/// A list of extents. It can only be appended to, and only while a single version refers to it. It is stored
+/// in pages of up to `limits::EXTENTS_PER_PAGE` extents, one row each.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManifestRow {
-    /// References to it; 0 while under construction.
+    /// The reference count. 0 while the manifest is under construction.
     pub references: u32,
-    /// Extents so far.
     pub extents: u32,
-    /// Parts so far.
     pub parts: u32,
-    /// Plaintext bytes so far.
+    /// The total plaintext size so far.
     pub bytes: u64,
-    /// While under construction: for what.
+    /// Present while the manifest is under construction.
     pub building: Option<ManifestBuilding>,
 }
 
-/// A manifest under construction, which its upload's complete owns.
+/// The state of a manifest that is being built to complete an upload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManifestBuilding {
-    /// The upload it is made for.
     pub upload: UploadId,
-    /// The upload's `generation` when the manifest was begun.
+    /// The upload's `generation` when the manifest was started.
     pub generation: u64,
-    /// Number of the last part taken.
+    /// The number of the last part that was added.
     pub last_part: u32,
-    /// The last slice has come: no more parts follow.
+    /// Whether the final slice has arrived, so that no more parts follow.
     pub closed: bool,
 }
 
-/// One page of a manifest; its key names the manifest and the page's first plaintext offset.
+/// One page of a manifest. Its key contains the manifest id and the page's first plaintext offset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManifestPage {
     /// The extents, in order.
     pub extents: Vec<Extent>,
 }
 
-/// One part of an object that was made of parts. Its number is its place: the first is number 1, whatever its
-/// number was in the upload.
+/// One part of a multipart object. Parts are numbered by position, starting at 1, regardless of their numbers
+/// in the upload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectPart {
-    /// Its first plaintext byte in the object.
+    /// The plaintext offset in the object.
     pub offset: u64,
-    /// Plaintext bytes.
+    /// The plaintext size.
     pub bytes: u64,
-    /// Its checksum.
     pub checksum: Option<Checksum>,
 }
 
-/// Some parts of a manifest; its key names the manifest and the number of the first of them.
+/// A run of a manifest's parts. Its key contains the manifest id and the number of the first part.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManifestParts {
-    /// The parts, in order: at most `limits::EXTENTS_PER_PAGE`.
+    /// In order, at most `limits::EXTENTS_PER_PAGE`.
     pub parts: Vec<ObjectPart>,
 }
 
-/// Where an upload stands.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UploadState {
-    /// Takes parts.
+    /// The upload accepts parts.
     Open,
-    /// A complete is building `manifest`; parts are still taken, and make it start again.
-    Completing {
-        /// The manifest under construction.
-        manifest: ManifestId,
-    },
-    /// Completed: a repeated complete of the same parts answers the same.
+    /// A completion is building `manifest`. Parts are still accepted, and force the completion to restart.
+    Completing { manifest: ManifestId },
+    /// Repeating the completion with the same parts returns the same response.
     Completed {
-        /// The version it became.
+        /// The version that the upload created.
         version: VersionId,
-        /// How answers name it; not at all if the bucket kept no old versions.
+        /// The version id as shown in responses. `None` if the bucket was not versioned.
         name: Option<VersionName>,
-        /// Its entity tag.
         etag: Etag,
-        /// Its checksum.
         checksum: Option<Checksum>,
-        /// When, in cluster time; forgotten after `limits::COMPLETED_UPLOAD_KEPT_MS`.
+        /// The time of completion. The row is deleted `limits::COMPLETED_UPLOAD_KEPT_MS` later.
         at: ClusterTime,
     },
 }
@@ -364,65 +343,48 @@ pub enum UploadState {
 /// A multipart upload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UploadRow {
-    /// Its id.
     pub upload: UploadId,
-    /// Random part of its name on the wire, so that it cannot be guessed.
+    /// The random part of the upload id that clients see, which makes the id unguessable.
     pub random: u64,
-    /// The bucket.
     pub bucket: BucketId,
-    /// The key.
     pub key: String,
-    /// Who began it.
+    /// The user who created the upload.
     pub creator: UserId,
-    /// When.
     pub initiated: WallTime,
-    /// Name of its class.
+    /// The name of the class.
     pub class: String,
-    /// Headers and metadata of the object to be.
+    /// The headers and metadata of the resulting object.
     pub metadata: Metadata,
-    /// Checksum named at its creation.
+    /// The checksum algorithm and type that were specified at creation.
     pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
-    /// Raised by each part.
+    /// Incremented by every uploaded part.
     pub generation: u64,
-    /// Plaintext bytes of its parts, while it is open.
+    /// The plaintext size of all parts, while the upload is open.
     pub part_bytes: u64,
-    /// Extents of its parts beyond one for each part: at most
-    /// `limits::EXTENTS_PER_VERSION` - `limits::PARTS_PER_UPLOAD`, so that whatever was uploaded can be completed.
+    /// The number of extents in excess of one per part. It is limited to `limits::EXTENTS_PER_VERSION` -
+    /// `limits::PARTS_PER_UPLOAD`, so that every upload can be completed.
     pub extents_beyond: u32,
-    /// Where it stands.
     pub state: UploadState,
-    /// The reservation that it was begun under: its parts are stored there as long as that is possible.
+    /// The reservation that the upload was created under. Its parts use that reservation for as long as
+    /// possible.
     pub reservation: Option<ReservationId>,
 }
 
 /// [`UploadRow`] before format level 5.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UploadRow3 {
-    /// See [`UploadRow::upload`].
     pub upload: UploadId,
-    /// See [`UploadRow::random`].
     pub random: u64,
-    /// See [`UploadRow::bucket`].
     pub bucket: BucketId,
-    /// See [`UploadRow::key`].
     pub key: String,
-    /// See [`UploadRow::creator`].
     pub creator: UserId,
-    /// See [`UploadRow::initiated`].
     pub initiated: WallTime,
-    /// See [`UploadRow::class`].
     pub class: String,
-    /// See [`UploadRow::metadata`].
     pub metadata: Metadata,
-    /// See [`UploadRow::checksum`].
     pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
-    /// See [`UploadRow::generation`].
     pub generation: u64,
-    /// See [`UploadRow::part_bytes`].
     pub part_bytes: u64,
-    /// See [`UploadRow::extents_beyond`].
     pub extents_beyond: u32,
-    /// See [`UploadRow::state`].
     pub state: UploadState,
 }
 
@@ -431,60 +393,56 @@ extends!(UploadRow3 {
     generation, part_bytes, extents_beyond, state,
 } by UploadRow { reservation: None });
 
-/// One part; its key names upload and part number.
+/// One part of an upload. Its key contains the upload id and the part number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartRow {
-    /// Its bytes: one extent if they were sent, up to `limits::EXTENTS_PER_PART` if they were copied, none if there
-    /// are no bytes. Each blob has a row, and this part a reference to it for each extent.
+    /// One extent if the part was uploaded, up to `limits::EXTENTS_PER_PART` if it was copied, and none if it
+    /// is empty. Each extent's blob has a row, and the part holds one reference per extent.
     pub extents: Vec<Extent>,
-    /// MD5 of its bytes; of bytes that were copied without being read, another digest that stands for them.
+    /// The MD5 of the part's bytes. If the part was copied without reading them, a substitute digest.
     pub etag: Etag,
     /// Last-Modified.
     pub modified: WallTime,
-    /// Its checksum.
     pub checksum: Option<Checksum>,
 }
 
 impl PartRow {
-    /// Plaintext bytes.
+    /// Returns the plaintext size.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.extents.iter().map(|extent| extent.bytes).sum()
     }
 }
 
-/// What a user may do.
+/// A user's permissions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UserPolicy {
-    /// Everything in S3.
+    /// All S3 operations.
     ReadWrite,
-    /// Reads and listings in S3.
+    /// S3 reads and listings.
     ReadOnly,
-    /// Nothing but what buckets grant.
+    /// Only the permissions that buckets grant.
     None,
-    /// What this document says, verified by the gateway: 1 to `limits::USER_POLICY_BYTES_MAX` bytes.
+    /// A policy document that the gateway has validated, of 1 to `limits::USER_POLICY_BYTES_MAX` bytes.
     Document(String),
 }
 
 /// A person or program.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserRow {
-    /// Its id.
     pub user: UserId,
-    /// Its name, unique.
+    /// Unique.
     pub name: String,
-    /// What it may do.
     pub policy: UserPolicy,
-    /// Raised by each change of the user or its keys.
+    /// Incremented by every change to the user or its access keys.
     pub settings_version: u64,
 }
 
-/// An access key; its key is the access key itself.
+/// An access key. The row's key is the access key id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessKeyRow {
-    /// Whose it is.
     pub user: UserId,
-    /// The secret, sealed by the gateway under the KEK and bound to the access key.
+    /// The secret, which the gateway has encrypted with the KEK and bound to the access key.
     pub sealed_secret: WrappedKey,
 }
 

@@ -1,15 +1,16 @@
-//! What comes next under a key: a new version or a delete marker, in whose place, and what becomes of the one that
-//! was live. One command, all or nothing.
+//! Writes a key's successor, which is a new version or a delete marker. This module determines which entry
+//! the successor replaces and what happens to the previously current version. The change is atomic within one
+//! command.
 //!
 //! ```text
 //!              new version                        delete without a version
-//!   Off        replaces the null version          nothing is left
-//!   Enabled    beside the old ones                delete marker beside the old ones
+//!   Off        replaces the null version          removes the object
+//!   Enabled    added to the old versions          delete marker added to the old versions
 //!   Suspended  null, replaces the null version    null delete marker, replaces the null version
 //! ```
 //!
-//! Nothing here looks at more than three rows of a key, however many versions it has; where no old ones are kept, at one.
-//! Lifecycle rules that keep a number of old versions add as many.
+//! At most three rows of a key are read, however many versions it has, and only one in an unversioned bucket.
+//! Lifecycle rules that retain a number of noncurrent versions add that many reads.
 
 use crate::ids::BucketId;
 use crate::namespace::lifecycle::schedule;
@@ -18,8 +19,8 @@ use crate::namespace::rows::{
     Versioning,
 };
 use crate::namespace::usage::Quotas;
-use crate::namespace::{keys, lock, release, usage, version};
-use crate::step::{Step, Stop};
+use crate::namespace::{keys, lock, refcount, usage, version};
+use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 
 /// A key that is about to get a successor.
@@ -30,15 +31,12 @@ pub struct Target<'a> {
     quotas: Quotas,
     key: &'a str,
     live: Option<LiveRow>,
-    /// Without old versions: the key's only one.
+    /// In an unversioned bucket, the key's only version.
     only: Option<Box<VersionRow>>,
 }
 
 impl<'a> Target<'a> {
-    /// The key as it is now.
-    ///
-    /// # Errors
-    /// When the store fails or the key's rows contradict each other.
+    /// Reads the current state of the key.
     pub fn find(rows: &dyn Read, bucket: &BucketRow, key: &'a str) -> Result<Self, StoreError> {
         let versioning = bucket.versioning;
         let (live, only) = match versioning {
@@ -67,19 +65,19 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Its current version.
+    /// Returns the key's current version.
     #[must_use]
     pub fn live(&self) -> Option<&LiveRow> {
         self.live.as_ref()
     }
 
-    /// Whether its successor is `null`, and so replaces the version that is.
+    /// Returns whether the successor is a `null` version, and therefore replaces the existing one.
     #[must_use]
     pub fn successor_is_null(&self) -> bool {
         self.versioning.writes_null()
     }
 
-    /// What the successor replaces.
+    /// Returns the entry that the successor replaces.
     fn replaced(&mut self, rows: &dyn Read) -> Result<Option<VersionEntry>, StoreError> {
         match self.versioning {
             Versioning::Off => Ok(self.only.take().map(VersionEntry::Object)),
@@ -88,23 +86,20 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Takes away what is replaced, and lets its content go: the `null` version, or that without the content that the
-    /// successor keeps.
-    ///
-    /// # Errors
-    /// When the store fails or rows contradict each other.
+    /// Removes the replaced entry and drops the reference to its content. `replaced` is the `null` version,
+    /// with any content that the successor keeps taken out of it.
     pub fn clear(
         self,
         step: &mut Step<'_>,
         replaced: Option<&VersionEntry>,
-    ) -> Result<Cleared<'a>, StoreError> {
+    ) -> Result<ClearedKey<'a>, StoreError> {
         if let Some(replaced) = replaced {
             if self.versioning != Versioning::Off {
                 version::remove(step, self.bucket, self.key, replaced)?;
             }
             schedule::version_removed(step, self.bucket, self.key, replaced.version())?;
             if let VersionEntry::Object(version) = replaced {
-                release::content(step, &version.content)?;
+                refcount::removed_content(step, &version.content)?;
             }
         }
         let mut freed = BucketUsageRow::default();
@@ -113,31 +108,28 @@ impl<'a> Target<'a> {
             Some(VersionEntry::DeleteMarker(_)) => freed.delete_markers = 1,
             None => {}
         }
-        Ok(Cleared { target: self, freed })
+        Ok(ClearedKey { target: self, freed })
     }
 
-    /// [`Target::clear`] of all that is replaced.
-    ///
-    /// # Errors
-    /// As there.
-    pub fn clear_all(mut self, step: &mut Step<'_>) -> Result<Cleared<'a>, StoreError> {
+    /// Calls [`Target::clear`] for the whole replaced entry.
+    pub fn clear_all(mut self, step: &mut Step<'_>) -> Result<ClearedKey<'a>, StoreError> {
         let replaced = self.replaced(step)?;
         self.clear(step, replaced.as_ref())
     }
 }
 
-/// A key without what its successor replaces.
+/// A key whose replaced entry has been removed.
 #[derive(Debug)]
-pub struct Cleared<'a> {
+pub struct ClearedKey<'a> {
     target: Target<'a>,
-    /// What was taken away, not counted yet.
+    /// The usage that was freed but has not been subtracted yet.
     freed: BucketUsageRow,
 }
 
-impl Cleared<'_> {
-    /// The upload that the successor is made of is not open any more, and its parts count no longer.
+impl ClearedKey<'_> {
+    /// Also subtracts the upload that the successor was created from, and its parts, from the usage.
     #[must_use]
-    pub fn closing(mut self, upload: &UploadRow) -> Self {
+    pub fn closing_upload(mut self, upload: &UploadRow) -> Self {
         (self.freed.uploads, self.freed.part_bytes) = (1, upload.part_bytes);
         self
     }
@@ -145,9 +137,10 @@ impl Cleared<'_> {
     /// Makes `row` the key's current version.
     ///
     /// # Errors
-    /// `QuotaExceeded`, `Limit`; or when the store fails or the usage does not add up.
-    pub fn put(self, step: &mut Step<'_>, mut row: VersionRow) -> Result<(), Stop> {
-        lock::lock_new(step, self.target.bucket, &mut row)?;
+    /// Returns `QuotaExceeded` or `Limit` if a quota is exceeded. Also fails if the store fails or the usage
+    /// counters are inconsistent.
+    pub fn put(self, step: &mut Step<'_>, mut row: VersionRow) -> Result<(), TransitionError> {
+        lock::lock_new_version(step, self.target.bucket, &mut row)?;
         let quotas = self.target.quotas;
         let Target {
             bucket, key, live, ..
@@ -167,7 +160,7 @@ impl Cleared<'_> {
             }
             schedule::versions_superseded(step, bucket, key)?;
         }
-        let (before, after) = self.count(step, |usage| {
+        let (before, after) = self.update_usage(step, |usage| {
             usage.objects = usage.objects.checked_add(u64::from(is_first))?;
             usage.versions = usage.versions.checked_add(1)?;
             usage.bytes = usage.bytes.checked_add(bytes)?;
@@ -176,10 +169,7 @@ impl Cleared<'_> {
         quotas.check(step, &before, &after)
     }
 
-    /// Makes `row` the newest of the key, which has no current version then.
-    ///
-    /// # Errors
-    /// When the store fails or the usage does not add up.
+    /// Makes `row` the key's newest entry, which leaves the key without a current version.
     pub fn put_delete_marker(self, step: &mut Step<'_>, row: DeleteMarkerRow) -> Result<(), StoreError> {
         let Target { bucket, key, .. } = &self.target;
         let row_key = keys::version(*bucket, key, row.version);
@@ -189,24 +179,21 @@ impl Cleared<'_> {
             step.put(Column::Versions, row_key, &NullRow::At(row.version));
         }
         let (bucket, key) = (*bucket, *key);
-        self.no_longer_live(step, |usage| {
+        self.remove_live_row(step, |usage| {
             usage.delete_markers = usage.delete_markers.checked_add(1)?;
             Some(())
         })?;
         schedule::versions_superseded(step, bucket, key)
     }
 
-    /// Leaves nothing in place of what was taken away, where no old versions are kept.
-    ///
-    /// # Errors
-    /// When the store fails or the usage does not add up.
-    pub fn put_nothing(self, step: &mut Step<'_>) -> Result<(), StoreError> {
+    /// Leaves the key empty. Used in unversioned buckets.
+    pub fn leave_empty(self, step: &mut Step<'_>) -> Result<(), StoreError> {
         let Target { bucket, key, .. } = &self.target;
         step.delete(Column::Versions, keys::null_version(*bucket, key));
-        self.no_longer_live(step, |_| Some(()))
+        self.remove_live_row(step, |_| Some(()))
     }
 
-    fn no_longer_live(
+    fn remove_live_row(
         self,
         step: &mut Step<'_>,
         added: impl FnOnce(&mut BucketUsageRow) -> Option<()>,
@@ -218,15 +205,15 @@ impl Cleared<'_> {
         if was_live {
             step.delete(Column::Live, keys::live(*bucket, key));
         }
-        self.count(step, |usage| {
+        self.update_usage(step, |usage| {
             usage.objects = usage.objects.checked_sub(u64::from(was_live))?;
             added(usage)
         })?;
         Ok(())
     }
 
-    /// Takes off what was freed, and counts what is `added`. Answers the usage before and after it.
-    fn count(
+    /// Subtracts the freed usage and applies `added`. Returns the usage before and after.
+    fn update_usage(
         self,
         step: &mut Step<'_>,
         added: impl FnOnce(&mut BucketUsageRow) -> Option<()>,

@@ -1,17 +1,19 @@
-//! The exact usage of a bucket, counted in the same command as what it counts.
+//! Tracks the exact usage of a bucket. The counters are updated in the same command as the data that they
+//! count.
 
 use crate::ids::{AccountId, BucketId};
 use crate::namespace::keys;
 use crate::namespace::rows::{BucketRow, BucketUsageRow, Quota};
 use crate::namespace::tenant_limits::storage;
 use crate::rejection::Rejection;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, StoreError};
 
-/// Changes the usage of the bucket and of its account. Returns the bucket's usage before and after the change.
+/// Changes the usage of the bucket and of its account. Returns the bucket's usage before and after the
+/// change.
 ///
 /// # Errors
-/// When the store fails, or `change` answers `None`: the sums are wrong.
+/// Fails if the store fails, or if `change` returns `None` because the counters are inconsistent.
 pub fn change(
     step: &mut Step<'_>,
     bucket: BucketId,
@@ -23,7 +25,7 @@ pub fn change(
     change(&mut usage)
         .ok_or_else(|| StoreError::Inconsistent(format!("the usage of {bucket} does not add up")))?;
     step.put(Column::Buckets, key, &usage);
-    storage::count(step, bucket, before.held_bytes(), usage.held_bytes())?;
+    storage::count(step, bucket, before.total_bytes(), usage.total_bytes())?;
     Ok((before, usage))
 }
 
@@ -35,7 +37,8 @@ pub struct Quotas {
 }
 
 impl Quotas {
-    /// Those of `bucket`. The default has only the bound that applies to every bucket.
+    /// Returns the quotas of `bucket`. In contrast, `Quotas::default()` has only the limit that applies to
+    /// every bucket.
     #[must_use]
     pub fn of(bucket: &BucketRow) -> Self {
         Self {
@@ -48,12 +51,17 @@ impl Quotas {
     ///
     /// # Errors
     /// `QuotaExceeded` for the bucket's quota, `Limit` for the account's.
-    pub fn check(self, step: &Step<'_>, before: &BucketUsageRow, after: &BucketUsageRow) -> Result<(), Stop> {
+    pub fn check(
+        self,
+        step: &Step<'_>,
+        before: &BucketUsageRow,
+        after: &BucketUsageRow,
+    ) -> Result<(), TransitionError> {
         if self.bucket.is_exceeded(before, after) {
             return Err(Rejection::QuotaExceeded.into());
         }
         match self.account {
-            Some(account) if after.held_bytes() > before.held_bytes() => storage::check(step, account),
+            Some(account) if after.total_bytes() > before.total_bytes() => storage::check(step, account),
             _ => Ok(()),
         }
     }

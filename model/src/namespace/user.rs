@@ -7,21 +7,21 @@ use crate::namespace::rows::{AccessKeyRow, UserPolicy, UserRow, WrappedKey};
 use crate::namespace::{bounds, identity, keys};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 
-/// Makes a user with its first access key.
+/// Creates a user with its first access key.
 ///
 /// # Errors
-/// `UserExists` for a name or an access key that is taken, `Invalid`.
+/// Returns `UserExists` if the name or access key is taken, and `Invalid` for an invalid argument.
 pub fn create(
     step: &mut Step<'_>,
     name: &str,
     policy: &UserPolicy,
     access_key: &str,
     sealed_secret: &WrappedKey,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     bounds::check_name("user name", name)?;
     bounds::check_name("access key", access_key)?;
     bounds::check_wrapped_key(sealed_secret)?;
@@ -50,11 +50,11 @@ pub fn create(
     Ok(Reply::User(user))
 }
 
-/// A new id in the first account.
+/// Allocates a user id in the first account.
 ///
 /// # Errors
-/// `Invalid` when the epoch has reached the bit that marks the ids of other accounts.
-pub(super) fn mint(step: &mut Step<'_>) -> Result<UserId, Stop> {
+/// Returns `Invalid` if the epoch has reached the bit that marks the ids of other accounts.
+pub(super) fn mint(step: &mut Step<'_>) -> Result<UserId, TransitionError> {
     let user = UserId(cluster::mint(step, |counters| &mut counters.user)?);
     if step.level >= super::FEATURES_LEVEL && AccountId::of(user) != AccountId::FIRST {
         return Err(Rejection::Invalid("the ids of users are used up".to_owned()).into());
@@ -62,11 +62,11 @@ pub(super) fn mint(step: &mut Step<'_>) -> Result<UserId, Stop> {
     Ok(user)
 }
 
-/// Changes what a user may do. What it may do already changes nothing.
+/// Sets a user's policy. Setting the same policy again has no effect.
 ///
 /// # Errors
 /// `NoSuchUser`, `Invalid`.
-pub fn set_policy(step: &mut Step<'_>, user: UserId, policy: &UserPolicy) -> Result<Reply, Stop> {
+pub fn set_policy(step: &mut Step<'_>, user: UserId, policy: &UserPolicy) -> Result<Reply, TransitionError> {
     check_policy(policy)?;
     let key = keys::user(user);
     let mut row: UserRow = step.row(Column::Users, &key)?.ok_or(Rejection::NoSuchUser)?;
@@ -81,7 +81,7 @@ pub fn set_policy(step: &mut Step<'_>, user: UserId, policy: &UserPolicy) -> Res
     Ok(Reply::Done)
 }
 
-/// What a policy says is the gateway's judgement; its length is not.
+/// Checks only the policy's length. The gateway validates its contents.
 fn check_policy(policy: &UserPolicy) -> Result<(), Rejection> {
     match policy {
         UserPolicy::Document(text) if !(1..=USER_POLICY_BYTES_MAX).contains(&text.len()) => Err(
@@ -91,27 +91,25 @@ fn check_policy(policy: &UserPolicy) -> Result<(), Rejection> {
     }
 }
 
-/// Deletes an access key. Its user stays; gateways that decided under the key are told by the version of the
-/// user's settings.
+/// Deletes an access key but keeps its user. The user's settings version is incremented, so that requests
+/// that a gateway authorized with the key are rejected as stale.
 ///
 /// # Errors
 /// `NoSuchAccessKey`.
-pub fn delete_access_key(step: &mut Step<'_>, access_key: &str) -> Result<Reply, Stop> {
+pub fn delete_access_key(step: &mut Step<'_>, access_key: &str) -> Result<Reply, TransitionError> {
     let key = keys::access_key(access_key);
     let row: AccessKeyRow = step.row(Column::Users, &key)?.ok_or(Rejection::NoSuchAccessKey)?;
     let mut user = by_id(step, row.user)?;
     user.settings_version = cluster::next_settings_version(step, user.settings_version)?;
     identity::key_use::delete_key_rows(step, access_key);
     step.put(Column::Users, keys::user(row.user), &user);
-    identity::forget_key(step, row.user, access_key)?;
+    identity::remove_key(step, row.user, access_key)?;
     Ok(Reply::Done)
 }
 
-/// An access key with its user. Where that row does not say all that the user is allowed and denied, the sealed secret
-/// is empty: a gateway that cannot ask `IdentityQuery::Signer` for the rest lets nobody in with this key.
-///
-/// # Errors
-/// When the store fails.
+/// Returns an access key with its user. If the user's row does not describe all of its permissions, the
+/// sealed secret is returned empty. A gateway that cannot query `IdentityQuery::Signer` for the rest then
+/// accepts no requests with this key.
 pub(crate) fn by_access_key(
     rows: &dyn Read,
     access_key: &str,
@@ -126,10 +124,10 @@ pub(crate) fn by_access_key(
     Ok(Some((row, user)))
 }
 
-/// A user that an access key names.
+/// Returns the user that an access key belongs to.
 ///
 /// # Errors
-/// When the store fails or there is no such user.
+/// Fails if the store fails or the user does not exist.
 pub(crate) fn by_id(rows: &dyn Read, user: UserId) -> Result<UserRow, StoreError> {
     rows.row(Column::Users, &keys::user(user))?
         .ok_or_else(|| StoreError::Inconsistent(format!("an access key names {user}, who is not there")))

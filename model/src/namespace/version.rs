@@ -1,34 +1,31 @@
-//! The versions of a key as they are: the live one, named ones, the newest, conditions. What changes them is in
-//! [`super::successor`] and [`super::delete`].
+//! Looks up the versions of a key (the current one, a named one or the newest) and checks preconditions
+//! against them. The code that adds and deletes versions is in [`super::successor`] and [`super::delete`].
 //!
-//! A key's versions and delete markers are rows, newest first. The newest is live, unless it is a delete marker. At
-//! most one of them is `null`, and the last row of the key is it, or leads to it: while a bucket keeps no old versions,
-//! a key has this one row, which each version writes over. So every version is found by looking at one or two rows,
-//! however many there are.
+//! A key's versions and delete markers are stored as rows, newest first. The newest is current unless it is a
+//! delete marker. At most one of them is `null`, and the key's last row either holds it or points to it. In
+//! an unversioned bucket that row is the key's only one, and each new version overwrites it. Any version can
+//! therefore be found by reading one or two rows, however many versions there are.
 
 use crate::ids::{BucketId, VersionId, VersionName};
 use crate::namespace::keys::{self, VersionKey};
 use crate::namespace::lifecycle::schedule;
-use crate::namespace::request::{Conditions, EtagMatch, Seen};
+use crate::namespace::request::{Conditions, EtagMatch, ObservedVersion};
 use crate::namespace::rows::{LiveRow, NullRow, VersionEntry, VersionRow};
 use crate::rejection::{self, Rejection};
-use crate::step::{ReadRows, Step, Stop, decode_row};
+use crate::step::{ReadRows, Step, TransitionError, decode_row};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::ops::{Bound, ControlFlow};
 
-/// The live row of a key.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the live row of a key.
 pub fn live(rows: &dyn Read, bucket: BucketId, key: &str) -> Result<Option<LiveRow>, StoreError> {
     rows.row(Column::Live, &keys::live(bucket, key))
 }
 
-/// The only version of a key in a bucket that never kept old ones.
+/// Returns the only version of a key in a bucket that never had versioning enabled.
 ///
 /// # Errors
-/// When the store fails or the key's rows contradict each other.
+/// Fails if the store fails or the key's rows are inconsistent.
 pub fn only(rows: &dyn Read, bucket: BucketId, key: &str) -> Result<Option<Box<VersionRow>>, StoreError> {
     match null_row(rows, bucket, key)? {
         None => Ok(None),
@@ -39,10 +36,10 @@ pub fn only(rows: &dyn Read, bucket: BucketId, key: &str) -> Result<Option<Box<V
     }
 }
 
-/// The version that a live row stands for.
+/// Returns the version that a live row points to.
 ///
 /// # Errors
-/// When the store fails or the version is not there.
+/// Fails if the store fails or the version is missing.
 pub fn current(
     rows: &dyn Read,
     bucket: BucketId,
@@ -63,10 +60,7 @@ pub fn current(
     }
 }
 
-/// The version or delete marker of this id, whatever clients call it.
-///
-/// # Errors
-/// When the store fails or the key's rows contradict each other.
+/// Returns the version or delete marker with this id, even if clients see it as `null`.
 pub fn of_id(
     rows: &dyn Read,
     bucket: BucketId,
@@ -79,7 +73,7 @@ pub fn of_id(
     }
 }
 
-/// The version or delete marker of this id among those that are newest first.
+/// Returns the version or delete marker that is stored under this id. Does not check the key's `null` row.
 fn entry(
     rows: &dyn Read,
     bucket: BucketId,
@@ -89,10 +83,7 @@ fn entry(
     rows.row(Column::Versions, &keys::version(bucket, key, version))
 }
 
-/// The version or delete marker that clients know by this name.
-///
-/// # Errors
-/// When the store fails or the key's rows contradict each other.
+/// Returns the version or delete marker that clients know by this name.
 pub fn named(
     rows: &dyn Read,
     bucket: BucketId,
@@ -105,18 +96,19 @@ pub fn named(
     }
 }
 
-/// The version of an object that a command changes in place: the current one, or the one named.
+/// Returns the version that a command is about to change in place: the named one, or else the current one.
 ///
 /// # Errors
-/// `NoSuchKey` when none is current, `NoSuchVersion` when the one named is not there, `DeleteMarker` when it is one;
-/// `StaleSettings` when it is not as the gateway saw it.
-pub fn to_change(
+/// Returns `NoSuchKey` if there is no current version, `NoSuchVersion` if the named version does not exist,
+/// `DeleteMarker` if it is a delete marker, and `StaleSettings` if it differs from the version that the
+/// gateway saw.
+pub fn for_update(
     rows: &dyn Read,
     bucket: BucketId,
     key: &str,
     name: Option<VersionName>,
-    seen: Option<&Seen>,
-) -> Result<VersionRow, Stop> {
+    seen: Option<&ObservedVersion>,
+) -> Result<VersionRow, TransitionError> {
     let found = match name {
         None => {
             let live = live(rows, bucket, key)?.ok_or(Rejection::NoSuchKey)?;
@@ -128,25 +120,21 @@ pub fn to_change(
             None => return Err(Rejection::NoSuchVersion.into()),
         },
     };
-    let is_as_seen = |seen: &Seen| seen.version == found.version && seen.tags == found.metadata.tags;
-    if !seen.is_none_or(is_as_seen) {
+    let is_unchanged =
+        |seen: &ObservedVersion| seen.version == found.version && seen.tags == found.metadata.tags;
+    if !seen.is_none_or(is_unchanged) {
         return Err(Rejection::StaleSettings.into());
     }
     Ok(found)
 }
 
-/// The last row of a key: its `null` version, or where that version or delete marker is.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the last row of a key, which holds its `null` version or points to its `null` version or delete
+/// marker.
 pub fn null_row(rows: &dyn Read, bucket: BucketId, key: &str) -> Result<Option<NullRow>, StoreError> {
     rows.row(Column::Versions, &keys::null_version(bucket, key))
 }
 
-/// The key's `null` version or delete marker.
-///
-/// # Errors
-/// When the store fails or the key's rows contradict each other.
+/// Returns the key's `null` version or delete marker.
 pub fn null(rows: &dyn Read, bucket: BucketId, key: &str) -> Result<Option<VersionEntry>, StoreError> {
     match null_row(rows, bucket, key)? {
         None => Ok(None),
@@ -157,11 +145,13 @@ pub fn null(rows: &dyn Read, bucket: BucketId, key: &str) -> Result<Option<Versi
     }
 }
 
-/// Writes a version that is there, and has changed, in its place.
-///
-/// # Errors
-/// When the store fails.
-pub fn put_back(step: &mut Step<'_>, bucket: BucketId, key: &str, row: VersionRow) -> Result<(), StoreError> {
+/// Overwrites an existing version with its changed row.
+pub fn overwrite(
+    step: &mut Step<'_>,
+    bucket: BucketId,
+    key: &str,
+    row: VersionRow,
+) -> Result<(), StoreError> {
     schedule::version_changed(step, bucket, key, &row)?;
     let is_last = row.null && matches!(null_row(step, bucket, key)?, Some(NullRow::Here(_)));
     let (id, row) = (row.version, Box::new(row));
@@ -175,10 +165,7 @@ pub fn put_back(step: &mut Step<'_>, bucket: BucketId, key: &str, row: VersionRo
     Ok(())
 }
 
-/// Deletes the rows of a version or delete marker that is there.
-///
-/// # Errors
-/// When the store fails.
+/// Deletes the rows of an existing version or delete marker.
 pub fn remove(
     step: &mut Step<'_>,
     bucket: BucketId,
@@ -195,18 +182,16 @@ pub fn remove(
     Ok(())
 }
 
-/// The newest version or delete marker of a key, or the newest of those older than `than`.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the newest version or delete marker of a key. If `older_than` is given, only older entries are
+/// considered.
 pub fn newest(
     rows: &dyn Read,
     bucket: BucketId,
     key: &str,
-    than: Option<VersionId>,
+    older_than: Option<VersionId>,
 ) -> Result<Option<VersionEntry>, StoreError> {
-    let start = match than {
-        Some(than) => Bound::Excluded(keys::version(bucket, key, than)),
+    let start = match older_than {
+        Some(older_than) => Bound::Excluded(keys::version(bucket, key, older_than)),
         None => Bound::Included(Bytes::from(keys::versions(bucket, key))),
     };
     let range = KeyRange {
@@ -221,11 +206,8 @@ pub fn newest(
     Ok(found)
 }
 
-/// Visits the versions and delete markers of `range` in order until `visit` breaks. What `range` holds beside them,
-/// where `null` versions are, is passed over.
-///
-/// # Errors
-/// When the store fails, a row does not decode, or `visit` fails.
+/// Visits the versions and delete markers of `range` in order until `visit` breaks. Rows that only point to a
+/// `null` version are skipped.
 pub fn scan(
     rows: &dyn Read,
     range: &KeyRange,
@@ -252,11 +234,12 @@ pub fn scan(
     failed.map_or(Ok(()), Err)
 }
 
-/// Checks S3's preconditions against the current version. A key whose newest row is a delete marker has none.
+/// Checks S3 preconditions against the current version. A key whose newest entry is a delete marker has no
+/// current version.
 ///
 /// # Errors
-/// `NoSuchKey` where a match is asked of a key that is not there, else `PreconditionFailed`; `Invalid` for what the
-/// cluster's format `level` does not have.
+/// Returns `NoSuchKey` if a match is required and the key does not exist, `PreconditionFailed` if a condition
+/// fails otherwise, and `Invalid` if the cluster's format `level` does not support the condition.
 pub fn check_conditions(
     level: u32,
     live: Option<&LiveRow>,
@@ -264,26 +247,28 @@ pub fn check_conditions(
 ) -> Result<(), Rejection> {
     rejection::check_level(level, conditions.level())?;
     match (&conditions.if_match, live) {
-        (Some(wanted), Some(live)) if !matches(wanted, live) => return Err(Rejection::PreconditionFailed),
-        (Some(EtagMatch::Like(look)), None) if !look.exists => {}
+        (Some(condition), Some(live)) if !matches(condition, live) => {
+            return Err(Rejection::PreconditionFailed);
+        }
+        (Some(EtagMatch::Like(attributes)), None) if !attributes.exists => {}
         (Some(_), None) => return Err(Rejection::NoSuchKey),
         _ => {}
     }
     match (&conditions.if_none_match, live) {
-        (Some(unwanted), Some(live)) if matches(unwanted, live) => Err(Rejection::PreconditionFailed),
+        (Some(excluded), Some(live)) if matches(excluded, live) => Err(Rejection::PreconditionFailed),
         _ => Ok(()),
     }
 }
 
-fn matches(wanted: &EtagMatch, live: &LiveRow) -> bool {
+fn matches(condition: &EtagMatch, live: &LiveRow) -> bool {
     let has_one = |etags: &Vec<String>| etags.contains(&live.etag.to_string());
-    match wanted {
+    match condition {
         EtagMatch::Any => true,
         EtagMatch::OneOf(etags) => has_one(etags),
-        EtagMatch::Like(look) => {
-            look.etags.as_ref().is_none_or(has_one)
-                && look.bytes.is_none_or(|bytes| bytes == live.bytes)
-                && look
+        EtagMatch::Like(attributes) => {
+            attributes.etags.as_ref().is_none_or(has_one)
+                && attributes.bytes.is_none_or(|bytes| bytes == live.bytes)
+                && attributes
                     .modified_seconds
                     .is_none_or(|seconds| seconds == live.modified.0 / 1000)
         }

@@ -6,43 +6,42 @@ use crate::cluster_time::WallTime;
 use crate::ids::{KmsKeyId, ReservationId, VendorId};
 use crate::limits::{CONFIGURATIONS_MAX, NEWER_VERSIONS_MAX, RULES_BYTES_MAX, RULES_MAX};
 use crate::retention::Mode;
-use crate::units::{in_words, percent};
+use crate::units::{format_bytes, percent};
 use serde::{Deserialize, Serialize};
 
-/// Why object lock refuses something.
+/// Why object lock rejects a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum LockProblem {
-    /// A version is to be locked in a bucket without object lock.
+    /// The command would lock a version in a bucket without object lock.
     #[error("object lock is not enabled in the bucket")]
     NotEnabled,
-    /// Object lock and a bucket that does not keep old versions do not go together.
+    /// Object lock requires versioning to be enabled.
     #[error("object lock needs versioning")]
     NeedsVersioning,
     /// The version is under a legal hold.
     #[error("the version is under a legal hold")]
     LegalHold,
-    /// The version's retention is not over.
+    /// The version's retention period has not ended.
     #[error("the version is retained for {left_ms} ms more")]
     Retained {
-        /// Its mode.
         mode: Mode,
-        /// Its date.
+        /// The retain-until date.
         until: WallTime,
         /// See [`crate::namespace::lock::Retention::left_ms`].
         left_ms: u64,
     },
 }
 
-/// Why such a change was refused.
+/// Why a rename or an append was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum EditProblem {
     /// Versioning is enabled or suspended.
     #[error("the bucket keeps old versions")]
     Versioned,
-    /// More is to be renamed than one command can.
+    /// The rename covers more objects than one command can change.
     #[error("too many objects")]
     TooManyObjects,
-    /// The object is not the one any more to which bytes were to be added.
+    /// The object has changed since the append was prepared.
     #[error("the object has changed")]
     WrongOffset,
     /// The object cannot have another part.
@@ -50,24 +49,24 @@ pub enum EditProblem {
     TooManyParts,
 }
 
-/// Why a change was refused.
+/// Why a change to an account, user, group, role or policy was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum IdentityProblem {
-    /// What is named is not there.
+    /// The named entity does not exist.
     #[error("The {0} cannot be found.")]
     Missing(String),
-    /// A name is taken.
+    /// The name is taken.
     #[error("The {0} already exists.")]
     Exists(String),
-    /// Something must be done before it can be deleted.
+    /// The entity cannot be deleted until the given step is taken.
     #[error("It cannot be deleted: {0} first.")]
     InUse(String),
-    /// What there would be too many of, and how many there may be.
+    /// The kind of entity whose quota would be exceeded, and the quota.
     #[error("Cannot exceed the quota of {1} {0}.")]
     Quota(String, u64),
 }
 
-/// Why a change, or the use of a key, was refused.
+/// Why a change to a key, or the use of one, was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum EncryptionProblem {
     /// No KMS key has this name.
@@ -75,81 +74,81 @@ pub enum EncryptionProblem {
         "there is no KMS key {0}; `ullage admin kms list` shows the keys, `ullage admin kms create` makes one"
     )]
     NoSuchKey(String),
-    /// The account has a KMS key of this alias.
+    /// The account already has a KMS key with this alias.
     #[error("the account has a KMS key alias/{0} already")]
     KeyExists(String),
     /// This KMS key is disabled.
     #[error("the KMS key {0} is disabled; `ullage admin kms enable` makes it usable again")]
     KeyDisabled(KmsKeyId),
-    /// An object cannot be read without its customer's key.
+    /// The object cannot be read without the customer-provided key.
     #[error("the object is encrypted with a key that only its owner has (SSE-C)")]
     CustomerKeyNeeded,
-    /// The gateway of this name could not read what the new KEK wraps.
+    /// The named gateway would not be able to unwrap keys that the new KEK wraps.
     #[error(
         "the gateway {0} does not hold the new key-encryption key: add it to its kek_file and restart it. A gateway \
          that died is listed for up to a minute, even if it was started again: then wait and try again"
     )]
     GatewayLacksKek(String),
-    /// Somebody else has taken this step of a rotation.
+    /// Another caller has already performed this step of the rotation.
     #[error("the rotation has moved on meanwhile")]
     Overtaken,
 }
 
-/// Why a change was refused.
+/// Why a change to lifecycle rules was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum LifecycleProblem {
-    /// The rules are beyond a bound.
+    /// The rules exceed a limit.
     #[error(
         "a bucket has 1 to {RULES_MAX} lifecycle rules of {RULES_BYTES_MAX} bytes in all, \
          which keep at most {NEWER_VERSIONS_MAX} newer versions"
     )]
     OutOfBounds,
-    /// A transition names a class that is not there.
+    /// A transition specifies a class that does not exist.
     #[error("there is no storage class {0:.64}: an operator makes it with `ullage admin class set`")]
     NoSuchClass(String),
 }
 
-/// Why a change was refused.
+/// Why an operation on notifications or replication was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum OutboxProblem {
-    /// It is not there, or not for this account or purpose.
+    /// The target does not exist, or is not available for this account or purpose.
     #[error("there is no such target")]
     NoSuchTarget,
     /// The name is taken.
     #[error("there is a target {0} already: --replace changes it")]
     TargetExists(String),
-    /// The target is needed.
+    /// The target is still in use.
     #[error("the target is in use: {0}; --force removes it all the same, and gives up what waits")]
     TargetInUse(String),
-    /// An event cannot be queued, so its change is not made.
+    /// An event cannot be queued, so the change that causes it is rejected.
     #[error("the queue of the notification target {0} is full")]
     QueueFull(String),
-    /// The queue is not this session's.
+    /// This session has not claimed the queue.
     #[error("another gateway works the queue off")]
     NotClaimed,
-    /// Replication is asked of a bucket that keeps no old versions.
+    /// Replication was requested for a bucket without versioning.
     #[error("replication needs versioning")]
     NeedsVersioning,
-    /// Versioning is to be suspended under a replication.
+    /// Versioning cannot be suspended while the bucket is replicated.
     #[error("the bucket is replicated")]
     IsReplicated,
-    /// A resync is asked of a bucket without replication.
+    /// A resync was requested for a bucket without replication.
     #[error("the bucket has no replication configuration")]
     NotReplicated,
 }
 
-/// Why a change was refused.
+/// Why an operation on access logs or inventories was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ReportsProblem {
-    /// What was to be deleted is not there.
+    /// The configuration to delete does not exist.
     #[error("The specified configuration does not exist.")]
     NoSuchConfiguration,
-    /// The bucket has [`CONFIGURATIONS_MAX`].
+    /// The bucket already has [`CONFIGURATIONS_MAX`] configurations.
     #[error(
         "The bucket has {CONFIGURATIONS_MAX} configurations by id, as many as it can have. Delete one first."
     )]
     TooManyConfigurations,
-    /// The inventory is gone, not due, or another live session's.
+    /// The inventory does not exist, is not due, or is claimed by another live session.
     #[error("The inventory is not due.")]
     NotDue,
 }
@@ -167,8 +166,8 @@ pub enum LimitProblem {
     #[error(
         "reservation limit exceeded: your reservations would total {}, and the limit is {}. Return a reservation, reserve \
          less, or ask the operator to raise the limit (`ullage admin reserve limit`)",
-        in_words(*.total),
-        in_words(*.limit)
+        format_bytes(*.total),
+        format_bytes(*.limit)
     )]
     ReservedBytes {
         /// In plaintext bytes.
@@ -183,11 +182,11 @@ pub enum LimitProblem {
         percent(*.0)
     )]
     ReservedShare(u32),
-    /// The sizes of the active reservations would add up to more than the account's quota of so many bytes.
+    /// The sizes of the active reservations would add up to more than the account's quota, given in bytes.
     #[error(
         "reservation limit exceeded: your reservations would total more than the account's storage quota of {}. Return a \
          reservation, reserve less, or ask the operator to raise the quota (`ullage admin account quota`)",
-        in_words(*.0)
+        format_bytes(*.0)
     )]
     ReservedBeyondQuota(u64),
 }
@@ -198,13 +197,12 @@ pub enum AdminProblem {
     /// There is nothing to approve.
     #[error("{0} has no price increase to approve")]
     NoPriceIncrease(VendorId),
-    /// The operator approved another price than the vendor requests.
+    /// The operator approved a different price than the vendor requests.
     #[error(
         "{vendor} requests the price {requested}, not {approved}, so nothing was approved. To approve the requested price, \
          pass `--price {requested}`"
     )]
     OtherPriceRequested {
-        /// The vendor.
         vendor: VendorId,
         /// In millionths per GiB and month.
         requested: u64,
@@ -230,12 +228,11 @@ pub enum AdminProblem {
         "the user cannot be deleted: it owns {count} bucket(s), such as {example}. Delete its buckets first"
     )]
     UserOwnsBuckets {
-        /// How many.
         count: u64,
-        /// The name of the oldest.
+        /// The name of the oldest bucket.
         example: String,
     },
-    /// The user has so many active reservations.
+    /// The user has this many active reservations.
     #[error(
         "the user cannot be deleted: it owns {0} active reservation(s). Return them first (`ullage admin reserve list`)"
     )]

@@ -1,14 +1,14 @@
-//! The speed of a network line as people write it. Providers quote bits per second and programs show bytes per second, so
-//! a spelling that could mean either is rejected instead of being wrong by a factor of eight.
+//! Parsing and formatting of network link speeds. Providers quote bits per second and programs show bytes per
+//! second, so a spelling that could mean either is rejected instead of being wrong by a factor of eight.
 
-use super::written::{Amount, deserialize, parse_bytes};
+use super::human_readable::{Amount, deserialize, parse_bytes};
 use serde::Deserializer;
 
-/// Reads a rate and returns bytes per second: `5Mbit`, `5 Mbit/s`, `500kbps`, `2MiB/s`, `2MB/s`, or a plain number of bytes
-/// per second. Prefixes are powers of 1000 unless they have an `i`.
+/// Parses a rate and returns bytes per second. Accepts `5Mbit`, `5 Mbit/s`, `500kbps`, `2MiB/s`, `2MB/s`, or
+/// a plain number of bytes per second. Prefixes are powers of 1000 unless they have an `i`.
 ///
 /// # Errors
-/// The text is not a rate, or does not say whether it means bits or bytes.
+/// Fails if the text is not a rate, or could mean either bits or bytes.
 pub fn parse_rate(text: &str) -> Result<u64, String> {
     let text = text.trim();
     let invalid = || format!("{text:?} is not a rate. Write it like 5Mbit/s, 500kbps or 2MiB/s");
@@ -44,18 +44,15 @@ pub fn parse_rate(text: &str) -> Result<u64, String> {
     Ok(if is_bits { amount.div_ceil(8) } else { amount })
 }
 
-/// For `deserialize_with`: bytes per second, or a text as [`parse_rate`] reads it.
-///
-/// # Errors
-/// As [`parse_rate`].
+/// For `deserialize_with`: accepts a number of bytes per second, or a string in the format of [`parse_rate`].
 pub fn rate<'de, D: Deserializer<'de>, T: Amount>(deserializer: D) -> Result<T, D::Error> {
     let expected = "a number of bytes per second, or a text like \"5Mbit/s\"";
     deserialize(deserializer, expected, parse_rate)
 }
 
-/// Formats bytes per second as the speed of a line: `5 Mbit/s`, `16.8 Mbit/s`.
+/// Formats bytes per second as a link speed: `5 Mbit/s`, `16.8 Mbit/s`.
 #[must_use]
-pub fn rate_in_words(bytes_per_second: u64) -> String {
+pub fn format_rate(bytes_per_second: u64) -> String {
     let bits = u128::from(bytes_per_second) * 8;
     let (unit, name) = match bits {
         1_000_000_000.. => (1_000_000_000, "Gbit/s"),
@@ -71,7 +68,7 @@ pub fn rate_in_words(bytes_per_second: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{parse_rate, rate_in_words};
+    use super::{format_rate, parse_rate};
 
     #[test]
     fn reads_bits_and_bytes_per_second() {
@@ -110,8 +107,8 @@ mod tests {
 
     #[test]
     fn shows_rates_in_bits_per_second() {
-        assert_eq!(rate_in_words(625_000), "5 Mbit/s");
-        assert_eq!(rate_in_words(2 << 20), "16.8 Mbit/s");
-        assert_eq!(rate_in_words(32_000), "256 kbit/s");
+        assert_eq!(format_rate(625_000), "5 Mbit/s");
+        assert_eq!(format_rate(2 << 20), "16.8 Mbit/s");
+        assert_eq!(format_rate(32_000), "256 kbit/s");
     }
 }

@@ -1,17 +1,18 @@
-//! Shares of a whole as people write them: `99.9 %`, `0.999`.
+//! Parsing and formatting of fractions, such as `99.9 %` and `0.999`.
 
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
-/// Parts that a share is counted in: a million are the whole.
+/// The denominator of a share: shares are stored in parts per million.
 pub const PARTS: u32 = 1_000_000;
 
-/// Reads a share of a whole, in parts of a million: a percentage, with its sign or greater than 1; or a number of at most 1.
+/// Parses a share and returns it in parts per million. A number with a percent sign, or greater than 1, is a
+/// percentage. Any other number is a fraction.
 ///
 /// # Errors
-/// What is wrong with it, for whoever wrote it.
+/// Returns a message for the user.
 pub fn parse_share(text: &str) -> Result<u32, String> {
-    let wrong = || format!("{text:?} is no share of a whole, as 99.9% and 0.999 are");
+    let invalid = || format!("{text:?} is no share of a whole, as 99.9% and 0.999 are");
     let text = text.trim();
     let (number, is_percent) = match text.strip_suffix('%') {
         Some(number) => (number.trim_end(), true),
@@ -20,18 +21,18 @@ pub fn parse_share(text: &str) -> Result<u32, String> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
     let are_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     if !are_digits(whole) || !are_digits(fraction) || fraction.len() > 12 {
-        return Err(wrong());
+        return Err(invalid());
     }
-    // In millionths of what was written.
+    // The number as written, in millionths.
     let millionths = format!("{fraction:0<6}")
         .get(..6)
         .and_then(|six| six.parse::<u64>().ok());
-    let whole: u64 = whole.parse().map_err(|_| wrong())?;
+    let whole: u64 = whole.parse().map_err(|_| invalid())?;
     let written = whole
         .checked_mul(u64::from(PARTS))
         .zip(millionths)
         .and_then(|(whole, part)| whole.checked_add(part))
-        .ok_or_else(wrong)?;
+        .ok_or_else(invalid)?;
     let is_percent = is_percent || written > u64::from(PARTS);
     let parts = if is_percent { written / 100 } else { written };
     match u32::try_from(parts) {
@@ -40,13 +41,13 @@ pub fn parse_share(text: &str) -> Result<u32, String> {
     }
 }
 
-/// Parts of a million as programs read them: a number from 0 to 1.
+/// Converts parts per million to a number from 0 to 1.
 #[must_use]
 pub fn as_share(parts: u32) -> f64 {
     f64::from(parts) / f64::from(PARTS)
 }
 
-/// Parts of a million as people read them, like `99.95 %`.
+/// Formats parts per million as a percentage, such as `99.95 %`.
 #[must_use]
 pub fn percent(parts: u32) -> String {
     let (whole, rest) = (parts / 10_000, format!("{:04}", parts % 10_000));
@@ -56,21 +57,18 @@ pub fn percent(parts: u32) -> String {
     }
 }
 
-/// For `deserialize_with`: a number, or a text, as [`parse_share`] reads them; null for none.
-///
-/// # Errors
-/// What is wrong with it.
+/// For `deserialize_with`: accepts a number or a string in the format of [`parse_share`], or null for `None`.
 pub fn share<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u32>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged, expecting = "a share of a whole, as \"99.9%\" and 0.999 are")]
-    enum Written {
+    enum NumberOrString {
         Number(f64),
         Text(String),
     }
-    let text = match Option::<Written>::deserialize(deserializer)? {
+    let text = match Option::<NumberOrString>::deserialize(deserializer)? {
         None => return Ok(None),
-        Some(Written::Number(number)) => number.to_string(),
-        Some(Written::Text(text)) => text,
+        Some(NumberOrString::Number(number)) => number.to_string(),
+        Some(NumberOrString::Text(text)) => text,
     };
     parse_share(&text).map(Some).map_err(D::Error::custom)
 }
@@ -80,7 +78,7 @@ mod tests {
     use super::{parse_share, percent};
 
     #[test]
-    fn shares_are_read_as_people_write_them() {
+    fn parses_percentages_and_fractions() {
         for (text, parts) in [
             ("99.9%", 999_000),
             ("99.95 %", 999_500),

@@ -7,16 +7,16 @@ use ullage_model::admin::AdminCommand;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::account::{self, DAY_MS, MONTH_MS, Transfers, amount, note_audit};
-use ullage_model::fat::rows::{AccountRow, AuditOutcome, SettledRow, VendorState};
-use ullage_model::fat::{keys, past, query};
+use ullage_model::fat::ledger::{self, DAY_MS, MONTH_MS, Transfers, amount, record_audit};
+use ullage_model::fat::rows::{AuditOutcome, ClosedPeriodRow, OpenPeriodRow, VendorState};
+use ullage_model::fat::{history, keys, query};
 use ullage_model::ids::{SessionId, VendorId};
-use ullage_model::limits::{ROWS_PER_COMMAND, SETTLED_KEPT_DAYS};
-use ullage_model::query::{Answer, Query, answer};
+use ullage_model::limits::{ROWS_PER_COMMAND, SETTLEMENT_RETENTION_DAYS};
+use ullage_model::query::{Query, QueryResponse, evaluate};
 use ullage_model::reply::Reply;
-use ullage_model::step::{At, ReadRows, Step};
+use ullage_model::step::{LogPosition, ReadRows, Step};
 use ullage_model::store::Column;
-use ullage_model::units::{PARTS, room};
+use ullage_model::units::{PARTS, disk_space};
 
 pub const HOUR: u64 = 3_600_000;
 /// A midnight.
@@ -31,13 +31,13 @@ pub fn settle(world: &mut World, now: u64) {
 
 /// Time passes while somebody leads, whose clock is right. No session outlives that.
 fn forward(world: &mut World, ms: u64) {
-    let now = account::now(&world.rows, world.now()).unwrap().unwrap();
+    let now = ledger::now(&world.rows, world.now()).unwrap().unwrap();
     world.pass(ms);
     settle(world, now.0 + ms);
 }
 
 fn availability(world: &World, vendor: VendorId) -> u32 {
-    account::availability(&world.rows, vendor).unwrap().unwrap()
+    ledger::availability(&world.rows, vendor).unwrap().unwrap()
 }
 
 /// A cluster that keeps accounts since noon, with a vendor.
@@ -62,7 +62,7 @@ fn store(world: &mut World, vendor: VendorId, session: SessionId, number: u64) -
         Reply::Done
     ));
     world.confirm_all(vendor);
-    room(BYTES, 1)
+    disk_space(BYTES, 1)
 }
 
 fn with_terms(world: &mut World, name: &str, owner: &str, price: u64) -> VendorId {
@@ -75,7 +75,7 @@ fn with_terms(world: &mut World, name: &str, owner: &str, price: u64) -> VendorI
     }
 }
 
-fn times(accounts: &[SettledRow]) -> Vec<(u64, u64)> {
+fn times(accounts: &[ClosedPeriodRow]) -> Vec<(u64, u64)> {
     let hours = |time: WallTime| (time.0 - DAY) / HOUR;
     accounts.iter().map(|it| (hours(it.from), hours(it.to))).collect()
 }
@@ -128,7 +128,7 @@ fn each_price_and_each_owner_has_an_account_of_its_own() {
         world.pass(HOUR);
     }
     let (settled, open) = accounts(&world.rows);
-    let terms = |row: &SettledRow| (row.owner.clone(), row.price);
+    let terms = |row: &ClosedPeriodRow| (row.owner.clone(), row.price);
     let of: Vec<_> = settled.iter().map(terms).collect();
     assert_eq!(of, [("ann".to_owned(), 5), ("ann".to_owned(), 7)]);
     assert_eq!(times(&settled), [(12, 14), (14, 15)]);
@@ -179,7 +179,7 @@ fn a_device_class_that_vanishes_is_paid_for_what_it_held() {
     let (settled, _) = accounts(&world.rows);
     assert_eq!(settled[0].held[0].tally.device_class, HDD);
     assert_eq!(settled[0].held[0].byte_ms, u128::from(taken * 2 * HOUR));
-    let rooms = query::rooms(&world.rows, vendor).unwrap();
+    let rooms = query::spaces(&world.rows, vendor).unwrap();
     assert_eq!(
         rooms.len(),
         1,
@@ -214,7 +214,7 @@ fn clocks_that_differ_or_are_wrong_make_no_time() {
         all.extend(open);
         assert_eq!(held(&all)[&vendor], u128::from(taken * hours * HOUR), "{all:#?}");
         assert_eq!(all.iter().map(|it| it.of_ms).sum::<u64>(), hours * HOUR);
-        let heard = account::availability(&world.rows, vendor).unwrap();
+        let heard = ledger::availability(&world.rows, vendor).unwrap();
         assert_eq!(heard, (hours > 0).then_some(PARTS));
     };
     for clock in [13, 12, 13, 12, 14] {
@@ -246,7 +246,7 @@ fn a_first_clock_that_was_ahead_hides_nothing_and_later_ones_that_are_behind_add
     raise_to(&mut world, FORMAT_LEVEL);
     settle(&mut world, DAY + 365 * DAY_MS);
     settle(&mut world, DAY + HOUR);
-    let since = |world: &World| past::since(&world.rows).unwrap();
+    let since = |world: &World| history::since(&world.rows).unwrap();
     assert_eq!(since(&world), Some(WallTime(DAY + HOUR)));
 
     let (mut world, ..) = begin();
@@ -274,7 +274,7 @@ fn availability_is_the_time_that_a_vendor_was_heard() {
         forward(&mut world, DAY_MS);
     }
     assert_eq!(availability(&world, vendor), PARTS);
-    assert_eq!(account::availability(&world.rows, VendorId(99)).unwrap(), None);
+    assert_eq!(ledger::availability(&world.rows, VendorId(99)).unwrap(), None);
 }
 
 #[test]
@@ -291,7 +291,7 @@ fn open_accounts_come_with_the_last_settled_ones() {
             after: after.take(),
             limit: 1,
         };
-        let Answer::Settled { settled, next, open } = answer(&world.rows, &page).unwrap() else {
+        let QueryResponse::Settled { settled, next, open } = evaluate(&world.rows, &page).unwrap() else {
             panic!("accounts are asked for");
         };
         let is_last = number == 3;
@@ -316,14 +316,14 @@ fn transfers_and_audits_are_added_up() {
             Reply::Done
         );
     }
-    let at = At {
+    let at = LogPosition {
         index: world.index,
         cluster_time: world.now(),
     };
     let rows = world.rows.clone();
     let mut step = Step::new(&rows, at, FORMAT_LEVEL);
     for outcome in [AuditOutcome::Passed, AuditOutcome::Wrong, AuditOutcome::Wrong] {
-        note_audit(&mut step, vendor, HDD, outcome).unwrap();
+        record_audit(&mut step, vendor, HDD, outcome).unwrap();
     }
     world.rows.apply(step.into_changes());
     let tally = accounts(&world.rows).1[0].held[0].tally.clone();
@@ -340,15 +340,15 @@ fn old_accounts_go_however_many_there_are_of_a_day_and_a_wrong_clock_takes_none(
         with_terms(&mut world, "two", "ann", price);
     }
     let count = |world: &World| accounts(&world.rows).0.len() as u64;
-    for _ in 0..SETTLED_KEPT_DAYS {
+    for _ in 0..SETTLEMENT_RETENTION_DAYS {
         forward(&mut world, DAY_MS);
     }
-    assert_eq!(count(&world), 2 * SETTLED_KEPT_DAYS + changes - 1);
+    assert_eq!(count(&world), 2 * SETTLEMENT_RETENTION_DAYS + changes - 1);
     forward(&mut world, DAY_MS);
     forward(&mut world, DAY_MS);
-    assert_eq!(count(&world), 2 * (SETTLED_KEPT_DAYS + 1));
+    assert_eq!(count(&world), 2 * (SETTLEMENT_RETENTION_DAYS + 1));
     settle(&mut world, DAY + 5000 * DAY_MS);
-    assert_eq!(count(&world), 2 * (SETTLED_KEPT_DAYS + 2));
+    assert_eq!(count(&world), 2 * (SETTLEMENT_RETENTION_DAYS + 2));
 }
 
 #[test]
@@ -359,9 +359,9 @@ fn availability_takes_a_number_a_day_however_often_a_price_changes() {
         forward(&mut world, HOUR);
     }
     let vendor = with_terms(&mut world, "two", "ann", 0);
-    let account: AccountRow = world
+    let account: OpenPeriodRow = world
         .rows
-        .row(Column::Vendors, &keys::account(vendor))
+        .row(Column::Vendors, &keys::open_period(vendor))
         .unwrap()
         .unwrap();
     let of: u64 = account.recent.iter().map(|it| it.of_ms).sum();

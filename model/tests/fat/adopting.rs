@@ -8,22 +8,22 @@ use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::Command;
 use ullage_model::fat::adopt::OfferedCopy;
 use ullage_model::fat::query;
-use ullage_model::fat::query::{Judgement, LackingChunk};
-use ullage_model::fat::rows::{ChunkCounts, CopyPlace, Health};
+use ullage_model::fat::query::{CopyVerdict, UnderReplicatedChunk};
+use ullage_model::fat::rows::{ChunkCounts, ChunkLocation, Health};
 use ullage_model::ids::{CopyId, Digest, Epoch, LeaseId, VendorId};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
-use ullage_model::units::room;
+use ullage_model::units::disk_space;
 
 /// Two copies each of some chunks at the first two of four vendors, at the newest format level.
-fn scene(chunks: usize) -> (Scene, Vec<CopyPlace>) {
+fn scene(chunks: usize) -> (Scene, Vec<ChunkLocation>) {
     let mut scene = Scene::new(class(2, 0), &["", "", "", ""]);
     raise_to(&mut scene.world, FORMAT_LEVEL);
     let places = (0..chunks).map(|_| scene.store(&[0, 1])).collect();
     (scene, places)
 }
 
-fn offer_of(scene: &Scene, place: CopyPlace, copy: CopyId) -> OfferedCopy {
+fn offer_of(scene: &Scene, place: ChunkLocation, copy: CopyId) -> OfferedCopy {
     OfferedCopy {
         place,
         copy,
@@ -39,7 +39,7 @@ fn adopt(world: &mut World, vendor: VendorId, offered: &[OfferedCopy]) -> Reply 
 }
 
 /// Empties the first two vendors; answers the copy that the chunk has at each vendor then.
-fn move_away(scene: &mut Scene, place: CopyPlace) -> Vec<(VendorId, CopyId)> {
+fn move_away(scene: &mut Scene, place: ChunkLocation) -> Vec<(VendorId, CopyId)> {
     for at in [0, 1] {
         let vendor = scene.vendors[at];
         let (drain, forced) = (true, false);
@@ -75,7 +75,7 @@ fn moved_copies_make_a_lost_chunk_whole_again() {
 
     scene.world = restored(&backup, NOW);
     let is_lacking = |scene: &Scene| {
-        query::lacking(&scene.world.rows, scene.vendors[0], None, 10)
+        query::under_replicated(&scene.world.rows, scene.vendors[0], None, 10)
             .unwrap()
             .0
     };
@@ -85,7 +85,7 @@ fn moved_copies_make_a_lost_chunk_whole_again() {
     }
     assert_eq!(scene.health(moved), Health::Lost);
     let chunk = scene.chunk(moved).row.chunk;
-    assert_eq!(is_lacking(&scene), [LackingChunk { place: moved, chunk }]);
+    assert_eq!(is_lacking(&scene), [UnderReplicatedChunk { place: moved, chunk }]);
     let refused = scene.world.refused(&Command::EndQuarantine { forced: false });
     assert!(refused.to_string().starts_with("1 chunks are lost"), "{refused}");
     let mut given_up = scene.world.clone();
@@ -123,7 +123,7 @@ fn moved_copies_make_a_lost_chunk_whole_again() {
         (
             "of an unknown chunk",
             OfferedCopy {
-                place: CopyPlace { index: 9, ..moved },
+                place: ChunkLocation { index: 9, ..moved },
                 ..good.clone()
             },
         ),
@@ -186,8 +186,8 @@ fn moved_copies_make_a_lost_chunk_whole_again() {
     assert_eq!(adopt(&mut scene.world, vendor, &[good]), Reply::Done);
     assert_eq!(scene.world.rows, once);
     assert_eq!(scene.health(moved), Health::Last);
-    assert_eq!(scene.world.room(vendor).used, used + room(1000, 1));
-    assert_eq!(judged(&scene.world, vendor, copy), Judgement::Keep);
+    assert_eq!(scene.world.room(vendor).used, used + disk_space(1000, 1));
+    assert_eq!(judged(&scene.world, vendor, copy), CopyVerdict::Keep);
 
     let (vendor, copy) = copies[1];
     let good = offer_of(&scene, moved, copy);
@@ -238,7 +238,7 @@ fn a_copy_that_came_back_to_its_vendor_takes_the_place_of_the_lost_one() {
     assert_eq!(scene.copy(place, 0), newer);
     assert_eq!(scene.health(place), Health::Last);
     assert_eq!(scene.world.room(vendor).used, used);
-    assert_eq!(judged(&scene.world, vendor, old), Judgement::Undecided);
+    assert_eq!(judged(&scene.world, vendor, old), CopyVerdict::Undecided);
 }
 
 #[test]
@@ -252,7 +252,7 @@ fn chunks_that_lack_copies_are_listed_page_by_page() {
     }
     let (mut listed, mut after) = (Vec::new(), None);
     loop {
-        let (page, next) = query::lacking(&scene.world.rows, scene.vendors[2], after, 2).unwrap();
+        let (page, next) = query::under_replicated(&scene.world.rows, scene.vendors[2], after, 2).unwrap();
         assert!(page.len() <= 2);
         listed.extend(page.into_iter().map(|chunk| chunk.place));
         after = next;
@@ -262,7 +262,8 @@ fn chunks_that_lack_copies_are_listed_page_by_page() {
     }
     let lost_first = [0, 2, 4, 1, 3].map(|number: usize| places[number]);
     assert_eq!(listed, lost_first);
-    let of_second = |limit| query::lacking(&scene.world.rows, scene.vendors[1], None, limit).unwrap();
+    let of_second =
+        |limit| query::under_replicated(&scene.world.rows, scene.vendors[1], None, limit).unwrap();
     assert_eq!(of_second(10).0.len(), 3, "it has good copies of the others");
     assert_eq!(of_second(0), (Vec::new(), None));
 }

@@ -7,7 +7,7 @@ use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::Command;
 use ullage_model::fat::audit::{AUDITS_LEVEL, DISTRUST_POINTS};
 use ullage_model::fat::rows::AuditOutcome::{self, CannotTell, NoPart, Offline, Passed, Slow, Wrong};
-use ullage_model::fat::rows::{Audits, CopyPlace, CopyState, Health, StandingRow};
+use ullage_model::fat::rows::{Audits, ChunkLocation, CopyState, Health, StandingRow};
 use ullage_model::fat::{keys, query};
 use ullage_model::ids::{ChunkId, CopyId, LeaseId, VendorId};
 use ullage_model::rejection::Rejection;
@@ -30,7 +30,7 @@ fn audited(vendor: VendorId, copy: CopyId, outcome: AuditOutcome) -> Command {
 }
 
 /// The vendor of this number is audited for a copy that it has.
-fn audit(scene: &mut Scene, at: usize, place: CopyPlace, outcome: AuditOutcome) {
+fn audit(scene: &mut Scene, at: usize, place: ChunkLocation, outcome: AuditOutcome) {
     let command = audited(scene.vendors[at], scene.copy(place, at), outcome);
     assert_eq!(scene.world.decide(&command), Reply::Done);
 }
@@ -44,7 +44,7 @@ fn is_drained(scene: &Scene, at: usize) -> bool {
     plan.drain.is_some()
 }
 
-fn state(scene: &Scene, at: usize, place: CopyPlace) -> Option<CopyState> {
+fn state(scene: &Scene, at: usize, place: ChunkLocation) -> Option<CopyState> {
     let chunk = scene.chunk(place).row;
     let mut copies = chunk.copies.iter();
     let found = copies.find(|copy| copy.vendor == scene.vendors[at]);
@@ -178,9 +178,9 @@ fn asked_for_days(days: u64, mut says: impl FnMut(usize, u64) -> AuditOutcome) -
     (0..days * 96).find(|number| {
         scene.world.pass(EVERY);
         let rows = &scene.world.rows;
-        let owed = query::owed_copy(rows, vendor).unwrap();
+        let owed = query::challenged_copy(rows, vendor).unwrap();
         // One that is known to be damaged stands for others that are missing.
-        let drawn = owed.or_else(|| query::any_copy(rows, vendor, &mut random).unwrap());
+        let drawn = owed.or_else(|| query::random_copy(rows, vendor, &mut random).unwrap());
         let (copy, _) = drawn.unwrap();
         let at = all.iter().position(|known| *known == copy).unwrap();
         let command = audited(vendor, copy, says(at, *number));
@@ -239,7 +239,7 @@ fn a_copy_that_is_reported_lost_instead_of_shown_is_not_asked_for_any_more() {
     let mut scene = scene(4);
     let place = scene.store(&[0, 1]);
     let copy = scene.copy(place, 0);
-    let owed = |scene: &Scene| query::owed_copy(&scene.world.rows, scene.vendors[0]).unwrap();
+    let owed = |scene: &Scene| query::challenged_copy(&scene.world.rows, scene.vendors[0]).unwrap();
     audit(&mut scene, 0, place, CannotTell);
     assert_eq!(owed(&scene).map(|(copy, _)| copy), Some(copy));
     audit(&mut scene, 0, place, CannotTell);
@@ -330,7 +330,7 @@ fn every_copy_of_a_vendor_and_no_other_s_can_be_audited() {
     let rows = &scene.world.rows;
     let mut found = BTreeSet::new();
     for _ in 0..500 {
-        let drawn = query::any_copy(rows, scene.vendors[0], &mut random).unwrap();
+        let drawn = query::random_copy(rows, scene.vendors[0], &mut random).unwrap();
         let (copy, chunk) = drawn.unwrap();
         assert_eq!(copy.chunk, chunk.chunk);
         found.insert(copy);
@@ -338,7 +338,7 @@ fn every_copy_of_a_vendor_and_no_other_s_can_be_audited() {
     assert_eq!(found, expected);
     let empty = scene.world.vendor("empty", "", 64 << 20);
     assert_eq!(
-        query::any_copy(&scene.world.rows, empty, &mut random).unwrap(),
+        query::random_copy(&scene.world.rows, empty, &mut random).unwrap(),
         None
     );
 }
@@ -367,7 +367,7 @@ fn drawn(leases: &[(u64, u32)]) -> Vec<usize> {
     let mut random = numbers(11);
     let mut found = vec![0; leases.len()];
     for _ in 0..1000 {
-        let (copy, _) = query::any_copy(&scene.world.rows, vendor, &mut random)
+        let (copy, _) = query::random_copy(&scene.world.rows, vendor, &mut random)
             .unwrap()
             .unwrap();
         let at = leases.iter().position(|(lease, _)| LeaseId(*lease) == copy.lease);

@@ -6,25 +6,25 @@ use proptest::prelude::{ProptestConfig, Strategy, any, prop, prop_assert, prop_a
 use std::collections::{BTreeMap, BTreeSet};
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::choice::{Choice, ChosenRows, VendorLoad, choose_rows, recalling_helps};
+use ullage_model::fat::choice::{ChosenRows, SpaceRequest, VendorLoad, choose_rows, recalling_helps};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{AuditOutcome, ClassRow, DeviceReport, DeviceState, VendorState};
-use ullage_model::fat::shortage::{LeftOut, Shortage};
+use ullage_model::fat::shortage::{ExcludedVendors, Shortage};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::LEASE_MS;
 use ullage_model::reply::Reply;
 
-fn choice(bytes: u64, least_bytes: u64) -> Choice<'static> {
-    Choice {
+fn choice(bytes: u64, least_bytes: u64) -> SpaceRequest<'static> {
+    SpaceRequest {
         class: STANDARD,
         bytes,
-        least_bytes,
+        min_bytes: least_bytes,
         avoid: &[],
         for_moves: false,
     }
 }
 
-fn choose(world: &World, choice: &Choice<'_>) -> Result<ChosenRows, Shortage> {
+fn choose(world: &World, choice: &SpaceRequest<'_>) -> Result<ChosenRows, Shortage> {
     let chosen = choose_rows(&world.rows, choice, &|_| VendorLoad::default()).unwrap();
     assert_eq!(
         chosen,
@@ -33,9 +33,11 @@ fn choose(world: &World, choice: &Choice<'_>) -> Result<ChosenRows, Shortage> {
     chosen
 }
 
-fn left_out(shortage: &Shortage) -> LeftOut {
+fn left_out(shortage: &Shortage) -> ExcludedVendors {
     match shortage {
-        Shortage::Room { left_out, .. } => *left_out,
+        Shortage::InsufficientSpace {
+            excluded: left_out, ..
+        } => *left_out,
         Shortage::NoSuchClass(_) => panic!("{shortage}"),
     }
 }
@@ -98,9 +100,9 @@ fn leases_start_with_a_share_and_go_down_to_the_last_bytes() {
     let shortage = choose(&world, &choice(0, 1601)).unwrap_err();
     assert_eq!(
         left_out(&shortage),
-        LeftOut {
+        ExcludedVendors {
             full: 1,
-            ..LeftOut::default()
+            ..ExcludedVendors::default()
         }
     );
 }
@@ -129,7 +131,7 @@ fn vendors_that_are_avoided_silent_or_without_class_are_left_out() {
         names(
             &choose(
                 &world,
-                &Choice {
+                &SpaceRequest {
                     avoid: &[a],
                     ..choice(1, 1)
                 }
@@ -140,22 +142,22 @@ fn vendors_that_are_avoided_silent_or_without_class_are_left_out() {
     );
     let shortage = choose(
         &world,
-        &Choice {
+        &SpaceRequest {
             avoid: &[a, c],
             ..choice(1, 1)
         },
     )
     .unwrap_err();
-    let expected = LeftOut {
+    let expected = ExcludedVendors {
         avoided: 2,
-        silent: 1,
+        offline: 1,
         device_class: 1,
-        ..LeftOut::default()
+        ..ExcludedVendors::default()
     };
     assert_eq!(left_out(&shortage), expected);
     let unknown = choose(
         &world,
-        &Choice {
+        &SpaceRequest {
             class: "NONE",
             ..choice(1, 1)
         },
@@ -206,7 +208,7 @@ fn who_failed_its_audits_is_chosen_where_a_class_could_not_be_kept_without_it() 
     assert_eq!(chosen(&scene, choice(10, 10)), [scene.vendors[1], vendor]);
     let third = scene.world.vendor("third", "", 32 << 20);
     assert_eq!(chosen(&scene, choice(10, 10)), [scene.vendors[1], third]);
-    let for_moves = Choice {
+    let for_moves = SpaceRequest {
         for_moves: true,
         ..choice(10, 10)
     };
@@ -256,7 +258,7 @@ fn a_shortage_names_the_rule_that_cannot_be_kept() {
     for (at, (zone, price, devices)) in offers.into_iter().enumerate() {
         vendors.push(register(&mut world, at, zone, price, devices));
     }
-    let cold = Choice {
+    let cold = SpaceRequest {
         class: "COLD",
         ..choice(500, 50)
     };
@@ -275,7 +277,7 @@ fn a_shortage_names_the_rule_that_cannot_be_kept() {
          at a price of at most 10): 3 vendors in 1 zone found, 1 too full, 1 too dear, 1 without such devices, \
          1 with too few working devices, 1 stale or dead"
     );
-    let narrow = Choice {
+    let narrow = SpaceRequest {
         avoid: &vendors[..2],
         ..cold
     };

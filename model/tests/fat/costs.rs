@@ -13,7 +13,7 @@ use ullage_model::ids::{KekId, SessionId};
 use ullage_model::namespace::request::{Actor, Body, BucketRef, Conditions, DeleteObject, FinalizeObject};
 use ullage_model::namespace::rows::{BucketAccess, Metadata, ROOT_USER, WrappedKey};
 use ullage_model::reply::Reply;
-use ullage_model::step::At;
+use ullage_model::step::LogPosition;
 use ullage_model::store::{Column, Direction, KeyRange, Memory, Read, StoreError, Visit};
 
 const ROOT: Actor = Actor {
@@ -43,7 +43,7 @@ fn decide_cheaply(world: &mut World, session: SessionId, name: &str, command: Se
         sequence,
         command,
     };
-    let at = At {
+    let at = LogPosition {
         index: world.index + 1,
         cluster_time: world.now(),
     };

@@ -6,11 +6,11 @@ use crate::support::ledger::accounts;
 use crate::support::{HDD, class, device, registration};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::account::{DAY_MS, amount};
 use ullage_model::fat::departure::DepartureChange::{self, Advance, Cancel, Request};
 use ullage_model::fat::departure::{self, DEPARTURE_LEVEL};
-use ullage_model::fat::rows::{AuditOutcome, CopyPlace, Health, SettledRow, VendorState};
-use ullage_model::fat::{account, query};
+use ullage_model::fat::ledger::{DAY_MS, amount};
+use ullage_model::fat::rows::{AuditOutcome, ChunkLocation, ClosedPeriodRow, Health, VendorState};
+use ullage_model::fat::{ledger, query};
 use ullage_model::reply::Reply;
 
 fn scene(vendors: usize) -> Scene {
@@ -42,7 +42,7 @@ fn operator_drains(scene: &mut Scene, drain: bool) {
     );
 }
 
-fn fail_audit(scene: &mut Scene, place: CopyPlace) {
+fn fail_audit(scene: &mut Scene, place: ChunkLocation) {
     let (vendor, copy, outcome) = (scene.vendors[0], scene.copy(place, 0), AuditOutcome::Wrong);
     assert_eq!(
         scene.world.decide(&Command::NoteAudit {
@@ -175,11 +175,11 @@ fn earnings_are_the_vendors_own_accounts_in_bounded_pages() {
     }
     let (mut earned, mut pages, mut next) = (Vec::new(), 0, Some(WallTime(0)));
     while let Some(from) = next {
-        let page = account::earnings(&scene.world.rows, vendor, from).unwrap();
+        let page = ledger::earnings(&scene.world.rows, vendor, from).unwrap();
         earned.extend(page.accounts.iter().map(|(_, amount)| u128::from(*amount)));
         (pages, next) = (pages + 1, page.next);
     }
-    let owed = |row: &SettledRow| row.held.iter().map(|held| amount(held.byte_ms, row.price)).sum();
+    let owed = |row: &ClosedPeriodRow| row.held.iter().map(|held| amount(held.byte_ms, row.price)).sum();
     let (settled, open) = accounts(&scene.world.rows);
     let all = [settled, open].concat();
     let expected: Vec<u128> = all.iter().filter(|row| row.vendor == vendor).map(owed).collect();

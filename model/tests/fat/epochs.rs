@@ -8,17 +8,19 @@ use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::epoch::begin;
 use ullage_model::fat::query;
-use ullage_model::fat::query::{JudgeRequest, Judgement};
-use ullage_model::ids::{AccountId, CopyId, Epoch, KekId, LeaseId, Life, TargetId, UserId, VendorId};
+use ullage_model::fat::query::{CopyVerdict, CopyVerdictRequest};
+use ullage_model::ids::{
+    AccountId, ClusterIncarnation, CopyId, Epoch, KekId, LeaseId, TargetId, UserId, VendorId,
+};
 use ullage_model::namespace::identity::{IdentityCommand, NewKey};
 use ullage_model::namespace::outbox::{
-    self, Configuration, ENTRIES_PER_PAGE, Endpoint, Event, NotificationRule, OutboxAnswer, OutboxCommand,
-    OutboxQuery, Rules, TargetRow, Work,
+    self, Configuration, ENTRIES_PER_PAGE, Endpoint, Event, NotificationRule, OutboxCommand, OutboxQuery,
+    OutboxResponse, Rules, TargetRow, Work,
 };
 use ullage_model::namespace::request::{Actor, Body, BucketRef, Conditions, FinalizeObject};
 use ullage_model::namespace::rows::{BucketAccess, Metadata, ROOT_USER, UserPolicy, WrappedKey};
 use ullage_model::namespace::{FEATURES_LEVEL, bucket};
-use ullage_model::query::{Answer, Query, answer};
+use ullage_model::query::{Query, QueryResponse, evaluate};
 use ullage_model::reply::{IdentityReply, Reply};
 
 /// 2026-12-22.
@@ -49,10 +51,10 @@ pub fn restored(world: &World, now: WallTime) -> World {
     restored
 }
 
-pub fn judged(world: &World, vendor: VendorId, copy: CopyId) -> Judgement {
+pub fn judged(world: &World, vendor: VendorId, copy: CopyId) -> CopyVerdict {
     let copies = vec![copy];
-    let reply = query::judge(&world.rows, &JudgeRequest { vendor, copies }).unwrap();
-    assert_eq!(reply.life, Some(query::life(&world.rows).unwrap()));
+    let reply = query::evaluate_copies(&world.rows, &CopyVerdictRequest { vendor, copies }).unwrap();
+    assert_eq!(reply.life, Some(query::incarnation(&world.rows).unwrap()));
     reply.judgements[0]
 }
 
@@ -72,18 +74,18 @@ fn what_a_restored_table_does_not_know_is_kept_until_somebody_says_otherwise() {
     let slice = before.slice(blob(session, 0), 0, vec![kept]);
     assert_eq!(before.submit(session, slice), Reply::Done);
     before.submit(session, SessionCommand::ReturnLease { lease });
-    assert_eq!(judged(&before, vendor, later), Judgement::Erase);
+    assert_eq!(judged(&before, vendor, later), CopyVerdict::Erase);
 
     let mut world = restored(&before, NOW);
     assert_eq!(
-        query::life(&world.rows).unwrap(),
-        Life {
+        query::incarnation(&world.rows).unwrap(),
+        ClusterIncarnation {
             founded: NOW.0,
             epoch: Epoch(1)
         }
     );
-    assert_eq!(judged(&world, vendor, named), Judgement::Keep);
-    assert_eq!(judged(&world, vendor, later), Judgement::Undecided);
+    assert_eq!(judged(&world, vendor, named), CopyVerdict::Keep);
+    assert_eq!(judged(&world, vendor, later), CopyVerdict::Undecided);
     assert!(
         query::live_sessions(&world.rows).unwrap() == 0,
         "sessions of the past are over"
@@ -96,8 +98,8 @@ fn what_a_restored_table_does_not_know_is_kept_until_somebody_says_otherwise() {
         world.decide(&Command::EndQuarantine { forced: false }),
         Reply::Done
     );
-    assert_eq!(judged(&world, vendor, named), Judgement::Keep);
-    assert_eq!(judged(&world, vendor, later), Judgement::Erase);
+    assert_eq!(judged(&world, vendor, named), CopyVerdict::Keep);
+    assert_eq!(judged(&world, vendor, later), CopyVerdict::Erase);
     let present = LeaseId(Epoch(1).id((1 << 48) - 1));
     assert_eq!(
         judged(
@@ -108,7 +110,7 @@ fn what_a_restored_table_does_not_know_is_kept_until_somebody_says_otherwise() {
                 ..later
             }
         ),
-        Judgement::Undecided
+        CopyVerdict::Undecided
     );
 }
 
@@ -135,7 +137,7 @@ fn two_lives_that_begin_with_one_backup_mint_nothing_alike() {
             second.decide(&Command::RaiseEpoch { above: Epoch(1) }),
             Reply::Done
         );
-        assert_eq!(query::life(&second.rows).unwrap().epoch, Epoch(2));
+        assert_eq!(query::incarnation(&second.rows).unwrap().epoch, Epoch(2));
     }
     assert_eq!(query::live_sessions(&second.rows).unwrap(), 0);
     assert_eq!(Epoch::of(session(&mut second)), Epoch(2));
@@ -168,7 +170,7 @@ fn vendors_join_after_a_restore() {
 fn a_clock_that_is_behind_makes_no_life_older_than_the_one_before() {
     let first = restored(&world(), NOW);
     let second = restored(&first, WallTime(NOW.0 - 3_600_000));
-    let life = |world: &World| query::life(&world.rows).unwrap();
+    let life = |world: &World| query::incarnation(&world.rows).unwrap();
     assert!(life(&second).founded > life(&first).founded && life(&second).epoch > life(&first).epoch);
 }
 
@@ -345,9 +347,9 @@ fn put_and_read_sequencer(world: &mut World, target: TargetId) -> u64 {
         from: 0,
         limit: ENTRIES_PER_PAGE,
     });
-    let response = answer(&world.rows, &queued).unwrap();
-    if let Answer::Outbox(response) = &response
-        && let OutboxAnswer::Entries(entries) = &**response
+    let response = evaluate(&world.rows, &queued).unwrap();
+    if let QueryResponse::Outbox(response) = &response
+        && let OutboxResponse::Entries(entries) = &**response
         && let Some((_, entry)) = entries.last()
         && let Work::Notify(notice) = &entry.work
     {

@@ -8,7 +8,7 @@ use ullage_model::ids::{LeaseId, VendorId};
 use ullage_model::limits::{LEASE_MS, LEASE_MS_MAX, LEASES_PER_SESSION, ROWS_PER_TICK, SESSION_MS};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
-use ullage_model::units::room;
+use ullage_model::units::disk_space;
 
 #[test]
 fn locked_room_is_nobody_elses_until_the_vendor_confirms_the_close() {
@@ -267,7 +267,7 @@ fn what_is_settled_stays_used_when_the_lease_closes() {
     world.confirm_all(vendor);
     assert_eq!(
         (world.room(vendor).leased, world.room(vendor).used),
-        (0, room(1000, 1))
+        (0, disk_space(1000, 1))
     );
 }
 

@@ -8,13 +8,14 @@ use crate::support::past::{copies_at, whole};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::account::DAY_MS;
 use ullage_model::fat::damage::DamagedCopy;
+use ullage_model::fat::ledger::DAY_MS;
 use ullage_model::fat::rows::{
-    Change, CopyPlace, CopyState, EventRow, MoveReason, PastOf, PastRow, VendorState,
+    ChunkLocation, CopyState, EventRow, HistorySubject, MoveReason, PlacementChange, PlacementHistoryRow,
+    VendorState,
 };
-use ullage_model::fat::{account, past};
-use ullage_model::limits::{MOVES_KEPT, PAST_KEPT_MS, PAST_PAGE_EVENTS};
+use ullage_model::fat::{history, ledger};
+use ullage_model::limits::{HISTORY_PAGE_EVENTS, HISTORY_RETENTION_MS, MOVES_KEPT};
 use ullage_model::reply::Reply;
 
 /// Two copies of each chunk at three vendors; it is noon.
@@ -25,22 +26,22 @@ fn begin() -> Scene {
     scene
 }
 
-fn kept(scene: &Scene) -> PastRow {
-    past::kept(&scene.world.rows).unwrap()
+fn kept(scene: &Scene) -> PlacementHistoryRow {
+    history::retained(&scene.world.rows).unwrap()
 }
 
-fn events(scene: &Scene, of: PastOf) -> Vec<EventRow> {
+fn events(scene: &Scene, of: HistorySubject) -> Vec<EventRow> {
     whole(&scene.world.rows, of).events
 }
 
 fn now(scene: &Scene) -> WallTime {
-    account::now(&scene.world.rows, scene.world.now())
+    ledger::now(&scene.world.rows, scene.world.now())
         .unwrap()
         .unwrap()
 }
 
 /// A copy is damaged, made again at the vendor that has none, and erased.
-fn repair(scene: &mut Scene, place: CopyPlace) -> (usize, usize) {
+fn repair(scene: &mut Scene, place: ChunkLocation) -> (usize, usize) {
     let from = scene.chunk(place).row.copies[0].vendor;
     let from = scene.vendors.iter().position(|it| *it == from).unwrap();
     scene.damage(place, from);
@@ -54,9 +55,9 @@ fn repair(scene: &mut Scene, place: CopyPlace) -> (usize, usize) {
 fn every_move_is_remembered_whatever_their_number() {
     let mut scene = begin();
     let place = scene.store(&[0, 1]);
-    let of = PastOf::Chunk(place);
+    let of = HistorySubject::Chunk(place);
     let mut moves = Vec::new();
-    while moves.len() < PAST_PAGE_EVENTS {
+    while moves.len() < HISTORY_PAGE_EVENTS {
         scene.world.pass(1000);
         let (_, to) = repair(&mut scene, place);
         moves.push(scene.vendors[to]);
@@ -65,7 +66,7 @@ fn every_move_is_remembered_whatever_their_number() {
     assert_eq!(past.moves.len(), MOVES_KEPT);
     let changes = past.events.iter().rev().flat_map(|event| &event.changes);
     let came = changes.filter_map(|change| match change {
-        Change::Came { vendor, moved, .. } => {
+        PlacementChange::Came { vendor, moved, .. } => {
             assert!(matches!(moved, Some((_, MoveReason::Repair))));
             Some(*vendor)
         }
@@ -93,7 +94,7 @@ fn a_lost_copy_is_told_from_a_damaged_one_and_comes_back() {
     };
     assert_eq!(scene.world.decide(&found), Reply::Done);
     let turned = |was, is, lost| {
-        vec![Change::Turned {
+        vec![PlacementChange::Turned {
             vendor,
             lease: copy.lease,
             was,
@@ -101,7 +102,7 @@ fn a_lost_copy_is_told_from_a_damaged_one_and_comes_back() {
             lost,
         }]
     };
-    let changes = events(&scene, PastOf::Chunk(place))
+    let changes = events(&scene, HistorySubject::Chunk(place))
         .into_iter()
         .map(|event| event.changes);
     assert_eq!(
@@ -116,7 +117,7 @@ fn a_lost_copy_is_told_from_a_damaged_one_and_comes_back() {
 #[test]
 fn what_becomes_of_a_vendor_is_one_event_however_many_copies_it_has() {
     let mut scene = begin();
-    let places: Vec<CopyPlace> = (0..5).map(|_| scene.store(&[0, 1])).collect();
+    let places: Vec<ChunkLocation> = (0..5).map(|_| scene.store(&[0, 1])).collect();
     let vendor = scene.vendors[0];
     let noon = now(&scene);
     scene.world.pass(HOUR);
@@ -130,7 +131,7 @@ fn what_becomes_of_a_vendor_is_one_event_however_many_copies_it_has() {
     assert_eq!(kept(&scene).events, 2);
     let name = |place| (vendor, scene.copy(place, 0).lease);
     for place in places {
-        let at = |time| copies_at(&scene.world.rows, PastOf::Chunk(place), time)[&name(place)];
+        let at = |time| copies_at(&scene.world.rows, HistorySubject::Chunk(place), time)[&name(place)];
         assert_eq!(at(noon), CopyState::Good);
         assert_eq!(at(given_up), CopyState::Away);
         assert_eq!(at(now(&scene)), CopyState::Good);
@@ -148,8 +149,8 @@ fn storing_and_deleting_leaves_nothing() {
     for vendor in scene.vendors.clone() {
         scene.world.erase_all(vendor);
     }
-    assert_eq!(kept(&scene), PastRow::default());
-    assert!(events(&scene, PastOf::Chunk(place)).is_empty());
+    assert_eq!(kept(&scene), PlacementHistoryRow::default());
+    assert!(events(&scene, HistorySubject::Chunk(place)).is_empty());
 }
 
 #[test]
@@ -159,26 +160,26 @@ fn the_past_is_forgotten_from_its_beginning_on() {
     repair(&mut scene, place);
     let first = now(&scene);
     let time = scene.world.now();
-    assert!(!past::is_due(&scene.world.rows, time.plus(PAST_KEPT_MS)).unwrap());
-    scene.world.pass(PAST_KEPT_MS / 2);
+    assert!(!history::is_due(&scene.world.rows, time.plus(HISTORY_RETENTION_MS)).unwrap());
+    scene.world.pass(HISTORY_RETENTION_MS / 2);
     repair(&mut scene, place);
     let before = kept(&scene).events;
-    scene.world.pass(PAST_KEPT_MS / 2 + 1);
-    assert!(past::is_due(&scene.world.rows, scene.world.now()).unwrap());
+    scene.world.pass(HISTORY_RETENTION_MS / 2 + 1);
+    assert!(history::is_due(&scene.world.rows, scene.world.now()).unwrap());
     let forget = Command::ForgetPast;
     assert_eq!(scene.world.decide(&forget), Reply::Progress { more: false });
     assert_eq!(kept(&scene).events, before / 2);
-    assert_eq!(past::since(&scene.world.rows).unwrap(), Some(first));
+    assert_eq!(history::since(&scene.world.rows).unwrap(), Some(first));
     assert_eq!(
-        events(&scene, PastOf::Chunk(place)).len() as u64,
+        events(&scene, HistorySubject::Chunk(place)).len() as u64,
         kept(&scene).events
     );
-    scene.world.pass(PAST_KEPT_MS);
+    scene.world.pass(HISTORY_RETENTION_MS);
     assert_eq!(scene.world.decide(&forget), Reply::Progress { more: false });
     assert_eq!(kept(&scene).events, 0);
-    assert!(!past::is_due(&scene.world.rows, scene.world.now()).unwrap());
+    assert!(!history::is_due(&scene.world.rows, scene.world.now()).unwrap());
     repair(&mut scene, place);
-    assert_eq!(past::pages(&scene.world.rows, &[]).unwrap(), []);
+    assert_eq!(history::pages(&scene.world.rows, &[]).unwrap(), []);
 }
 
 #[test]
@@ -187,7 +188,7 @@ fn a_clock_that_is_wrong_for_a_while_hides_nothing() {
     // What is noted after each command goes by clocks that are right.
     scene.world.unchecked = true;
     let place = scene.store(&[0, 1]);
-    let of = PastOf::Chunk(place);
+    let of = HistorySubject::Chunk(place);
     let noon = now(&scene);
     let at_noon = copies_at(&scene.world.rows, of, noon);
     scene.world.pass(HOUR);
@@ -202,16 +203,16 @@ fn a_clock_that_is_wrong_for_a_while_hides_nothing() {
         settle(&mut scene.world, right);
         assert_eq!(copies_at(&scene.world.rows, of, noon), at_noon);
         assert_eq!(copies_at(&scene.world.rows, of, WallTime(noon.0 + HOUR)), at_one);
-        assert_eq!(past::since(&scene.world.rows).unwrap(), Some(noon));
+        assert_eq!(history::since(&scene.world.rows).unwrap(), Some(noon));
     }
     // Even the last of them is forgotten in its time.
-    scene.world.pass(PAST_KEPT_MS + 1);
+    scene.world.pass(HISTORY_RETENTION_MS + 1);
     assert_eq!(
         scene.world.decide(&Command::ForgetPast),
         Reply::Progress { more: false }
     );
     let two = WallTime(noon.0 + 2 * HOUR);
-    assert_eq!(past::since(&scene.world.rows).unwrap(), Some(two));
+    assert_eq!(history::since(&scene.world.rows).unwrap(), Some(two));
 }
 
 #[test]
@@ -219,8 +220,8 @@ fn below_its_format_level_nothing_is_remembered() {
     let mut scene = Scene::new(class(2, 0), &["", "", ""]);
     let place = scene.store(&[0, 1]);
     repair(&mut scene, place);
-    assert_eq!(kept(&scene), PastRow::default());
-    assert_eq!(past::since(&scene.world.rows).unwrap(), None);
+    assert_eq!(kept(&scene), PlacementHistoryRow::default());
+    assert_eq!(history::since(&scene.world.rows).unwrap(), None);
     assert!(
         scene
             .world
@@ -231,5 +232,8 @@ fn below_its_format_level_nothing_is_remembered() {
     // What the chunk's row has kept of it is told still.
     raise_to(&mut scene.world, FORMAT_LEVEL);
     settle(&mut scene.world, DAY);
-    assert_eq!(whole(&scene.world.rows, PastOf::Chunk(place)).moves.len(), 1);
+    assert_eq!(
+        whole(&scene.world.rows, HistorySubject::Chunk(place)).moves.len(),
+        1
+    );
 }

@@ -5,16 +5,16 @@ use bytes::Bytes;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::damage::DamagedCopy;
-use ullage_model::fat::query::{self, ErasePermit};
+use ullage_model::fat::query::{self, DeletionPermit};
 use ullage_model::fat::rows::{ChunkRow, CopyState, StoredChunk};
-use ullage_model::fat::{keys, rows::CopyPlace};
+use ullage_model::fat::{keys, rows::ChunkLocation};
 use ullage_model::ids::{CopyId, LeaseId, SessionId, VendorId};
-use ullage_model::limits::{CHUNK_BYTES_MIN, CHUNKS_PER_DRAIN, CHUNKS_PER_SLICE, COPIES_PER_BATCH};
+use ullage_model::limits::{CHUNK_BYTES_MIN, CHUNKS_PER_GC_STEP, CHUNKS_PER_SLICE, COPIES_PER_BATCH};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::step::ReadRows;
 use ullage_model::store::{Change, Column};
-use ullage_model::units::room;
+use ullage_model::units::disk_space;
 
 /// A cluster of two vendors and a blob of `chunks` chunks at both.
 fn stored(chunks: u32) -> (World, SessionId, LeaseId, [VendorId; 2]) {
@@ -44,12 +44,12 @@ fn abandon(world: &mut World, session: SessionId) {
 #[test]
 fn room_goes_from_used_to_erasing_to_free() {
     let (mut world, session, _, [a, b]) = stored(1);
-    let bytes = room(CHUNK_BYTES_MIN, 1);
+    let bytes = disk_space(CHUNK_BYTES_MIN, 1);
     abandon(&mut world, session);
-    assert!(query::may_drain(&world.rows, &ErasePermit::ALL).unwrap());
+    assert!(query::may_collect(&world.rows, &DeletionPermit::ALL).unwrap());
     assert_eq!(world.room(a).used, bytes);
     world.drain();
-    assert!(!query::may_drain(&world.rows, &ErasePermit::ALL).unwrap());
+    assert!(!query::may_collect(&world.rows, &DeletionPermit::ALL).unwrap());
     for vendor in [a, b] {
         assert_eq!((world.room(vendor).used, world.room(vendor).erasing), (0, bytes));
     }
@@ -74,30 +74,30 @@ fn room_goes_from_used_to_erasing_to_free() {
 
 #[test]
 fn the_queue_is_looked_at_from_where_its_drain_is_only() {
-    let chunks = u32::try_from(CHUNKS_PER_DRAIN).unwrap() + 1;
+    let chunks = u32::try_from(CHUNKS_PER_GC_STEP).unwrap() + 1;
     let (mut world, session, lease, [a, b]) = stored(chunks);
-    assert_eq!(query::drained_index(&world.rows).unwrap(), 0);
+    assert_eq!(query::collected_index(&world.rows).unwrap(), 0);
     abandon(&mut world, session);
     let released = world.index;
     let more = world.decide(&Command::DrainReleases {
-        permit: ErasePermit::ALL,
+        permit: DeletionPermit::ALL,
     });
     assert_eq!(more, Reply::Progress { more: true });
-    assert_eq!(query::drained_index(&world.rows).unwrap(), released);
+    assert_eq!(query::collected_index(&world.rows).unwrap(), released);
     world.drain();
-    assert_eq!(query::drained_index(&world.rows).unwrap(), released);
+    assert_eq!(query::collected_index(&world.rows).unwrap(), released);
 
     // What lies before is not waded through: not even this is seen.
     let before = |value| Change {
-        column: Column::Releases,
-        key: keys::release(released - 1, 0),
+        column: Column::GarbageQueue,
+        key: keys::garbage_entry(released - 1, 0),
         value,
     };
     world
         .rows
         .apply([before(Some(Bytes::from_static(b"no such row")))]);
-    assert!(!query::may_drain(&world.rows, &ErasePermit::ALL).unwrap());
-    assert_eq!(query::releases(&world.rows, 9).unwrap(), []);
+    assert!(!query::may_collect(&world.rows, &DeletionPermit::ALL).unwrap());
+    assert_eq!(query::garbage_entries(&world.rows, 9).unwrap(), []);
     world.rows.apply([before(None)]);
 
     let rows = vec![chunk(lease, chunks, CHUNK_BYTES_MIN, &[a, b])];
@@ -108,23 +108,23 @@ fn the_queue_is_looked_at_from_where_its_drain_is_only() {
         world.submit(session, SessionCommand::AbandonBlob { blob }),
         Reply::Done
     );
-    assert!(query::may_drain(&world.rows, &ErasePermit::ALL).unwrap());
+    assert!(query::may_collect(&world.rows, &DeletionPermit::ALL).unwrap());
     world.drain();
     let newest = (world.index - 1, CopyId::default());
-    let orders = query::erase_orders_from(&world.rows, a, Some(newest), &ErasePermit::ALL, 9).unwrap();
+    let orders = query::deletion_orders_from(&world.rows, a, Some(newest), &DeletionPermit::ALL, 9).unwrap();
     assert_eq!(orders.len(), 1, "the others were released before");
 }
 
 #[test]
 fn a_drain_goes_in_bounded_steps() {
-    let chunks = u32::try_from(CHUNKS_PER_DRAIN).unwrap() * 2 + 1;
+    let chunks = u32::try_from(CHUNKS_PER_GC_STEP).unwrap() * 2 + 1;
     let (mut world, session, _, [a, b]) = stored(chunks);
     abandon(&mut world, session);
-    let orders = |world: &World| query::counts(&world.rows, u64::MAX).unwrap().erase_orders;
+    let orders = |world: &World| query::counts(&world.rows, u64::MAX).unwrap().deletion_orders;
     for (more, ordered) in [(true, 256), (true, 512), (false, 514)] {
         assert_eq!(
             world.decide(&Command::DrainReleases {
-                permit: ErasePermit::ALL
+                permit: DeletionPermit::ALL
             }),
             Reply::Progress { more }
         );
@@ -132,7 +132,7 @@ fn a_drain_goes_in_bounded_steps() {
     }
     assert_eq!(
         world.decide(&Command::DrainReleases {
-            permit: ErasePermit::ALL
+            permit: DeletionPermit::ALL
         }),
         Reply::Progress { more: false }
     );
@@ -154,11 +154,11 @@ fn one_step_takes_many_small_blobs() {
     world.abandon(session);
     assert_eq!(
         world.decide(&Command::DrainReleases {
-            permit: ErasePermit::ALL
+            permit: DeletionPermit::ALL
         }),
         Reply::Progress { more: false }
     );
-    assert_eq!(query::counts(&world.rows, 1000).unwrap().erase_orders, 40);
+    assert_eq!(query::counts(&world.rows, 1000).unwrap().deletion_orders, 40);
 }
 
 #[test]
@@ -169,11 +169,11 @@ fn erase_orders_wait_for_readers_or_for_an_hour() {
     world.pass(1000);
     world.drain();
     let orders = |below_index, before| {
-        let permit = ErasePermit {
+        let permit = DeletionPermit {
             below_index,
             released_before: ClusterTime(before),
         };
-        query::erase_orders(&world.rows, a, &permit, 9).unwrap()
+        query::deletion_orders(&world.rows, a, &permit, 9).unwrap()
     };
     let name = |counter| CopyId {
         chunk: chunk(lease, counter, 1, &[]).chunk,
@@ -184,7 +184,7 @@ fn erase_orders_wait_for_readers_or_for_an_hour() {
     assert_eq!(orders(released + 1, 0), all);
     assert_eq!(orders(0, 1), all);
     assert_eq!(
-        query::erase_orders(&world.rows, a, &ErasePermit::ALL, 1).unwrap(),
+        query::deletion_orders(&world.rows, a, &DeletionPermit::ALL, 1).unwrap(),
         all[..1]
     );
 }
@@ -192,10 +192,10 @@ fn erase_orders_wait_for_readers_or_for_an_hour() {
 #[test]
 fn live_sessions_hold_back_erases_until_they_have_moved_on() {
     let mut world = World::new(1);
-    assert_eq!(query::safe_erase_index(&world.rows).unwrap(), u64::MAX);
+    assert_eq!(query::safe_deletion_index(&world.rows).unwrap(), u64::MAX);
     let session = world.session();
     let opened = world.index;
-    assert_eq!(query::safe_erase_index(&world.rows).unwrap(), opened);
+    assert_eq!(query::safe_deletion_index(&world.rows).unwrap(), opened);
     let renew = |observed_index| Command::RenewSession {
         session,
         acknowledged_below: 0,
@@ -205,13 +205,13 @@ fn live_sessions_hold_back_erases_until_they_have_moved_on() {
         world.pass(1);
     }
     world.decide(&renew(opened + 3));
-    assert_eq!(query::safe_erase_index(&world.rows).unwrap(), opened + 3);
+    assert_eq!(query::safe_deletion_index(&world.rows).unwrap(), opened + 3);
     world.decide(&renew(opened + 1));
-    assert_eq!(query::safe_erase_index(&world.rows).unwrap(), opened + 3);
+    assert_eq!(query::safe_deletion_index(&world.rows).unwrap(), opened + 3);
     world.decide(&renew(u64::MAX));
-    assert_eq!(query::safe_erase_index(&world.rows).unwrap(), world.index);
+    assert_eq!(query::safe_deletion_index(&world.rows).unwrap(), world.index);
     world.decide(&Command::EndSession { session });
-    assert_eq!(query::safe_erase_index(&world.rows).unwrap(), u64::MAX);
+    assert_eq!(query::safe_deletion_index(&world.rows).unwrap(), u64::MAX);
 }
 
 #[test]
@@ -226,10 +226,10 @@ fn acknowledgements_that_name_no_order_change_nothing() {
         copies: vec![(world.index, name)],
     };
     assert_eq!(world.decide(&early), Reply::Done);
-    assert_eq!(world.room(a).used, room(CHUNK_BYTES_MIN, 1));
+    assert_eq!(world.room(a).used, disk_space(CHUNK_BYTES_MIN, 1));
     abandon(&mut world, session);
     world.drain();
-    let orders = query::erase_orders(&world.rows, a, &ErasePermit::ALL, 9).unwrap();
+    let orders = query::deletion_orders(&world.rows, a, &DeletionPermit::ALL, 9).unwrap();
     let twice = [orders.clone(), orders.clone()].concat();
     let command = Command::AcknowledgeErased {
         vendor: a,
@@ -239,7 +239,7 @@ fn acknowledgements_that_name_no_order_change_nothing() {
     assert_eq!(world.decide(&command), Reply::Done);
     assert_eq!(
         (world.room(a).erasing, world.room(b).erasing),
-        (0, room(CHUNK_BYTES_MIN, 1))
+        (0, disk_space(CHUNK_BYTES_MIN, 1))
     );
     let many = vec![orders[0]; COPIES_PER_BATCH + 1];
     let too_many = Command::AcknowledgeErased {
@@ -295,7 +295,7 @@ fn damage_is_marked_where_the_copy_lies_and_nowhere_else_and_taken_back() {
     assert_eq!(world.decide(&report(copy)), Reply::Done);
     assert_eq!(world.decide(&found(copy)), Reply::Done);
     assert_eq!(states(&world), [(a, CopyState::Erasing), (b, CopyState::Erasing)]);
-    let place: Option<CopyPlace> = world.rows.row(Column::Copies, &keys::copy(a, copy)).unwrap();
+    let place: Option<ChunkLocation> = world.rows.row(Column::Copies, &keys::copy(a, copy)).unwrap();
     assert!(
         place.is_some(),
         "the index knows the copy until its erase is acknowledged"

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::choice::{Choice, VendorLoad, recalling_helps};
-use ullage_model::fat::reservation::spread::{self, Change, Search};
+use ullage_model::fat::choice::{SpaceRequest, VendorLoad, recalling_helps};
+use ullage_model::fat::reservation::spread::{self, ReservationChange, Search};
 use ullage_model::fat::reservation::{self, NewReservation, ReservationState};
 use ullage_model::fat::rows::{ClassRow, DeviceReport, ReservationRow, VendorState};
 use ullage_model::fat::site::Site;
-use ullage_model::fat::{fits, query};
+use ullage_model::fat::{capacity, query};
 use ullage_model::ids::{LeaseId, ReservationId, SessionId, UserId, VendorId};
 use ullage_model::limits::{
     CHUNK_BYTES_MIN, ENDED_RESERVATION_KEPT_MS, LEASE_MS, RESERVATION_MS_MAX, RESERVATIONS_PER_USER,
@@ -22,7 +22,7 @@ use ullage_model::namespace::rows::LimitScope;
 use ullage_model::namespace::tenant_limits::{LimitsCommand, ReservationLimit};
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_model::reply::Reply;
-use ullage_model::units::room;
+use ullage_model::units::disk_space;
 
 const ROOT: UserId = UserId(0);
 const ANNA: UserId = UserId(7);
@@ -32,7 +32,7 @@ const HOUR: u64 = 3_600_000;
 const CHUNKS: u64 = 64;
 
 fn chunk_room() -> u64 {
-    room(CHUNK_BYTES_MIN, 1)
+    disk_space(CHUNK_BYTES_MIN, 1)
 }
 
 fn nobody_is_busy(_: VendorId) -> VendorLoad {
@@ -86,14 +86,14 @@ fn wanted(owner: UserId, chunks: u64) -> NewReservation {
     }
 }
 
-fn chosen(world: &World, new: &NewReservation) -> spread::Chosen {
+fn chosen(world: &World, new: &NewReservation) -> spread::ReservationPlacement {
     let class = query::class(&world.rows, &new.class).unwrap().unwrap();
-    let class = reservation::bounded(class, new.max_price);
-    let wanted = fits::room_for(&class, new.bytes);
+    let class = reservation::with_max_price(class, new.max_price);
+    let wanted = capacity::space_for(&class, new.bytes);
     let search = Search {
         load: &nobody_is_busy,
         avoid: &new.avoid,
-        unlocked: false,
+        after_recall: false,
     };
     spread::choose_new(&world.rows, &class, wanted, search).unwrap()
 }
@@ -101,7 +101,7 @@ fn chosen(world: &World, new: &NewReservation) -> spread::Chosen {
 /// Has room kept as the leader would.
 fn reserve(world: &mut World, session: SessionId, new: NewReservation) -> ReservationId {
     let chosen = chosen(world, &new);
-    assert_eq!(chosen.short, 0, "{new:?}");
+    assert_eq!(chosen.shortfall, 0, "{new:?}");
     let rows = chosen.rows;
     match world.submit(session, SessionCommand::Reserve { new, rows }) {
         Reply::Reservation(reservation) => reservation,
@@ -153,7 +153,8 @@ fn tend(world: &mut World, id: ReservationId) {
         if state(world, id).short_bytes == 0 {
             return;
         }
-        let Change { less, more } = spread::choose_more(&world.rows, &held, &nobody_is_busy).unwrap();
+        let ReservationChange { less, more } =
+            spread::choose_replacement(&world.rows, &held, &nobody_is_busy).unwrap();
         if more.is_empty() {
             return;
         }
@@ -320,9 +321,9 @@ fn what_cannot_be_kept_is_not_promised() {
     let (mut world, vendors, session) = begin(class(2, 2), &["a", "a", "b"]);
     // Every chunk needs a copy in zone b, which one vendor has.
     let most = CHUNKS - 2;
-    assert_eq!(chosen(&world, &wanted(ANNA, most)).short, 0);
+    assert_eq!(chosen(&world, &wanted(ANNA, most)).shortfall, 0);
     let too_much = chosen(&world, &wanted(ANNA, most + 5));
-    assert_eq!(too_much.short, 5 * chunk_room());
+    assert_eq!(too_much.shortfall, 5 * chunk_room());
     let refused = |world: &mut World, new: NewReservation, rows: Vec<(VendorId, String, u64)>| {
         world
             .submit_refused(session, SessionCommand::Reserve { new, rows })
@@ -507,7 +508,7 @@ fn vendors_that_are_too_far_keep_nothing() {
         bytes: 40 * CHUNK_BYTES_MIN,
         ..near.clone()
     };
-    assert!(chosen(&world, &too_much).short > 0);
+    assert!(chosen(&world, &too_much).shortfall > 0);
     let id = reserve(&mut world, session, near);
     let dead = Command::SetVendorState {
         vendor: vendors[0],
@@ -583,10 +584,10 @@ fn leases_of_reservations_make_no_room_for_others() {
     let id = reserve(&mut world, session, wanted(ANNA, 60));
     let reserved = lease_of(&mut world, session, draw(ANNA, id, &vendors, 60 * chunk_room()));
     let bytes = 20 * chunk_room();
-    let choice = Choice {
+    let choice = SpaceRequest {
         class: STANDARD,
         bytes,
-        least_bytes: bytes,
+        min_bytes: bytes,
         avoid: &[],
         for_moves: false,
     };
@@ -631,7 +632,7 @@ fn it_is_used_up_to_the_last_chunk() {
                 };
                 (site, room.bytes)
             });
-            let urgency = fits::urgency(&class, &spaces.collect::<Vec<_>>());
+            let urgency = capacity::urgency(&class, &spaces.collect::<Vec<_>>());
             let mut rooms: Vec<_> = urgency.into_iter().zip(rooms).collect();
             rooms.sort_by_key(|(urgency, room)| std::cmp::Reverse((*urgency, room.bytes)));
             let mut at: Vec<VendorId> = Vec::new();

@@ -6,7 +6,7 @@ use ullage_model::fat::copies::AddCopy;
 use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::moves::{self, Need, Vendors};
 use ullage_model::fat::rows::{
-    ChunkCounts, ClassRow, CopyPlace, Health, MoveReason, StoredChunk, VendorState,
+    ChunkCounts, ChunkLocation, ClassRow, Health, MoveReason, StoredChunk, VendorState,
 };
 use ullage_model::fat::{chunks, query};
 use ullage_model::ids::{CopyId, SessionId, VendorId};
@@ -58,14 +58,14 @@ impl Scene {
     }
 
     /// Stores a chunk at the vendors of these numbers.
-    pub fn store(&mut self, at: &[usize]) -> CopyPlace {
+    pub fn store(&mut self, at: &[usize]) -> ChunkLocation {
         let vendors: Vec<VendorId> = at.iter().map(|at| self.vendors[*at]).collect();
         let lease = self.world.lease(self.session, &vendors, ROOM);
         let blob = blob(self.session, self.stored.into());
         let slice = self.world.slice(blob, 0, vec![chunk(lease, 0, 1000, &vendors)]);
         assert_eq!(self.world.submit(self.session, slice), Reply::Done);
         self.stored += 1;
-        CopyPlace { blob, index: 0 }
+        ChunkLocation { blob, index: 0 }
     }
 
     pub fn survey(&mut self) {
@@ -73,27 +73,27 @@ impl Scene {
             let plans = query::vendor_plans(&self.world.rows).unwrap();
             let command = match plans.iter().find(|(_, plan)| plan.sweep.is_some()) {
                 Some((vendor, _)) => Command::SweepVendor { vendor: *vendor },
-                None if query::survey(&self.world.rows).unwrap().is_some() => Command::SurveyChunks,
+                None if query::placement_scan(&self.world.rows).unwrap().is_some() => Command::SurveyChunks,
                 None => return,
             };
             assert!(matches!(self.world.decide(&command), Reply::Progress { .. }));
         }
     }
 
-    pub fn chunk(&self, place: CopyPlace) -> StoredChunk {
+    pub fn chunk(&self, place: ChunkLocation) -> StoredChunk {
         chunks::get(&self.world.rows, place).unwrap().unwrap()
     }
 
-    pub fn health(&self, place: CopyPlace) -> Health {
+    pub fn health(&self, place: ChunkLocation) -> Health {
         self.chunk(place).health
     }
 
-    pub fn need(&self, place: CopyPlace) -> Need {
+    pub fn need(&self, place: ChunkLocation) -> Need {
         let vendors = Vendors::read(&self.world.rows).unwrap();
-        moves::need(&self.world.rows, &vendors, &self.chunk(place)).unwrap()
+        moves::next_step(&self.world.rows, &vendors, &self.chunk(place)).unwrap()
     }
 
-    pub fn copy(&self, place: CopyPlace, at: usize) -> CopyId {
+    pub fn copy(&self, place: ChunkLocation, at: usize) -> CopyId {
         let chunk = self.chunk(place).row;
         let copy = chunk
             .copies
@@ -103,7 +103,7 @@ impl Scene {
         chunk.copy_id(copy)
     }
 
-    pub fn damage(&mut self, place: CopyPlace, at: usize) {
+    pub fn damage(&mut self, place: ChunkLocation, at: usize) {
         let copies = vec![DamagedCopy {
             copy: self.copy(place, at),
             lost: false,
@@ -124,11 +124,11 @@ impl Scene {
     }
 
     /// What the leader does for the chunk, if it needs a copy; where it went.
-    pub fn give(&mut self, place: CopyPlace) -> Option<usize> {
+    pub fn give(&mut self, place: ChunkLocation) -> Option<usize> {
         let Need::Copy {
             sources,
             targets,
-            why,
+            reason: why,
         } = self.need(place)
         else {
             return None;
@@ -141,7 +141,7 @@ impl Scene {
     /// A copy that `to` has stored under a lease of the leader's.
     pub fn placed(
         &mut self,
-        place: CopyPlace,
+        place: ChunkLocation,
         source: (CopyId, VendorId),
         to: VendorId,
         why: MoveReason,

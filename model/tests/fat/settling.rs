@@ -3,13 +3,13 @@
 use crate::support::{HDD, STANDARD, World, blob, chunk, class, device, registration};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::query;
-use ullage_model::fat::query::{JudgeRequest, Judgement};
+use ullage_model::fat::query::{CopyVerdict, CopyVerdictRequest};
 use ullage_model::fat::rows::{ChunkRow, ClassRow, CopyState};
 use ullage_model::ids::{LeaseId, SessionId, VendorId};
 use ullage_model::limits::{CHUNK_BYTES_MIN, CHUNKS_PER_SLICE, FRAME_BYTES, LEASE_MS};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
-use ullage_model::units::room;
+use ullage_model::units::disk_space;
 
 struct Scene {
     world: World,
@@ -51,8 +51,8 @@ impl Scene {
             reply => panic!("{reply:?}"),
         };
         for &vendor in &self.vendors {
-            let rooms = query::rooms(&before, vendor).unwrap();
-            assert_eq!(query::rooms(&self.world.rows, vendor).unwrap(), rooms);
+            let rooms = query::spaces(&before, vendor).unwrap();
+            assert_eq!(query::spaces(&self.world.rows, vendor).unwrap(), rooms);
         }
         rejection
     }
@@ -72,7 +72,7 @@ fn settled_room_moves_from_leased_to_used() {
         ..scene.chunk(5, &[0, 2])
     };
     assert_eq!(scene.commit(0, vec![one, two]), Reply::Done);
-    let (whole, small) = (room(CHUNK_BYTES_MIN, 1), room(5, 1));
+    let (whole, small) = (disk_space(CHUNK_BYTES_MIN, 1), disk_space(5, 1));
     let used: Vec<u64> = scene
         .vendors
         .iter()
@@ -89,7 +89,7 @@ fn settled_room_moves_from_leased_to_used() {
 fn copies_of_one_command_cannot_exceed_the_lease_together() {
     let mut scene = scene(class(1, 0));
     let (vendor, session) = (scene.vendors[0], scene.session);
-    let each = room(CHUNK_BYTES_MIN, 1);
+    let each = disk_space(CHUNK_BYTES_MIN, 1);
     let lease = scene.world.lease(session, &[vendor], 2 * each + 1);
     let chunks = |n: u32| {
         (0..n)
@@ -107,7 +107,7 @@ fn copies_of_one_command_cannot_exceed_the_lease_together() {
     let exceeded = Rejection::LeaseExceeded {
         lease,
         vendor,
-        asked: room(1, 1),
+        asked: disk_space(1, 1),
     };
     assert_eq!(scene.refusal(more), exceeded);
 }
@@ -184,7 +184,7 @@ fn a_vendor_outside_the_lease_has_no_room_to_settle() {
     let exceeded = Rejection::LeaseExceeded {
         lease: scene.lease,
         vendor,
-        asked: room(10, 1),
+        asked: disk_space(10, 1),
     };
     assert_eq!(scene.refusal(vec![stray]), exceeded);
 }
@@ -284,13 +284,13 @@ fn only_unknown_copies_of_closed_leases_of_this_epoch_may_be_erased() {
         name(&stray, other_epoch),
     ];
     let judged = |world: &World, vendor| {
-        let request = JudgeRequest {
+        let request = CopyVerdictRequest {
             vendor,
             copies: copies.clone(),
         };
-        query::judge(&world.rows, &request).unwrap().judgements
+        query::evaluate_copies(&world.rows, &request).unwrap().judgements
     };
-    use Judgement::{Erase, Keep, Undecided};
+    use CopyVerdict::{Erase, Keep, Undecided};
     assert_eq!(
         judged(&scene.world, vendor),
         [Keep, Undecided, Undecided, Undecided, Undecided]

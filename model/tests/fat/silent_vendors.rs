@@ -3,7 +3,7 @@
 use crate::scene::{ROOM, Scene, raise};
 use crate::support::{HDD, World, allocate, blob, chunk, class};
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::choice::{Choice, VendorLoad, choose_rows};
+use ullage_model::fat::choice::{SpaceRequest, VendorLoad, choose_rows};
 use ullage_model::fat::moves::{Need, Obstacle, sole_copies};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{ClassRow, CopyState, Health, MoveReason, VendorState};
@@ -48,7 +48,7 @@ fn a_forced_drain_gives_up_nothing_for_a_vendor_that_may_come_back() {
     assert_eq!(scene.world.decide(&drain(vendor, true)), Reply::Done);
     scene.survey();
     scene.turn(3, VendorState::Stale);
-    assert_eq!(scene.need(place), Need::Waiting(Obstacle::NoVendor));
+    assert_eq!(scene.need(place), Need::Blocked(Obstacle::NoVendor));
     scene.turn(1, VendorState::Dead);
     let drop = Command::DropCopy {
         place,
@@ -179,10 +179,10 @@ fn nothing_more_is_stored_at_a_drained_vendor() {
 fn only_absence_excuses_a_copy() {
     let load = |_: VendorId| VendorLoad::default();
     let chosen = |scene: &Scene, bytes| {
-        let choice = Choice {
+        let choice = SpaceRequest {
             class: &scene.world.placed().0,
             bytes,
-            least_bytes: bytes,
+            min_bytes: bytes,
             avoid: &[],
             for_moves: false,
         };
@@ -195,7 +195,7 @@ fn only_absence_excuses_a_copy() {
     scene.turn(2, VendorState::Dead);
     assert_eq!(chosen(&scene, ROOM), Ok(2));
     scene.turn(1, VendorState::Dead);
-    assert!(chosen(&scene, ROOM).unwrap_err().is_of_absence());
+    assert!(chosen(&scene, ROOM).unwrap_err().is_caused_by_offline_vendors());
     // One that is full is there.
     let mut scene = Scene::new(class(3, 0), &["", "", ""]);
     let full = vec![(scene.vendors[0], HDD.to_owned(), 64 << 20)];
@@ -217,7 +217,7 @@ fn only_absence_excuses_a_copy() {
         Reply::Lease { .. }
     ));
     let shortage = chosen(&scene, ROOM).unwrap_err();
-    assert!(!shortage.is_of_absence(), "{shortage}");
+    assert!(!shortage.is_caused_by_offline_vendors(), "{shortage}");
     // Nor does one excuse that was never there.
     let scene = Scene::new(class(3, 0), &["", ""]);
     assert!(chosen(&scene, ROOM).is_err());
@@ -268,7 +268,7 @@ fn chunks_from_before_get_the_class_whose_promise_they_keep() {
         Reply::Progress { more: true }
     ) {}
     let class_of = |blob| {
-        let place = ullage_model::fat::rows::CopyPlace { blob, index: 0 };
+        let place = ullage_model::fat::rows::ChunkLocation { blob, index: 0 };
         let chunk = ullage_model::fat::chunks::get(&world.rows, place)
             .unwrap()
             .unwrap();

@@ -7,20 +7,20 @@ use std::collections::BTreeSet;
 use ullage_model::admin::AdminCommand;
 use ullage_model::admin::class_update::ClassChange;
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::choice::{self, Choice, VendorLoad};
+use ullage_model::fat::choice::{self, SpaceRequest, VendorLoad};
 use ullage_model::fat::moves::{self, Need, Obstacle, Vendors};
 use ullage_model::fat::reservation::spread;
 use ullage_model::fat::rows::{
-    AuditOutcome, ClassRow, CopyPlace, CopyState, Health, OUTBOUND_ONLY_ADDRESS, Probation, Terms,
+    AuditOutcome, ChunkLocation, ClassRow, CopyState, Health, OUTBOUND_ONLY_ADDRESS, Probation, Terms,
     VendorState, Verdict,
 };
 use ullage_model::fat::shortage::Shortage;
 use ullage_model::fat::site::Site;
 use ullage_model::fat::trust::{Limit, Limits, TRUST_LEVEL, TrustCommand};
 use ullage_model::fat::what_if::{WhatIf, WhatIf1};
-use ullage_model::fat::{fits, query, selection};
+use ullage_model::fat::{capacity, query, selection};
 use ullage_model::ids::{Digest, VendorId};
-use ullage_model::query::{Answer, Query, TrustQuery, answer};
+use ullage_model::query::{Query, QueryResponse, TrustQuery, evaluate};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::traffic::TrafficReport;
@@ -70,7 +70,7 @@ fn standard(scene: &Scene) -> ClassRow {
     query::class(&scene.world.rows, STANDARD).unwrap().unwrap()
 }
 
-fn holders(scene: &Scene, place: CopyPlace) -> Vec<usize> {
+fn holders(scene: &Scene, place: ChunkLocation) -> Vec<usize> {
     let copies = scene.chunk(place).row.copies;
     let holds = |vendor| {
         copies
@@ -96,10 +96,10 @@ fn rejection(scene: &mut Scene, at: &[usize]) -> String {
 }
 
 fn lease(scene: &Scene) -> Result<Vec<VendorId>, Shortage> {
-    let choice = Choice {
+    let choice = SpaceRequest {
         class: STANDARD,
         bytes: ROOM,
-        least_bytes: ROOM,
+        min_bytes: ROOM,
         avoid: &[],
         for_moves: false,
     };
@@ -210,8 +210,8 @@ fn older_gateways_keep_the_limit_and_get_only_verdicts_that_they_know() {
         assert_eq!(standard(&scene), row);
     }
     set_probation(&mut scene, 0, Some(3));
-    let verdict = |query: Query| match answer(&scene.world.rows, &query).unwrap() {
-        Answer::WhatIf(Ok(would_be)) => would_be.vendors[0].1.map(|(verdict, _)| verdict),
+    let verdict = |query: Query| match evaluate(&scene.world.rows, &query).unwrap() {
+        QueryResponse::WhatIf(Ok(would_be)) => would_be.vendors[0].1.map(|(verdict, _)| verdict),
         other => panic!("{other:?}"),
     };
     let old = WhatIf1 {
@@ -254,7 +254,7 @@ fn copies_move_when_the_limit_or_an_owner_changes() {
     let place = scene.store(&[0, 1]);
     set_limit(&mut scene, Some(1));
     assert_eq!(scene.health(place), Health::Misplaced);
-    assert_eq!(scene.need(place), Need::Waiting(Obstacle::Limit(Limit::Owner(1))));
+    assert_eq!(scene.need(place), Need::Blocked(Obstacle::Limit(Limit::Owner(1))));
     assert_eq!(
         holders(&scene, place),
         [0, 1],
@@ -276,11 +276,11 @@ fn repair_and_rebalancing_choose_only_allowed_owners() {
     set_limit(&mut scene, Some(1));
     let place = scene.store(&[0, 1]);
     let vendors = Vendors::read(&scene.world.rows).unwrap();
-    let relieved = moves::relieve(&scene.world.rows, &vendors, &scene.chunk(place), scene.vendors[0]);
+    let relieved = moves::plan_offload(&scene.world.rows, &vendors, &scene.chunk(place), scene.vendors[0]);
     assert_eq!(relieved.unwrap().unwrap().1, [scene.vendors[2]]);
 
     scene.damage(place, 1);
-    let mut why = selection::of_move(&vendors, &standard(&scene), &scene.chunk(place), scene.vendors[3]);
+    let mut why = selection::explain_move(&vendors, &standard(&scene), &scene.chunk(place), scene.vendors[3]);
     assert_eq!(why.weighed[1].verdict, Verdict::Owner);
     why.downgrade();
     assert_eq!(why.weighed[1].verdict, Verdict::Spare);
@@ -335,7 +335,7 @@ fn a_lease_includes_a_small_owner_and_writes_continue_while_that_owner_is_offlin
     scene.turn(20, VendorState::Stale);
     let shortage = lease(&scene).unwrap_err();
     assert!(
-        shortage.is_of_absence() && shortage.to_string().contains("per owner"),
+        shortage.is_caused_by_offline_vendors() && shortage.to_string().contains("per owner"),
         "{shortage}"
     );
 }
@@ -361,7 +361,7 @@ fn vendors_on_probation_hold_one_copy_and_never_the_only_one() {
     set_probation(&mut scene, 0, Some(3));
     let shortage = lease(&scene).unwrap_err();
     assert!(
-        !shortage.is_of_absence() && shortage.to_string().contains("probation"),
+        !shortage.is_caused_by_offline_vendors() && shortage.to_string().contains("probation"),
         "{shortage}"
     );
 }
@@ -410,21 +410,22 @@ fn capacity_and_reservations_count_an_owner_once() {
     let mut scene = scene(class(2, 2), &["ann/a", "ann/a", "bob/a", "ann/b"]);
     set_limit(&mut scene, Some(1));
     let class = standard(&scene);
-    let laid = spread::lay(&scene.world.rows, &class, 8 << 20, &|_| VendorLoad::default()).unwrap();
+    let laid =
+        spread::simulate_placement(&scene.world.rows, &class, 8 << 20, &|_| VendorLoad::default()).unwrap();
     let at: Vec<_> = laid
         .rows
         .iter()
         .map(|(vendor, _, bytes)| (*vendor, *bytes))
         .collect();
     assert_eq!(
-        (at, laid.short),
+        (at, laid.shortfall),
         (vec![(scene.vendors[2], 8 << 20), (scene.vendors[3], 8 << 20)], 0)
     );
 
     let rows = query::vendor_rows(&scene.world.rows).unwrap();
     let sites = query::sites(&scene.world.rows, &rows).unwrap();
     assert_eq!(
-        fits::room_per_copy(&class, sites.into_iter().zip([900, 900, 70, 50])),
+        capacity::space_per_copy(&class, sites.into_iter().zip([900, 900, 70, 50])),
         50
     );
 }
@@ -510,9 +511,9 @@ proptest! {
     ) {
         let mut class = class(copies, zones.min(copies));
         class.bounds.max_copies_per_owner = per_owner;
-        let zones = ullage_model::fat::placement::least_zones(&class);
+        let zones = ullage_model::fat::placement::required_zones(&class);
         let can_place = Limits::of(&class).select(&[], &sites, copies as usize, zones).is_some();
-        let has_capacity = fits::room_per_copy(&class, sites.iter().map(|site| (*site, 1000))) > 0;
+        let has_capacity = capacity::space_per_copy(&class, sites.iter().map(|site| (*site, 1000))) > 0;
         let is_exact = per_owner.is_none() || sites.iter().all(|site| !site.on_probation);
         assert!(if is_exact { has_capacity == can_place } else { can_place || !has_capacity });
     }

@@ -214,14 +214,14 @@ pub fn a_forced_drain_leaves_the_least_copies() {
     };
     assert_eq!(scene.world.decide(&forced), Reply::Done);
     scene.survey();
-    let Need::Giving { copy, vendor: at } = scene.need(place) else {
+    let Need::DropCopy { copy, vendor: at } = scene.need(place) else {
         panic!("{:?}", scene.need(place))
     };
     assert_eq!(at, vendor);
     let give = Command::DropCopy { place, copy, vendor };
     assert_eq!(scene.world.decide(&give), Reply::Done);
     assert_eq!(scene.health(place), Health::Degraded);
-    assert!(matches!(scene.need(place), Need::Waiting(_)));
+    assert!(matches!(scene.need(place), Need::Blocked(_)));
     let other = Command::DropCopy {
         place,
         copy: scene.copy(place, 1),
@@ -250,7 +250,7 @@ pub fn a_damaged_copy_gives_way_where_nobody_else_can_have_one() {
     let place = scene.store(&[0, 1]);
     scene.damage(place, 1);
     assert_eq!(scene.health(place), Health::Last);
-    let Need::Giving { copy, vendor } = scene.need(place) else {
+    let Need::DropCopy { copy, vendor } = scene.need(place) else {
         panic!("{:?}", scene.need(place))
     };
     assert_eq!(
@@ -259,7 +259,7 @@ pub fn a_damaged_copy_gives_way_where_nobody_else_can_have_one() {
     );
     assert_eq!(
         scene.need(place),
-        Need::Waiting(Obstacle::NoVendor),
+        Need::Blocked(Obstacle::NoVendor),
         "it must be erased first"
     );
     scene.world.erase_all(vendor);
@@ -275,7 +275,7 @@ pub fn a_damaged_copy_gives_way_where_nobody_else_can_have_one() {
         vendor: scene.vendors[0],
     };
     assert!(matches!(scene.world.refused(&last), Rejection::Placement(_)));
-    assert_eq!(scene.need(place), Need::Waiting(Obstacle::NoSource));
+    assert_eq!(scene.need(place), Need::Blocked(Obstacle::NoSource));
 }
 
 #[test]
@@ -386,14 +386,14 @@ pub fn what_lacks_is_said() {
     // Better two copies in one zone than one copy.
     assert_eq!(scene.give(place), Some(2));
     assert_eq!(scene.health(place), Health::Misplaced);
-    assert_eq!(scene.need(place), Need::Waiting(Obstacle::NoVendor));
+    assert_eq!(scene.need(place), Need::Blocked(Obstacle::NoVendor));
     scene.vendors.push(scene.world.vendor("small", "c", 100));
     assert_eq!(
         scene.need(place),
-        Need::Waiting(Obstacle::NoRoom(vec!["c".to_owned()]))
+        Need::Blocked(Obstacle::NoSpace(vec!["c".to_owned()]))
     );
     assert_eq!(
-        Obstacle::NoRoom(vec!["c".to_owned()]).to_string(),
+        Obstacle::NoSpace(vec!["c".to_owned()]).to_string(),
         "no room in zone c"
     );
 }

@@ -18,7 +18,7 @@ fn times(scene: &Scene) -> Option<(u64, Option<u64>)> {
     let plan = query::vendor_plan(rows, vendor).unwrap();
     let timeouts = Timeouts {
         dead_ms: 1000,
-        give_up_ms: 5000,
+        declare_lost_ms: 5000,
     };
     let found = lost_after::get(rows, (&row, &plan), timeouts, query::cluster_time(rows).unwrap());
     found.unwrap().map(|it| (it.offline_ms, it.remaining_ms))
@@ -75,12 +75,12 @@ fn a_vendor_near_its_limit_is_no_target_and_one_at_its_limit_is_no_source() {
     let need = |at: usize, state| {
         let mut vendors = Vendors::read(&scene.world.rows).unwrap();
         vendors.all[at].traffic = state;
-        moves::need(&scene.world.rows, &vendors, &scene.chunk(place)).unwrap()
+        moves::next_step(&scene.world.rows, &vendors, &scene.chunk(place)).unwrap()
     };
     assert!(matches!(need(0, TrafficState::NearLimit), Need::Copy { .. }));
-    assert_eq!(need(0, TrafficState::AtLimit), Need::Waiting(Obstacle::NoSource));
+    assert_eq!(need(0, TrafficState::AtLimit), Need::Blocked(Obstacle::NoSource));
     assert_eq!(
         need(2, TrafficState::NearLimit),
-        Need::Waiting(Obstacle::NoVendor)
+        Need::Blocked(Obstacle::NoVendor)
     );
 }

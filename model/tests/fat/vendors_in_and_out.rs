@@ -5,15 +5,15 @@ use ullage_model::cluster_time::ClusterTime;
 use ullage_model::codec::{FORMAT_LEVEL, encode};
 use ullage_model::command::Command;
 use ullage_model::decide::decide;
-use ullage_model::fat::query::ErasePermit;
+use ullage_model::fat::query::DeletionPermit;
 use ullage_model::fat::rows::{ClusterRow, MemberRow, VendorState};
 use ullage_model::fat::{keys, query};
 use ullage_model::ids::{Digest, VendorId};
-use ullage_model::limits::{GRANT_MS, INVITE_MS_MAX, INVITES_MAX, MEMBERS_MAX};
+use ullage_model::limits::{ACCESS_TOKEN_TTL_MS, INVITE_MS_MAX, INVITES_MAX, MEMBERS_MAX};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::signature::PublicKey;
-use ullage_model::step::At;
+use ullage_model::step::LogPosition;
 use ullage_model::store::{Change, Column, Read};
 
 const LIFE_MS: u64 = 10_000;
@@ -109,7 +109,7 @@ fn an_invitation_expires_and_is_forgotten() {
         key: keys::CLUSTER_TIME.into(),
         value: Some(encode(&later)),
     }]);
-    let at = At {
+    let at = LogPosition {
         index: 1000,
         cluster_time: later,
     };
@@ -205,9 +205,9 @@ fn grants_of_a_member_are_good_until_they_have_run_out_after_it_left() {
     for _ in 0..2 {
         assert_eq!(world.decide(&Command::RemoveMember { node: 2 }), Reply::Done);
         assert_eq!(query::issuers(&world.rows).unwrap().len(), 2);
-        world.pass(GRANT_MS / 2);
+        world.pass(ACCESS_TOKEN_TTL_MS / 2);
     }
-    world.pass(GRANT_MS);
+    world.pass(ACCESS_TOKEN_TTL_MS);
     assert_eq!(query::issuers(&world.rows).unwrap().len(), 2);
     world.pass(1);
     assert_eq!(query::issuers(&world.rows).unwrap().len(), 1);
@@ -216,7 +216,7 @@ fn grants_of_a_member_are_good_until_they_have_run_out_after_it_left() {
     // One that comes back stays.
     world.decide(&Command::RemoveMember { node: 1 });
     world.decide(&member(1, FORMAT_LEVEL));
-    world.pass(3 * GRANT_MS);
+    world.pass(3 * ACCESS_TOKEN_TTL_MS);
     let row = query::member(&world.rows, 1).unwrap().unwrap();
     assert_eq!((row.left, row.address.as_str()), (None, "node-1:9310"));
 }
@@ -272,7 +272,7 @@ fn the_format_level_is_raised_when_every_member_knows_it() {
     assert!(matches!(world.refused(&fall), Rejection::Invalid(_)));
     // All say they know what this release does not: it must not go on deciding.
     world.decide(&member(1, FORMAT_LEVEL + 1));
-    let at = At {
+    let at = LogPosition {
         index: world.index + 1,
         cluster_time: ClusterTime(0),
     };
@@ -293,7 +293,7 @@ fn the_format_level_is_raised_when_every_member_knows_it() {
             &world.rows,
             at,
             &Command::DrainReleases {
-                permit: ErasePermit::ALL
+                permit: DeletionPermit::ALL
             }
         )
         .is_err()

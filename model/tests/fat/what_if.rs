@@ -4,34 +4,34 @@ use crate::scene::{Scene, raise};
 use crate::support::{HDD, STANDARD, World, blob, chunk, class, device, registration};
 use std::collections::BTreeMap;
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::choice::{Choice, VendorLoad, choose_rows};
+use ullage_model::fat::choice::{SpaceRequest, VendorLoad, choose_rows};
 use ullage_model::fat::moves::Need;
-use ullage_model::fat::rows::{Bounds, ClassRow, CopyPlace, Verdict};
-use ullage_model::fat::what_if::{WhatIf, WouldBe};
+use ullage_model::fat::rows::{ChunkLocation, ClassRow, PlacementConstraints, Verdict};
+use ullage_model::fat::what_if::{WhatIf, WhatIfResult};
 use ullage_model::fat::{query, what_if};
 use ullage_model::ids::VendorId;
-use ullage_model::limits::{CHUNK_BYTES_MIN, LEASE_MS, LOOKED_AT_BY_WHAT_IF};
+use ullage_model::limits::{CHUNK_BYTES_MIN, LEASE_MS, WHAT_IF_COPIES_MAX};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
-use ullage_model::units::room;
+use ullage_model::units::disk_space;
 
 /// Room that the chunks of [`Scene::store`] take.
 fn small() -> u64 {
-    room(1000, 1)
+    disk_space(1000, 1)
 }
 
 fn chunk_room() -> u64 {
-    room(CHUNK_BYTES_MIN, 1)
+    disk_space(CHUNK_BYTES_MIN, 1)
 }
 
-fn ask(world: &World, class: &ClassRow, bytes: u64, without: &[VendorId]) -> WouldBe {
+fn ask(world: &World, class: &ClassRow, bytes: u64, without: &[VendorId]) -> WhatIfResult {
     let asked = WhatIf {
         class: class.clone(),
         bytes,
         without: without.to_vec(),
     };
     let before = world.rows.clone();
-    let answer = what_if::answer(&world.rows, &asked).unwrap().unwrap();
+    let answer = what_if::evaluate(&world.rows, &asked).unwrap().unwrap();
     assert!(world.rows == before, "a question has changed something");
     answer
 }
@@ -41,10 +41,10 @@ fn store_whole(world: &mut World, most: u64) -> u64 {
     let session = world.session();
     let copies = query::class(&world.rows, STANDARD).unwrap().unwrap().copies as usize;
     for number in 0..most {
-        let choice = Choice {
+        let choice = SpaceRequest {
             class: STANDARD,
             bytes: chunk_room(),
-            least_bytes: chunk_room(),
+            min_bytes: chunk_room(),
             avoid: &[],
             for_moves: false,
         };
@@ -109,13 +109,13 @@ fn bytes_lie_where_it_says_and_as_many_as_it_says() {
 }
 
 /// Does in earnest what the leader would do for these chunks; the room that was filled by it.
-fn move_all(scene: &mut Scene, places: &[CopyPlace]) -> BTreeMap<VendorId, u64> {
+fn move_all(scene: &mut Scene, places: &[ChunkLocation]) -> BTreeMap<VendorId, u64> {
     let mut to = BTreeMap::new();
     for place in places {
         while let Need::Copy {
             sources,
             targets,
-            why,
+            reason: why,
         } = scene.need(*place)
         {
             let add = scene.placed(*place, sources[0], targets[0], why);
@@ -143,7 +143,7 @@ fn drain(scene: &mut Scene, at: usize) {
 /// What it says of vendors that leave is what their drain does.
 fn check_drain(class: &ClassRow, zones: &[&str], stored: &[[usize; 2]], leaving: &[usize]) {
     let mut scene = Scene::new(class.clone(), zones);
-    let places: Vec<CopyPlace> = stored.iter().map(|at| scene.store(at)).collect();
+    let places: Vec<ChunkLocation> = stored.iter().map(|at| scene.store(at)).collect();
     let vendors: Vec<VendorId> = scene.vendors.clone();
     // The leases of what was stored end, so that all room is free or used.
     let session = scene.session;
@@ -165,7 +165,7 @@ fn check_drain(class: &ClassRow, zones: &[&str], stored: &[[usize; 2]], leaving:
     );
     let bytes: u64 = moved.values().sum();
     assert_eq!((told.bytes, told.copies), (bytes, bytes / small()), "{context}");
-    let waits = |place: &&CopyPlace| matches!(scene.need(**place), Need::Waiting(_));
+    let waits = |place: &&ChunkLocation| matches!(scene.need(**place), Need::Blocked(_));
     let waiting = places.iter().filter(waits).count() as u64;
     assert_eq!(
         told.short.iter().map(|(_, chunks)| chunks).sum::<u64>(),
@@ -280,9 +280,9 @@ fn each_vendor_is_told_the_rule_that_it_does_not_keep() {
     let wanted = ClassRow {
         name: "COLD".to_owned(),
         max_price: Some(5000),
-        bounds: Bounds {
+        bounds: PlacementConstraints {
             regions: vec!["EU-*".to_owned()],
-            ..Bounds::default()
+            ..PlacementConstraints::default()
         },
         ..class(1, 0)
     };
@@ -307,7 +307,7 @@ fn what_cannot_be_is_refused() {
             bytes: 0,
             without: without.iter().copied().map(VendorId).collect(),
         };
-        what_if::answer(&world.rows, &asked).unwrap().unwrap_err()
+        what_if::evaluate(&world.rows, &asked).unwrap().unwrap_err()
     };
     assert_eq!(refusal(class(2, 0), &[99]), Rejection::NoSuchVendor(VendorId(99)));
     let words = refusal(class(2, 3), &[]).to_string();
@@ -338,11 +338,11 @@ fn a_sample_stands_for_all() {
         }
     }
     let all = u64::from(PER_LEASE.iter().sum::<u32>());
-    assert!(all > LOOKED_AT_BY_WHAT_IF as u64);
+    assert!(all > WHAT_IF_COPIES_MAX as u64);
     let told = ask(&world, &class(1, 0), 0, &vendors[..1]).moves;
     assert!(!told.all);
     assert!(
-        (1000..=LOOKED_AT_BY_WHAT_IF as u64).contains(&told.looked_at),
+        (1000..=WHAT_IF_COPIES_MAX as u64).contains(&told.looked_at),
         "{told:?}"
     );
     assert!(told.copies.abs_diff(all) <= all / 50, "{told:?}, not {all}");

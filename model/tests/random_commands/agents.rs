@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::Command;
 use ullage_model::fat::damage::DamagedCopy;
-use ullage_model::fat::query::{self, ErasePermit, JudgeRequest, Judgement};
-use ullage_model::fat::rows::ErasureReceipt;
+use ullage_model::fat::query::{self, CopyVerdict, CopyVerdictRequest, DeletionPermit};
+use ullage_model::fat::rows::DeletionReceipt;
 use ullage_model::ids::{CopyId, LeaseId, VendorId};
 use ullage_model::reply::Reply;
 use ullage_model::signature::Signature;
@@ -59,11 +59,11 @@ impl Agent {
         for lease in &leases {
             self.close(world, *lease);
         }
-        let permit = ErasePermit {
+        let permit = DeletionPermit {
             below_index: u64::MAX,
             released_before: ClusterTime(0),
         };
-        let orders = query::erase_orders(&world.rows, self.vendor, &permit, erases).unwrap();
+        let orders = query::deletion_orders(&world.rows, self.vendor, &permit, erases).unwrap();
         let busy = !leases.is_empty() || !orders.is_empty();
         for (_, copy) in &orders {
             self.copies.remove(copy);
@@ -75,11 +75,11 @@ impl Agent {
     /// Tells that copies are erased; for those of objects that users took back, with a receipt over all of them.
     fn acknowledge(&self, world: &mut World, orders: Vec<(u64, CopyId)>) {
         let vendor = self.vendor;
-        let receipt = ErasureReceipt {
+        let receipt = DeletionReceipt {
             copies: orders.iter().map(|(_, copy)| *copy).collect(),
             signature: Signature(Bytes::from_static(&[8; 64])),
         };
-        let (copies, others) = query::with_receipts(&world.rows, vendor, orders).unwrap();
+        let (copies, others) = query::partition_by_receipt(&world.rows, vendor, orders).unwrap();
         if !copies.is_empty() {
             let command = Command::AcknowledgeSigned {
                 vendor,
@@ -101,16 +101,16 @@ impl Agent {
             .filter(|copy| copy.lease == lease)
             .copied()
             .collect();
-        let request = JudgeRequest {
+        let request = CopyVerdictRequest {
             vendor: self.vendor,
             copies,
         };
-        let judged = query::judge(&world.rows, &request).unwrap().judgements;
+        let judged = query::evaluate_copies(&world.rows, &request).unwrap().judgements;
         for (copy, judgement) in request.copies.iter().zip(judged) {
             match judgement {
-                Judgement::Keep => {}
-                Judgement::Erase => drop(self.copies.remove(copy)),
-                Judgement::Undecided => panic!("{copy}: its lease closes and nobody knows"),
+                CopyVerdict::Keep => {}
+                CopyVerdict::Erase => drop(self.copies.remove(copy)),
+                CopyVerdict::Undecided => panic!("{copy}: its lease closes and nobody knows"),
             }
         }
         let confirm = Command::ConfirmClose {

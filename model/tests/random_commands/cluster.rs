@@ -26,9 +26,9 @@ use std::ops::ControlFlow;
 use ullage_model::admin::AdminCommand;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::keys::SETTLED;
+use ullage_model::fat::keys::CLOSED_PERIODS;
 use ullage_model::fat::query;
-use ullage_model::fat::query::ErasePermit;
+use ullage_model::fat::query::DeletionPermit;
 use ullage_model::fat::rows::{CopyState, LeaseState, SessionState, StoredChunk, VendorState};
 use ullage_model::fat::trust::TrustCommand;
 use ullage_model::ids::{BucketId, LeaseId, SessionId, VendorId};
@@ -162,7 +162,7 @@ impl Cluster {
             Action::Drain => {
                 assert!(matches!(
                     self.world.decide(&Command::DrainReleases {
-                        permit: ErasePermit::ALL
+                        permit: DeletionPermit::ALL
                     }),
                     Reply::Progress { .. }
                 ));
@@ -503,11 +503,11 @@ impl Cluster {
         self.finish_lifecycle();
         let gone = [
             Column::Leases,
-            Column::EraseOrders,
+            Column::DeletionOrders,
             Column::Copies,
             Column::Chunks,
             Column::Blobs,
-            Column::Releases,
+            Column::GarbageQueue,
             Column::Live,
             Column::Versions,
             Column::Manifests,
@@ -519,7 +519,7 @@ impl Cluster {
             let mut left = 0;
             let count = &mut |key: &[u8], _: &[u8]| {
                 // What vendors are owed stays.
-                let is_account = column == Column::Blobs && key.starts_with(SETTLED);
+                let is_account = column == Column::Blobs && key.starts_with(CLOSED_PERIODS);
                 left += usize::from(!is_account);
                 ControlFlow::Continue(())
             };

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use ullage_model::cluster_time::{ClusterTime, WallTime};
-use ullage_model::fat::rows::{SettledRow, VendorState};
-use ullage_model::fat::{account, query};
+use ullage_model::fat::rows::{ClosedPeriodRow, VendorState};
+use ullage_model::fat::{ledger, query};
 use ullage_model::ids::VendorId;
 use ullage_model::store::Memory;
 
@@ -19,7 +19,7 @@ pub struct Ledger {
 impl Ledger {
     /// A command was applied. Only those that move time change no room.
     pub fn count(&mut self, rows: &Memory) {
-        let now = account::wall(rows).unwrap();
+        let now = ledger::wall(rows).unwrap();
         let now = now.map(|_| query::cluster_time(rows).unwrap());
         if let (Some(before), Some(now)) = (self.counted_to, now)
             && now > before
@@ -42,21 +42,21 @@ impl Ledger {
 }
 
 /// All settled accounts, page by page, and the open ones.
-pub fn accounts(rows: &Memory) -> (Vec<SettledRow>, Vec<SettledRow>) {
+pub fn accounts(rows: &Memory) -> (Vec<ClosedPeriodRow>, Vec<ClosedPeriodRow>) {
     let (mut settled, mut after) = (Vec::new(), None);
     loop {
         let all = (WallTime(0), WallTime(u64::MAX));
-        let (page, next) = account::settled_accounts(rows, all, after, 3).unwrap();
+        let (page, next) = ledger::closed_periods(rows, all, after, 3).unwrap();
         settled.extend(page);
         after = next;
         if after.is_none() {
-            return (settled, account::open_accounts(rows).unwrap());
+            return (settled, ledger::open_periods(rows).unwrap());
         }
     }
 }
 
 /// Bytes × ms by vendor that `accounts` come to.
-pub fn held(accounts: &[SettledRow]) -> BTreeMap<VendorId, u128> {
+pub fn held(accounts: &[ClosedPeriodRow]) -> BTreeMap<VendorId, u128> {
     let mut sums = BTreeMap::new();
     for account in accounts {
         let of = account.held.iter().map(|held| held.byte_ms).sum::<u128>();

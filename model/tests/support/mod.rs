@@ -14,10 +14,10 @@ use ullage_model::codec::{self, decode};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::decide::decide;
 use ullage_model::fat::query;
-use ullage_model::fat::query::ErasePermit;
+use ullage_model::fat::query::DeletionPermit;
 use ullage_model::fat::rows::{
-    Bounds, Characteristics, ChunkRow, ClassRow, ClassRow1, CopyRow, CopyState, DeviceReport, DeviceState,
-    InlineRow, RoomRow,
+    Characteristics, ChunkRow, ClassRow, ClassRow1, CopyRow, CopyState, DeviceReport, DeviceState, InlineRow,
+    PlacementConstraints, SpaceRow,
 };
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{BlobId, ChunkId, ClusterId, DeviceId, Digest, LeaseId, SessionId, VendorId};
@@ -27,7 +27,7 @@ use ullage_model::namespace::request::SliceCommand;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::signature::PublicKey;
-use ullage_model::step::At;
+use ullage_model::step::LogPosition;
 use ullage_model::store::Memory;
 
 /// Device class of vendors made by [`World::vendor`].
@@ -43,7 +43,7 @@ pub struct World {
     /// Log index of the last command.
     pub index: u64,
     /// Every command decided, as it travelled.
-    pub log: Vec<(At, Bytes)>,
+    pub log: Vec<(LogPosition, Bytes)>,
     sequences: BTreeMap<SessionId, u64>,
     /// What vendors held since accounts are kept.
     pub ledger: ledger::Ledger,
@@ -65,7 +65,7 @@ pub fn class(copies: u32, zones: u32) -> ClassRow {
         chunk_bytes: CHUNK_BYTES_MIN,
         pieces: 1,
         settings_version: 0,
-        bounds: Bounds::default(),
+        bounds: PlacementConstraints::default(),
     }
 }
 
@@ -119,7 +119,7 @@ impl World {
     /// Decides and applies a command, and checks everything that must hold of any.
     pub fn decide(&mut self, command: &Command) -> Reply {
         self.index += 1;
-        let at = At {
+        let at = LogPosition {
             index: self.index,
             cluster_time: query::cluster_time(&self.rows).unwrap(),
         };
@@ -247,8 +247,8 @@ impl World {
     }
 
     /// Room of a vendor's [`HDD`] devices.
-    pub fn room(&self, vendor: VendorId) -> RoomRow {
-        let rooms = query::rooms(&self.rows, vendor).unwrap();
+    pub fn room(&self, vendor: VendorId) -> SpaceRow {
+        let rooms = query::spaces(&self.rows, vendor).unwrap();
         rooms
             .into_iter()
             .find(|(class, _)| class == HDD)
@@ -278,7 +278,7 @@ impl World {
     pub fn drain(&mut self) {
         for _ in 0..10_000 {
             match self.decide(&Command::DrainReleases {
-                permit: ErasePermit::ALL,
+                permit: DeletionPermit::ALL,
             }) {
                 Reply::Progress { more: true } => {}
                 Reply::Progress { more: false } => return,
@@ -302,12 +302,12 @@ impl World {
 
     /// Lets a vendor acknowledge every erase order it has.
     pub fn erase_all(&mut self, vendor: VendorId) {
-        let permit = query::ErasePermit {
+        let permit = query::DeletionPermit {
             below_index: u64::MAX,
             released_before: ClusterTime::default(),
         };
         loop {
-            let copies = query::erase_orders(&self.rows, vendor, &permit, 512).unwrap();
+            let copies = query::deletion_orders(&self.rows, vendor, &permit, 512).unwrap();
             if copies.is_empty() {
                 return;
             }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::past::PastPage;
-use ullage_model::fat::rows::{CopyPlace, CopyRow, CopyState, PastOf, StoredChunk};
-use ullage_model::fat::{account, past, query};
+use ullage_model::fat::history::HistoryPage;
+use ullage_model::fat::rows::{ChunkLocation, CopyRow, CopyState, HistorySubject, StoredChunk};
+use ullage_model::fat::{history, ledger, query};
 use ullage_model::ids::{BlobId, ChunkId, LeaseId, SessionId, VendorId};
 use ullage_model::step::decode_row;
 use ullage_model::store::{Column, Direction, KeyRange, Memory, Read};
@@ -17,13 +17,13 @@ pub type Copies = BTreeMap<(VendorId, LeaseId), CopyState>;
 
 /// Copies of chunks that live, at the times that a clock has shown.
 #[derive(Clone, Debug, Default)]
-pub struct Notes(BTreeMap<WallTime, BTreeMap<PastOf, (ChunkId, Copies)>>);
+pub struct Notes(BTreeMap<WallTime, BTreeMap<HistorySubject, (ChunkId, Copies)>>);
 
 /// All that is remembered of a past, the last events first.
-pub fn whole(rows: &Memory, of: PastOf) -> PastPage {
-    let mut whole = past::pages(rows, &[(of, None)]).unwrap().remove(0);
+pub fn whole(rows: &Memory, of: HistorySubject) -> HistoryPage {
+    let mut whole = history::pages(rows, &[(of, None)]).unwrap().remove(0);
     while whole.next.is_some() {
-        let page = past::pages(rows, &[(of, whole.next)]).unwrap().remove(0);
+        let page = history::pages(rows, &[(of, whole.next)]).unwrap().remove(0);
         whole.events.extend(page.events);
         whole.next = page.next;
     }
@@ -31,18 +31,18 @@ pub fn whole(rows: &Memory, of: PastOf) -> PastPage {
 }
 
 /// What the table says that the copies of a chunk were at `time`.
-pub fn copies_at(rows: &Memory, of: PastOf, time: WallTime) -> Copies {
+pub fn copies_at(rows: &Memory, of: HistorySubject, time: WallTime) -> Copies {
     let state = |copy: CopyRow| {
-        let vendor = whole(rows, PastOf::Vendor(copy.vendor));
-        let state = past::state_at(copy.state, &vendor, time);
+        let vendor = whole(rows, HistorySubject::Vendor(copy.vendor));
+        let state = history::state_at(copy.state, &vendor, time);
         ((copy.vendor, copy.lease), state)
     };
-    let copies = past::copies_at(&whole(rows, of), time).into_iter();
+    let copies = history::copies_at(&whole(rows, of), time).into_iter();
     copies.map(state).collect()
 }
 
 /// The copies of chunks that something refers to, as they are.
-fn living(rows: &Memory) -> BTreeMap<PastOf, (ChunkId, Copies)> {
+fn living(rows: &Memory) -> BTreeMap<HistorySubject, (ChunkId, Copies)> {
     let mut found = BTreeMap::new();
     rows.scan(
         Column::Chunks,
@@ -55,7 +55,7 @@ fn living(rows: &Memory) -> BTreeMap<PastOf, (ChunkId, Copies)> {
                 let plan = query::vendor_plan(rows, copy.vendor).unwrap();
                 match copy.state {
                     CopyState::Damaged | CopyState::Erasing => copy.state,
-                    _ => plan.copies_are(&row),
+                    _ => plan.copy_state(&row),
                 }
             };
             let copies = chunk.row.copies.iter();
@@ -63,7 +63,7 @@ fn living(rows: &Memory) -> BTreeMap<PastOf, (ChunkId, Copies)> {
                 .map(|copy| ((copy.vendor, copy.lease), state(copy)))
                 .collect();
             if copies.values().any(|state| *state != CopyState::Erasing) {
-                let place = PastOf::Chunk(place(key));
+                let place = HistorySubject::Chunk(place(key));
                 found.insert(place, (chunk.row.chunk, copies));
             }
             std::ops::ControlFlow::Continue(())
@@ -74,9 +74,9 @@ fn living(rows: &Memory) -> BTreeMap<PastOf, (ChunkId, Copies)> {
 }
 
 /// The place in a key of chunk rows.
-fn place(key: &[u8]) -> CopyPlace {
+fn place(key: &[u8]) -> ChunkLocation {
     let number = |at: usize| u64::from_be_bytes(key[at..at + 8].try_into().unwrap());
-    CopyPlace {
+    ChunkLocation {
         blob: BlobId {
             session: SessionId(number(0)),
             counter: number(8),
@@ -88,8 +88,8 @@ fn place(key: &[u8]) -> CopyPlace {
 impl Notes {
     /// A command was applied: notes how copies are, and when time has passed checks what is remembered of all times before.
     pub fn note(&mut self, rows: &Memory) {
-        let now = account::now(rows, query::cluster_time(rows).unwrap()).unwrap();
-        let Some((now, _)) = now.zip(past::since(rows).unwrap()) else {
+        let now = ledger::now(rows, query::cluster_time(rows).unwrap()).unwrap();
+        let Some((now, _)) = now.zip(history::since(rows).unwrap()) else {
             return;
         };
         let is_new = !self.0.contains_key(&now);
@@ -104,7 +104,7 @@ impl Notes {
 
     /// What the table remembers is what was noted.
     pub fn check(&self, rows: &Memory) {
-        let since = past::since(rows).unwrap();
+        let since = history::since(rows).unwrap();
         let living = living(rows);
         for (time, noted) in self.0.iter().filter(|(time, _)| Some(**time) >= since) {
             for (of, (chunk, copies)) in noted {

@@ -8,7 +8,7 @@ use ullage_model::fat::reservation::NewReservation;
 use ullage_model::ids::{SessionId, VendorId};
 use ullage_model::namespace::tenant_limits::LimitsCommand;
 
-/// Requests a reservation. The response is that of a command: `Reply::Reservation`.
+/// Requests a reservation. The response is the same as for a command: `Reply::Reservation`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReserveRequest {
     /// The gateway's session.

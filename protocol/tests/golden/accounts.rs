@@ -4,8 +4,10 @@ use crate::support::HDD;
 use crate::{SESSION, check};
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::account::Transfers;
-use ullage_model::fat::rows::{AccountRow, Audits, Heard, Held, SettledRow, Tally, WallRow};
+use ullage_model::fat::ledger::Transfers;
+use ullage_model::fat::rows::{
+    Audits, ClosedPeriodRow, DeviceClassUsage, OpenPeriodRow, Tally, UptimeSample, WallRow,
+};
 use ullage_model::ids::VendorId;
 
 const VENDOR: VendorId = VendorId(9);
@@ -33,19 +35,19 @@ fn accounts_of_vendors() {
             cannot_tell: 10,
         },
     };
-    let account = AccountRow {
+    let account = OpenPeriodRow {
         opened: ClusterTime(300),
         from: wall.first,
         heard_ms: 400,
         counted_to: ClusterTime(70_000),
         tallies: vec![tally.clone()],
-        recent: vec![Heard {
+        recent: vec![UptimeSample {
             heard_ms: 5,
             of_ms: 600,
         }],
     };
     check("sample", &account);
-    let settled = SettledRow {
+    let settled = ClosedPeriodRow {
         vendor: VENDOR,
         name: "vendor".to_owned(),
         owner: "owner".to_owned(),
@@ -55,7 +57,7 @@ fn accounts_of_vendors() {
         closed: ClusterTime(70_000),
         of_ms: 500,
         heard_ms: 400,
-        held: vec![Held {
+        held: vec![DeviceClassUsage {
             byte_ms: 1 << 70,
             tally,
         }],

@@ -10,7 +10,7 @@ use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::prices::{IncreaseState, PriceIncreaseRow, Prices};
 use ullage_model::ids::{ReservationId, UserId, VendorId};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::{AdminProblem, ClassUse, Rejection};
 use ullage_model::reply::Reply;
 use ullage_protocol::metad::QueryReply;
@@ -127,7 +127,7 @@ fn rejections() {
 fn query() {
     assert!(Query::Prices.check_level(6).is_err() && Query::Prices.check_level(7).is_ok());
     check("prices", &Query::Prices);
-    let answer = Answer::Prices(Prices {
+    let answer = QueryResponse::Prices(Prices {
         approval_required: true,
         increases: vec![increase(IncreaseState::Pending)],
     });

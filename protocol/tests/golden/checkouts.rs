@@ -6,8 +6,8 @@ use ullage_model::checksum::Etag;
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::rows::{
-    CheckoutCounts, CheckoutId, CheckoutPlace, CheckoutReceiptRow, CheckoutRow, CheckoutVendor,
-    ErasureReceipt, ErasureReceiptRow, SharedBytesRow,
+    CheckoutCounts, CheckoutId, CheckoutLocation, CheckoutReceiptRow, CheckoutRow, CheckoutVendor,
+    DeletionReceipt, DeletionReceiptRow, SharedBytesRow,
 };
 use ullage_model::ids::{BucketId, UserId, VendorId, VersionId, VersionName};
 use ullage_model::namespace::request::{Actor, BucketRef, CheckOut};
@@ -19,8 +19,8 @@ const VERSION: VersionId = VersionId {
     random: u64::MAX - 1,
 };
 
-fn receipt() -> ErasureReceipt {
-    ErasureReceipt {
+fn receipt() -> DeletionReceipt {
+    DeletionReceipt {
         copies: vec![COPY],
         signature: Signature(Bytes::from_static(&[9; 64])),
     }
@@ -40,7 +40,7 @@ fn rows_of_checkouts() {
             bytes: 1 << 40,
             released: WallTime(1_700_000_000_123),
             since: ClusterTime(300),
-            place: CheckoutPlace::Vendors,
+            place: CheckoutLocation::Vendors,
             shared_bytes: 4096,
             open: 2,
             vendors: vec![CheckoutVendor {
@@ -53,7 +53,7 @@ fn rows_of_checkouts() {
     );
     check(
         "sample",
-        &ErasureReceiptRow {
+        &DeletionReceiptRow {
             vendor: VendorId(9),
             since: ClusterTime(301),
             receipt: receipt(),

@@ -7,8 +7,9 @@ use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::copies::AddCopy;
 use ullage_model::fat::reservation::NewReservation;
 use ullage_model::fat::rows::{
-    AuditOutcome, Audits, Bounds, ChunkNote, ClassRow, ClassRow3, CopyPlace, LeaseOriginRow, MoveReason,
-    Owed, ReservationRow, ReservedRoom, Selection, StandingRow, Verdict, Weighed,
+    AuditOutcome, Audits, ChunkLocation, ChunkNote, ClassRow, ClassRow3, EvaluatedVendor, LeaseOriginRow,
+    MoveReason, OutstandingChallenge, PlacementConstraints, ReservationRow, Selection, StandingRow,
+    VendorReservation, Verdict,
 };
 use ullage_model::ids::{BucketId, ReservationId, UserId, VendorId};
 use ullage_model::namespace::request::{Actor, BucketRef, SliceCommand};
@@ -21,7 +22,7 @@ const NOW: WallTime = WallTime(1_797_928_200_000);
 pub fn selection() -> Selection {
     Selection {
         moved_to: Some(VENDOR),
-        weighed: vec![Weighed {
+        weighed: vec![EvaluatedVendor {
             vendor: VENDOR,
             verdict: Verdict::Selected,
             score: 900,
@@ -43,7 +44,7 @@ fn in_session(command: SessionCommand) -> Command {
 #[test]
 fn bounds_and_selections() {
     let bounded = ClassRow {
-        bounds: Bounds {
+        bounds: PlacementConstraints {
             regions: vec!["eu-*".to_owned()],
             max_latency_ms: Some(30),
             min_availability: Some(999_000),
@@ -54,7 +55,7 @@ fn bounds_and_selections() {
     let bounded = ClassRow3::from(&bounded);
     check("full", &bounded);
     check("set-class-bounds", &Command::SetClassBounds(bounded));
-    let place = CopyPlace { blob: BLOB, index: 7 };
+    let place = ChunkLocation { blob: BLOB, index: 7 };
     let add = AddCopy {
         session: SESSION,
         place,
@@ -94,7 +95,7 @@ fn reservations() {
         ended: Some(ClusterTime(50_000)),
         used: 300,
         leases: vec![LEASE],
-        rooms: vec![ReservedRoom {
+        rooms: vec![VendorReservation {
             vendor: VENDOR,
             device_class: HDD.to_owned(),
             bytes: 1 << 30,
@@ -177,7 +178,7 @@ fn audits() {
         last: ClusterTime(500),
         last_wrong: Some(ClusterTime(400)),
         distrusted: Some(ClusterTime(400)),
-        owed: Some(Owed {
+        owed: Some(OutstandingChallenge {
             copy: COPY,
             since: ClusterTime(450),
             times: 6,

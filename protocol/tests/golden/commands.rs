@@ -14,8 +14,8 @@ use ullage_model::ids::{
 };
 use ullage_model::namespace::request::{
     Actor, Body, BucketRef, CompleteSlice, CompleteUpload, Conditions, CopyObject, CopyPart, CopySource,
-    DeleteObject, EtagMatch, FinalizeObject, FinalizePart, ListedPart, ObjectLook, Seen, SetObjectTags,
-    SliceCommand,
+    DeleteObject, EtagMatch, ExpectedAttributes, FinalizeObject, FinalizePart, ListedPart, ObservedVersion,
+    SetObjectTags, SliceCommand,
 };
 use ullage_model::namespace::rows::{
     BucketAccess, BucketDocumentKind, CannedAcl, Quota, UserPolicy, Versioning,
@@ -168,7 +168,7 @@ fn commands_about_objects() {
         metadata: metadata(),
         checksum: None,
     };
-    let seen = Some(Seen {
+    let seen = Some(ObservedVersion {
         version: VERSION,
         tags: tags(),
     });
@@ -194,7 +194,7 @@ fn commands_about_objects() {
         ("set-object-tags", SessionCommand::SetObjectTags(tags)),
         ("set-object-acl", acl),
     ]);
-    let look = ObjectLook {
+    let look = ExpectedAttributes {
         exists: true,
         etags: Some(vec![text("etag")]),
         bytes: Some(300),

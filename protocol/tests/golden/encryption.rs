@@ -10,16 +10,16 @@ use ullage_model::ids::{AccountId, BucketId, KekId, KmsKeyId, UserId, VersionId,
 use ullage_model::namespace::encryption::kek::{KekAnnouncement, KekHistory, KekStatus, SwitchKek};
 use ullage_model::namespace::encryption::kms::{KmsKey, KmsKeyName, KmsMaterial};
 use ullage_model::namespace::encryption::rewrap::{
-    Cursor, RewrapPage, RewrapProgress, Rewrapped, Subject, Table,
+    Cursor, RewrapPage, RewrapProgress, RewrappedPage, Subject, Table,
 };
 use ullage_model::namespace::encryption::{
-    EncryptionAnswer, EncryptionCommand, EncryptionQuery, UpdateEncryption,
+    EncryptionCommand, EncryptionQuery, EncryptionResponse, UpdateEncryption,
 };
-use ullage_model::namespace::request::{Actor, BucketRef, Seen};
+use ullage_model::namespace::request::{Actor, BucketRef, ObservedVersion};
 use ullage_model::namespace::rows::{
     Content, KmsEncryption, Metadata, ObjectEncryption, VersionEntry, VersionRow,
 };
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::{EncryptionProblem, Rejection};
 use ullage_model::reply::Reply;
 use ullage_protocol::metad::QueryReply;
@@ -134,7 +134,7 @@ fn commands_and_refusals() {
         },
         key: "key".to_owned(),
         version: Some(VersionName::Null),
-        seen: Seen {
+        seen: ObservedVersion {
             version: VERSION,
             tags: Vec::new(),
         },
@@ -147,7 +147,7 @@ fn commands_and_refusals() {
         wrapped: key(),
         check_value: Bytes::from("check"),
     };
-    let page = Rewrapped {
+    let page = RewrappedPage {
         before: progress(),
         rows: vec![(Bytes::from("p2"), vec![(key(), key())])],
         damaged: 1,
@@ -210,27 +210,27 @@ fn questions_and_answers() {
         (
             "kms-key",
             EncryptionQuery::Key(alias, Some(2)),
-            EncryptionAnswer::Key(Some((kms_key(), key()))),
+            EncryptionResponse::Key(Some((kms_key(), key()))),
         ),
         (
             "kms-keys",
             EncryptionQuery::Keys,
-            EncryptionAnswer::Keys(vec![kms_key()]),
+            EncryptionResponse::Keys(vec![kms_key()]),
         ),
         (
             "kek-history",
             EncryptionQuery::KekHistory,
-            EncryptionAnswer::KekHistory(Some(history())),
+            EncryptionResponse::KekHistory(Some(history())),
         ),
         (
             "kek-status",
             EncryptionQuery::KekStatus,
-            EncryptionAnswer::KekStatus(status),
+            EncryptionResponse::KekStatus(status),
         ),
         (
             "to-rewrap",
             EncryptionQuery::ToRewrap(KEK, cursor()),
-            EncryptionAnswer::ToRewrap(page),
+            EncryptionResponse::ToRewrap(page),
         ),
     ] {
         check(name, &Query::Encryption(query));
@@ -238,7 +238,7 @@ fn questions_and_answers() {
             name,
             &QueryReply {
                 index: 70_000,
-                answer: Answer::Encryption(Box::new(answer)),
+                answer: QueryResponse::Encryption(Box::new(answer)),
             },
         );
     }

@@ -6,13 +6,13 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::{AccountId, BucketId, UserId, VersionName};
 use ullage_model::namespace::grants::{
-    AccountBlockRow, BucketGrantsRow, GrantsAnswer, GrantsCommand, GrantsQuery, NewBucket, SetObjectGrants,
+    AccountBlockRow, BucketGrantsRow, GrantsCommand, GrantsQuery, GrantsResponse, NewBucket, SetObjectGrants,
 };
-use ullage_model::namespace::request::{Actor, BucketRef, Seen};
+use ullage_model::namespace::request::{Actor, BucketRef, ObservedVersion};
 use ullage_model::namespace::rows::{
     BucketAccess, Content, Grant, Grantee, Permission, PublicAccessBlock, VersionEntry,
 };
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_protocol::metad::QueryReply;
 
 const ACCOUNT: AccountId = AccountId(7);
@@ -89,7 +89,7 @@ fn commands() {
             accounts: vec![ACCOUNT],
         },
     );
-    let seen = Seen {
+    let seen = ObservedVersion {
         version: VERSION,
         tags: Vec::new(),
     };
@@ -126,25 +126,29 @@ fn questions() {
         (
             "buckets-of-account",
             buckets,
-            GrantsAnswer::Buckets(Vec::new(), true),
+            GrantsResponse::Buckets(Vec::new(), true),
         ),
-        ("object-owners", owners, GrantsAnswer::Owners(vec![Some(ACCOUNT)])),
+        (
+            "object-owners",
+            owners,
+            GrantsResponse::Owners(vec![Some(ACCOUNT)]),
+        ),
         (
             "has-user",
             GrantsQuery::HasUser(UserId(9)),
-            GrantsAnswer::HasUser(true),
+            GrantsResponse::HasUser(true),
         ),
         (
             "account-block",
             GrantsQuery::AccountBlock(ACCOUNT),
-            GrantsAnswer::AccountBlock(Some(BLOCK)),
+            GrantsResponse::AccountBlock(Some(BLOCK)),
         ),
     ] {
         check(name, &Query::Grants(query));
         check(
             name,
             &QueryReply {
-                answer: Answer::Grants(Box::new(answer)),
+                answer: QueryResponse::Grants(Box::new(answer)),
                 index: 9,
             },
         );

@@ -10,10 +10,10 @@ use ullage_model::ids::{CopyId, DeviceId, Epoch, LeaseId, VendorId};
 use ullage_model::traffic::TrafficReport;
 use ullage_protocol::agent::{Heartbeat, Heartbeat5, HeartbeatReply, HeartbeatReply5};
 use ullage_protocol::disks::{DeviceDisk, DeviceSpace, DiskReport, FileSystemId, SpaceReport};
-use ullage_protocol::line::{LineReport, SendProgress};
+use ullage_protocol::link::{LinkReport, SendProgress};
 use ullage_protocol::outbound::GatewayPorts;
+use ullage_protocol::repair::{QuarantineUsage, RepairStatusReply, RepairStatusReply2, ScrubState};
 use ullage_protocol::scrub::{DeviceScrub, ScrubOrders, ScrubReport};
-use ullage_protocol::upkeep::{Quarantined, ScrubState, UpkeepReply, UpkeepReply2};
 
 const VENDOR: VendorId = VendorId(300);
 const DEVICE: DeviceId = DeviceId(2);
@@ -77,7 +77,7 @@ fn heartbeat() {
         scrub: ScrubState::default(),
         release: "0.3.0".into(),
         leaving: true,
-        quarantined: Quarantined::default(),
+        quarantined: QuarantineUsage::default(),
         life: None,
         audits: Some(Vec::new()),
     };
@@ -97,7 +97,7 @@ fn heartbeat() {
         disks: DiskReport { devices: vec![disk] },
         scrubs: scrubs(),
         traffic: TRAFFIC,
-        line: LineReport {
+        line: LinkReport {
             allowance_ms: 7000,
             sending: vec![SendProgress {
                 copy: CopyId::default(),
@@ -153,7 +153,7 @@ fn heartbeat_reply() {
 
 #[test]
 fn status_of_the_leader() {
-    let old = UpkeepReply2 {
+    let old = RepairStatusReply2 {
         chunks: None,
         surveying: true,
         vendors: Vec::new(),
@@ -169,7 +169,7 @@ fn status_of_the_leader() {
         file_system_free: Some(1 << 40),
         keep_free: None,
     };
-    let new = UpkeepReply {
+    let new = RepairStatusReply {
         health: Some(HealthReport {
             findings: findings(),
             unreadable: Unreadable {
@@ -192,5 +192,5 @@ fn status_of_the_leader() {
         ..old.clone().into()
     };
     check("health", &new);
-    assert_eq!(decode::<UpkeepReply2>(&encode_at(&new, 6)).unwrap(), old);
+    assert_eq!(decode::<RepairStatusReply2>(&encode_at(&new, 6)).unwrap(), old);
 }

@@ -6,13 +6,13 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::ids::{AccountId, KekId, UserId};
 use ullage_model::namespace::identity::{
-    AccountName, AccountRow, Change, Detail, Entity, EntityRow, IdentityAnswer, IdentityCommand,
-    IdentityQuery, KeyState, Kind, Link, Listing, NewKey, PolicyDetail, PolicyName, PolicyText,
+    AccountName, AccountRow, Change, Detail, Entity, EntityRow, IdentityCommand, IdentityQuery,
+    IdentityResponse, KeyState, Kind, Link, Listing, NewKey, PolicyDetail, PolicyName, PolicyText,
     PolicyVersion, ProviderDetail, Rights, RoleDetail, UserDetail,
 };
 use ullage_model::namespace::request::Actor;
 use ullage_model::namespace::rows::{UserPolicy, WrappedKey};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::{IdentityProblem, Rejection};
 use ullage_model::reply::{IdentityReply, Reply};
 use ullage_protocol::metad::QueryReply;
@@ -228,36 +228,39 @@ fn questions() {
         (
             "accounts",
             IdentityQuery::Accounts(Some(AccountName::Name("acme".into()))),
-            IdentityAnswer::Accounts(vec![account()]),
+            IdentityResponse::Accounts(vec![account()]),
         ),
         (
             "signer",
             IdentityQuery::Signer("AKIA".into()),
-            IdentityAnswer::Signer(Some((key().sealed_secret, rights.clone()))),
+            IdentityResponse::Signer(Some((key().sealed_secret, rights.clone()))),
         ),
         (
             "rights",
             IdentityQuery::Rights(ID, vec![own()]),
-            IdentityAnswer::Rights(Some(rights)),
+            IdentityResponse::Rights(Some(rights)),
         ),
         (
             "named",
             IdentityQuery::Named(ACCOUNT, Kind::Provider, "ann".into()),
-            IdentityAnswer::Entity(None),
+            IdentityResponse::Entity(None),
         ),
         (
             "by-id",
             IdentityQuery::ById(ID),
-            IdentityAnswer::Entity(Some(Box::new(found.clone()))),
+            IdentityResponse::Entity(Some(Box::new(found.clone()))),
         ),
-        ("list", list, IdentityAnswer::Page(vec![found], Some(from))),
+        ("list", list, IdentityResponse::Page(vec![found], Some(from))),
         (
             "count",
             IdentityQuery::Count(ACCOUNT, Link::Uses(own())),
-            IdentityAnswer::Count(2),
+            IdentityResponse::Count(2),
         ),
     ] {
-        let (name, answer) = (format!("identity-{name}"), Answer::Identity(Box::new(answer)));
+        let (name, answer) = (
+            format!("identity-{name}"),
+            QueryResponse::Identity(Box::new(answer)),
+        );
         check(&name, &Query::Identity(query));
         check(
             &name,

@@ -6,13 +6,13 @@ use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::ids::{BlobId, BucketId, ManifestId, SessionId, UploadId, UserId, VersionId};
 use ullage_model::namespace::lifecycle::{
-    BucketLifecycle, Ceiling, Day, Done, Expiration, Filter, FilterForm, LifecycleAnswer, LifecycleCommand,
-    LifecycleQuery, LifecycleState, LifecycleStatus, LifecycleStep, Move, Noncurrent, Phase, Rule,
-    SharedContent, SmallObjects, Task, VersionRef, Walk, When,
+    ActionTime, BucketLifecycle, Ceiling, Day, Expiration, Filter, FilterForm, LifecycleCommand,
+    LifecycleCounters, LifecycleQuery, LifecycleResponse, LifecycleState, LifecycleStatus, LifecycleStep,
+    Move, Noncurrent, Phase, Rule, SharedContent, SmallObjects, Task, VersionRef, Walk,
 };
 use ullage_model::namespace::request::{Actor, BucketRef, Conditions, CopyObject, CopySource};
 use ullage_model::namespace::rows::Metadata;
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::{LifecycleProblem, Rejection};
 use ullage_model::reply::Reply;
 use ullage_protocol::metad::QueryReply;
@@ -20,7 +20,7 @@ use ullage_protocol::metad::QueryReply;
 const BUCKET: BucketId = BucketId(300);
 const NOW: WallTime = WallTime(1_797_928_200_000);
 const ROW_KEY: &[u8] = b"row key";
-const DONE: Done = Done {
+const DONE: LifecycleCounters = LifecycleCounters {
     expired: 1,
     noncurrent_expired: 2,
     delete_markers_removed: 3,
@@ -39,8 +39,8 @@ fn rules() -> BucketLifecycle {
             above_bytes: Some(1),
             below_bytes: Some(70_000),
         },
-        expiration: Some(Expiration::At(When::Days(365))),
-        transitions: vec![(When::Date(NOW), "GLACIER".to_owned())],
+        expiration: Some(Expiration::At(ActionTime::Days(365))),
+        transitions: vec![(ActionTime::Date(NOW), "GLACIER".to_owned())],
         noncurrent_expiration: Some(Noncurrent {
             days: Some(30),
             newer: Some(3),
@@ -183,7 +183,7 @@ fn questions() {
         day_ms: 1000,
         done: DONE,
     };
-    let answer = Answer::Lifecycle(Box::new(LifecycleAnswer::Status(Some(status))));
+    let answer = QueryResponse::Lifecycle(Box::new(LifecycleResponse::Status(Some(status))));
     check(
         "lifecycle-status",
         &QueryReply {

@@ -6,7 +6,7 @@ use ullage_model::checksum::{ChecksumAlgorithm, ChecksumKind, Etag};
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::{BucketId, UserId, VersionName};
-use ullage_model::namespace::edit::{Append, EditCommand, Rename, Renamed, fingerprint};
+use ullage_model::namespace::edit::{Append, EditCommand, Rename, RenameEntry, fingerprint};
 use ullage_model::namespace::lock::{
     BucketLock, ChangeLock, LockChange, LockCommand, Period, Removal, Retention,
 };
@@ -88,7 +88,7 @@ fn locks() {
 
 #[test]
 fn edits() {
-    let renamed = Renamed {
+    let renamed = RenameEntry {
         from: "old/a".to_owned(),
         seen: fingerprint(&version(Content::Empty)),
         to: "new/a".to_owned(),

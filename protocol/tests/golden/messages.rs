@@ -1,5 +1,5 @@
 //! Messages between services that an earlier release reads and writes. Rows in them do not know who reads them: one that grows
-//! is sent to old services as it was, and has a place of its own at the end of `Answer` besides.
+//! is sent to old services as it was, and has a place of its own at the end of `QueryResponse` besides.
 
 use crate::namespace::{VERSION, checksum, extent, key, version};
 use crate::support::{HDD, chunk, class, device, registration};
@@ -10,35 +10,36 @@ use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::query::ClosedLeases;
 use ullage_model::fat::rows::{
-    ChunkCounts, ClassRow1, ClassRow2, CopyPlace, InlineRow, LeaseRow, LeaseState, LeaseVendorRow, MoveNote,
-    MoveReason, RoomRow1, VendorPlan, VendorRow, VendorState,
+    ChunkCounts, ChunkLocation, ClassRow1, ClassRow2, InlineRow, LeaseRow, LeaseState, LeaseVendorRow,
+    MoveReason, MoveRecord, SpaceRow1, VendorPlan, VendorRow, VendorState,
 };
 use ullage_model::ids::{BucketId, Epoch, ManifestId, UploadId, UploadRef, UserId, VendorId, VersionName};
 use ullage_model::namespace::lookup::{
-    BucketSettings, ByteRange, Found, ListReply, ListRequest, ListedVersion, LocateSource, LocatedPart,
-    LocatedSpan, ObjectAnswer, PageSize, SpanPlace, UploadedPart, UploadsReply, UploadsRequest,
-    VersionsReply, VersionsRequest,
+    BucketSettings, ByteRange, ListReply, ListRequest, ListedVersion, LocateSource, LocatedObject,
+    LocatedPart, LocatedSpan, ObjectLookup, PageSize, SpanLocation, UploadedPart, UploadsReply,
+    UploadsRequest, VersionsReply, VersionsRequest,
 };
 use ullage_model::namespace::rows::{
     AccessKeyRow, BlobStorage, BucketDocumentKind, BucketRow, BucketUsageRow, Content, DeleteMarkerRow,
     LiveRow, ObjectPart, UploadRow3, UploadState, UserPolicy, UserRow, Versioning,
 };
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_protocol::agent::{CommandOutcome, Directory, Heartbeat4, HeartbeatReply4};
-use ullage_protocol::chunk::Grant;
+use ullage_protocol::chunk::AccessToken;
 use ullage_protocol::metad::{
     AllocateRequest, QueryReply, RenewSessionReply, RenewSessionReply2, RenewSessionReply3, VendorInfo,
 };
-use ullage_protocol::upkeep::{
-    Leave, MovesDone, Quarantined, Relief, ScrubState, Strain, UpkeepReply2, VendorUpkeep,
+use ullage_protocol::repair::{
+    MoveStatistics, OffloadRequest, QuarantineUsage, RepairStatusReply2, ScrubState, ShutdownApproval,
+    VendorPressure, VendorRepairStatus,
 };
 
 const VENDOR: VendorId = VendorId(9);
 const BUCKET: BucketId = BucketId(300);
 const USER: UserId = UserId(3);
 const TIME: WallTime = WallTime(1_700_000_000_123);
-const PLACE: CopyPlace = CopyPlace { blob: BLOB, index: 4 };
+const PLACE: ChunkLocation = ChunkLocation { blob: BLOB, index: 4 };
 const UPLOAD: UploadRef = UploadRef {
     upload: UploadId(80_000),
     random: u64::MAX,
@@ -129,7 +130,7 @@ fn part() -> ObjectPart {
     }
 }
 
-fn span(place: SpanPlace) -> LocatedSpan {
+fn span(place: SpanLocation) -> LocatedSpan {
     LocatedSpan {
         offset: 300,
         bytes: 5,
@@ -141,8 +142,8 @@ fn span(place: SpanPlace) -> LocatedSpan {
 fn spans() -> Vec<LocatedSpan> {
     let row = chunk(LEASE, 300, 70_000, &[VendorId(1), VENDOR]);
     vec![
-        span(SpanPlace::Inline(Bytes::from_static(b"sealed"))),
-        span(SpanPlace::Chunk {
+        span(SpanLocation::Inline(Bytes::from_static(b"sealed"))),
+        span(SpanLocation::Chunk {
             index: 4,
             offset: 300,
             row,
@@ -150,8 +151,8 @@ fn spans() -> Vec<LocatedSpan> {
     ]
 }
 
-fn grant() -> Grant {
-    Grant {
+fn grant() -> AccessToken {
+    AccessToken {
         body: Bytes::from_static(b"body"),
         issuer: PublicKey([7; 32]),
         signature: Signature(Bytes::from_static(&[8; 64])),
@@ -160,7 +161,7 @@ fn grant() -> Grant {
 
 #[test]
 fn answers_to_gateways_of_earlier_releases() {
-    let object = ObjectAnswer {
+    let object = LocatedObject {
         version: version(Content::Manifest(ManifestId(6))),
         spans: spans(),
         part: Some(LocatedPart {
@@ -176,7 +177,7 @@ fn answers_to_gateways_of_earlier_releases() {
         modified: TIME,
         checksum: part().checksum,
     };
-    let room = RoomRow1 {
+    let room = SpaceRow1 {
         capacity: 1 << 40,
         leased: 300,
         used: 5,
@@ -196,7 +197,7 @@ fn answers_to_gateways_of_earlier_releases() {
         uploads: 5,
         part_bytes: 6 << 20,
     };
-    let note = MoveNote {
+    let note = MoveRecord {
         at: ClusterTime(300),
         from: VendorId(1),
         to: VENDOR,
@@ -212,54 +213,72 @@ fn answers_to_gateways_of_earlier_releases() {
     };
     let next = Some(("cellar".to_owned(), Some(("key".to_owned(), VERSION))));
     let answers = [
-        ("access-key", Answer::AccessKey(Some((access_key, user())))),
-        ("bucket", Answer::Bucket(Some(settings))),
-        ("buckets", Answer::Buckets(vec![bucket()], true)),
-        ("object", Answer::Object(Found::Object(Box::new(object)))),
-        ("delete-marker", Answer::Object(Found::DeleteMarker(marker()))),
-        ("located", Answer::Located(spans())),
+        ("access-key", QueryResponse::AccessKey(Some((access_key, user())))),
+        ("bucket", QueryResponse::Bucket(Some(settings))),
+        ("buckets", QueryResponse::Buckets(vec![bucket()], true)),
+        (
+            "object",
+            QueryResponse::Object(ObjectLookup::Object(Box::new(object))),
+        ),
+        (
+            "delete-marker",
+            QueryResponse::Object(ObjectLookup::DeleteMarker(marker())),
+        ),
+        ("located", QueryResponse::Located(spans())),
         (
             "list",
-            Answer::List(ListReply {
+            QueryResponse::List(ListReply {
                 objects: vec![("key".to_owned(), live.clone())],
                 common_prefixes: vec!["a/".to_owned()],
                 next: Some("key".to_owned()),
             }),
         ),
-        ("upload", Answer::Upload(Some(upload()))),
-        ("parts", Answer::Parts(vec![uploaded], true)),
-        ("users", Answer::Users(vec![user()])),
-        ("access-keys", Answer::AccessKeys(vec![("AKIA".to_owned(), USER)])),
-        ("leases", Answer::Leases(vec![(lease(), vec![(VENDOR, held)])])),
+        ("upload", QueryResponse::Upload(Some(upload()))),
+        ("parts", QueryResponse::Parts(vec![uploaded], true)),
+        ("users", QueryResponse::Users(vec![user()])),
+        (
+            "access-keys",
+            QueryResponse::AccessKeys(vec![("AKIA".to_owned(), USER)]),
+        ),
+        (
+            "leases",
+            QueryResponse::Leases(vec![(lease(), vec![(VENDOR, held)])]),
+        ),
         (
             "vendors",
-            Answer::Vendors(vec![(
+            QueryResponse::Vendors(vec![(
                 vendor(),
                 vec![(HDD.to_owned(), room), ("ssd".to_owned(), room)],
             )]),
         ),
-        ("classes", Answer::Classes(vec![ClassRow1::from(&class(3, 2))])),
-        ("usage", Answer::Usage(vec![usage])),
+        (
+            "classes",
+            QueryResponse::Classes(vec![ClassRow1::from(&class(3, 2))]),
+        ),
+        ("usage", QueryResponse::Usage(vec![usage])),
         (
             "user-objects",
-            Answer::UserObjects(
+            QueryResponse::UserObjects(
                 vec![("cellar".to_owned(), "key".to_owned(), version(Content::Empty))],
                 next,
             ),
         ),
-        ("copies", Answer::Copies(vec![(COPY, PLACE)], true)),
+        ("copies", QueryResponse::Copies(vec![(COPY, PLACE)], true)),
         (
             "uploads",
-            Answer::Uploads(UploadsReply {
+            QueryResponse::Uploads(UploadsReply {
                 uploads: vec![upload()],
                 common_prefixes: vec!["a/".to_owned()],
                 next: Some(("key".to_owned(), Some(UPLOAD.upload))),
             }),
         ),
-        ("bucket-document", Answer::BucketDocument(Some("{}".to_owned()))),
+        (
+            "bucket-document",
+            QueryResponse::BucketDocument(Some("{}".to_owned())),
+        ),
         (
             "versions",
-            Answer::Versions(VersionsReply {
+            QueryResponse::Versions(VersionsReply {
                 versions: vec![
                     ("key".to_owned(), true, ListedVersion::Object(live)),
                     ("key".to_owned(), false, ListedVersion::DeleteMarker(marker())),
@@ -268,10 +287,10 @@ fn answers_to_gateways_of_earlier_releases() {
                 next: Some(("key".to_owned(), Some(VersionName::Id(VERSION)))),
             }),
         ),
-        ("object-parts", Answer::ObjectParts(vec![part()], 300)),
-        ("users-named", Answer::UsersNamed(vec![true, false])),
-        ("moves", Answer::Moves(vec![vec![note]])),
-        ("sole-copies", Answer::SoleCopies(300, Some(COPY))),
+        ("object-parts", QueryResponse::ObjectParts(vec![part()], 300)),
+        ("users-named", QueryResponse::UsersNamed(vec![true, false])),
+        ("moves", QueryResponse::Moves(vec![vec![note]])),
+        ("sole-copies", QueryResponse::SoleCopies(300, Some(COPY))),
     ];
     for (sample, answer) in answers {
         check(sample, &QueryReply { index: 5000, answer });
@@ -446,7 +465,7 @@ fn what_keeps_gateways_of_earlier_releases_going() {
         finished_ago_s: Some(300),
         copies: 5,
     };
-    let upkeep = UpkeepReply2 {
+    let upkeep = RepairStatusReply2 {
         chunks: Some(ChunkCounts {
             full: 300,
             misplaced: 2,
@@ -455,21 +474,21 @@ fn what_keeps_gateways_of_earlier_releases_going() {
             lost: 5,
         }),
         surveying: true,
-        vendors: vec![VendorUpkeep {
+        vendors: vec![VendorRepairStatus {
             vendor: VENDOR,
             plan: VendorPlan::default(),
             bytes_per_second: 300,
             in_flight: 5,
             scrub,
-            strain: Some(Strain::Queue),
+            strain: Some(VendorPressure::Queue),
             release: "0.3.0".to_owned(),
-            leaving: Some(Leave::NotYet("why".to_owned())),
-            quarantined: Quarantined {
+            leaving: Some(ShutdownApproval::NotYet("why".to_owned())),
+            quarantined: QuarantineUsage {
                 copies: 300,
                 bytes: 5,
             },
         }],
-        moves: vec![MovesDone {
+        moves: vec![MoveStatistics {
             why: MoveReason::Drain,
             copies: 300,
             bytes: 5,
@@ -500,8 +519,8 @@ fn reports_of_vendors_of_earlier_releases_and_their_answers() {
         found: vec![COPY],
         directory: 300,
         sent: Vec::new(),
-        relief: Some(Relief {
-            why: Strain::Device,
+        relief: Some(OffloadRequest {
+            why: VendorPressure::Device,
             copies: vec![COPY],
         }),
         scrub: ScrubState {
@@ -510,7 +529,7 @@ fn reports_of_vendors_of_earlier_releases_and_their_answers() {
         },
         release: "0.3.0".to_owned(),
         leaving: true,
-        quarantined: Quarantined {
+        quarantined: QuarantineUsage {
             copies: 300,
             bytes: 5,
         },
@@ -537,7 +556,7 @@ fn reports_of_vendors_of_earlier_releases_and_their_answers() {
         interval_ms: 300,
         leader: 1 << 50,
         send: Vec::new(),
-        leave: Some(Leave::Now),
+        leave: Some(ShutdownApproval::Now),
         quarantine_ends: Epoch(300),
         founded: 1 << 40,
     };

@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 use ullage_model::command::Command;
 use ullage_model::fat::move_controls::{ControlChange, MoveControl, MoveControlsRow, MoveKind};
 use ullage_model::ids::ReservationId;
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::ReservationProblem;
 use ullage_model::reply::Reply;
 use ullage_protocol::metad::QueryReply;
@@ -39,7 +39,7 @@ fn row_commands_and_messages() {
     }
     assert!(Query::MoveControls.check_level(6).is_err());
     check("move-controls", &Query::MoveControls);
-    let answer = Answer::MoveControls(CONTROLS);
+    let answer = QueryResponse::MoveControls(CONTROLS);
     check("move-controls", &QueryReply { index: 9, answer });
     let short = ReservationProblem::Short.of(ReservationId(4));
     check("reservation-short", &Reply::Refused(short));

@@ -7,14 +7,14 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::{AccountId, BucketId, KekId, TargetId, UserId, VersionName};
 use ullage_model::namespace::outbox::{
-    Configuration, ConfigurationKind, Endpoint, Entry, Event, Notice, NotificationRule, OutboxAnswer,
-    OutboxCommand, OutboxQuery, Outcome, Overview, QueueRow, ReplicationRule, Requested, Resync, ResyncRow,
-    Rules, Target, TargetRow, Transfer, Work,
+    CommandWithOrigin, Configuration, ConfigurationKind, Endpoint, Entry, Event, EventRecord,
+    NotificationRule, OutboxCommand, OutboxQuery, OutboxResponse, Outcome, Overview, QueueRow,
+    ReplicationRule, Resync, ResyncRow, Rules, Target, TargetRow, Transfer, Work,
 };
 use ullage_model::namespace::request::{Actor, BucketRef};
 use ullage_model::namespace::rows::{Metadata, ObjectReplication, Replica, ReplicaState, WrappedKey};
 use ullage_model::origin::Origin;
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::{OutboxProblem, Rejection};
 use ullage_model::reply::Reply;
 use ullage_protocol::metad::QueryReply;
@@ -42,13 +42,13 @@ fn command(sample: &str, command: OutboxCommand) {
     check(sample, &SessionCommand::Outbox(Box::new(command)));
 }
 
-fn asked(sample: &str, query: OutboxQuery, answer: OutboxAnswer) {
+fn asked(sample: &str, query: OutboxQuery, answer: OutboxResponse) {
     check(sample, &Query::Outbox(query));
     check(
         sample,
         &QueryReply {
             index: 9,
-            answer: Answer::Outbox(Box::new(answer)),
+            answer: QueryResponse::Outbox(Box::new(answer)),
         },
     );
 }
@@ -148,7 +148,11 @@ fn targets() {
             is_due: true,
         }],
     };
-    asked("outbox", OutboxQuery::Overview, OutboxAnswer::Overview(overview));
+    asked(
+        "outbox",
+        OutboxQuery::Overview,
+        OutboxResponse::Overview(overview),
+    );
 }
 
 #[test]
@@ -184,7 +188,7 @@ fn rules() {
     asked(
         "outbox-configuration",
         query,
-        OutboxAnswer::Configuration(Some(configuration.clone())),
+        OutboxResponse::Configuration(Some(configuration.clone())),
     );
     command(
         "configure-outbox",
@@ -205,7 +209,7 @@ fn entries() {
         key: "k".into(),
         work,
     };
-    let notice = Notice {
+    let notice = EventRecord {
         event: Event::Post,
         rule: "id".into(),
         bucket_creator: UserId(1),
@@ -239,7 +243,7 @@ fn entries() {
             from: 1,
             limit: 5,
         },
-        OutboxAnswer::Entries(entries),
+        OutboxResponse::Entries(entries),
     );
     command("claim-queue", OutboxCommand::Claim(TARGET));
     command("release-queue", OutboxCommand::Release(TARGET));
@@ -295,6 +299,6 @@ fn origins_and_replicas() {
     };
     command(
         "requested",
-        OutboxCommand::Requested(Requested::new(ORIGIN, &upload)),
+        OutboxCommand::Requested(CommandWithOrigin::new(ORIGIN, &upload)),
     );
 }

@@ -3,8 +3,8 @@
 use crate::check;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::Command;
-use ullage_model::fat::account::EarningsPage;
 use ullage_model::fat::departure::{DepartureChange, DepartureRow};
+use ullage_model::fat::ledger::EarningsPage;
 use ullage_model::fat::rows::{Audits, Characteristics, VendorState};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::ids::VendorId;

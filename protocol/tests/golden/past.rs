@@ -3,7 +3,7 @@
 use crate::{LEASE, check};
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::command::Command;
-use ullage_model::fat::rows::{Change, CopyState, EventRow, MoveReason, PastRow};
+use ullage_model::fat::rows::{CopyState, EventRow, MoveReason, PlacementChange, PlacementHistoryRow};
 use ullage_model::ids::VendorId;
 
 #[test]
@@ -16,32 +16,32 @@ fn events() {
     };
     let copy = crate::chunk(LEASE, 300, 70_000, &[VendorId(3)]).copies.remove(0);
     let of_chunk = vec![
-        Change::Gone(copy),
-        Change::Turned {
+        PlacementChange::Gone(copy),
+        PlacementChange::Turned {
             vendor: VendorId(1),
             lease: LEASE,
             was: CopyState::Good,
             is: CopyState::Damaged,
             lost: true,
         },
-        Change::Came {
+        PlacementChange::Came {
             vendor: VendorId(2),
             lease: LEASE,
             moved: Some((VendorId(1), MoveReason::Drain)),
         },
-        Change::Came {
+        PlacementChange::Came {
             vendor: VendorId(4),
             lease: LEASE,
             moved: None,
         },
     ];
     check("of-chunk", &event(of_chunk));
-    let of_vendor = vec![Change::Counts {
+    let of_vendor = vec![PlacementChange::Counts {
         was: CopyState::Good,
         is: CopyState::Away,
     }];
     check("of-vendor", &event(of_vendor));
-    let past = PastRow {
+    let past = PlacementHistoryRow {
         events: 1 << 20,
         from: 70_000,
         forgotten: WallTime(1_797_000_000_000),

@@ -7,11 +7,11 @@ use ullage_model::ids::{BucketId, SessionId, UserId, VersionId, VersionName};
 use ullage_model::inventory::{Claim, InventoryName, Run};
 use ullage_model::namespace::reports::{
     Backlog, ConfigurationKind, ConfigurationRow, Frequency, InventoryEntry, InventoryPage, PageRequest,
-    ReportsAnswer, ReportsCommand, ReportsQuery, Schedule, SetConfiguration,
+    ReportsCommand, ReportsQuery, ReportsResponse, Schedule, SetConfiguration,
 };
 use ullage_model::namespace::request::{Actor, BucketRef};
 use ullage_model::namespace::rows::{DeleteMarkerRow, VersionEntry};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::{Rejection, ReportsProblem};
 use ullage_model::reply::{Reply, ReportsReply};
 use ullage_protocol::metad::QueryReply;
@@ -134,7 +134,7 @@ fn questions_and_answers() {
                 from: "a".into(),
                 limit: 101,
             },
-            ReportsAnswer::Configurations(vec![("all".into(), DOCUMENT.into())]),
+            ReportsResponse::Configurations(vec![("all".into(), DOCUMENT.into())]),
         ),
         (
             "inventory-due",
@@ -142,7 +142,7 @@ fn questions_and_answers() {
                 session: SESSION,
                 now: NOW,
             },
-            ReportsAnswer::Due(Some(run().inventory)),
+            ReportsResponse::Due(Some(run().inventory)),
         ),
         (
             "inventory-page",
@@ -152,7 +152,7 @@ fn questions_and_answers() {
                 all_versions: true,
                 after: cursor.clone(),
             }),
-            ReportsAnswer::Page(Some(InventoryPage {
+            ReportsResponse::Page(Some(InventoryPage {
                 entries: vec![entry],
                 next: cursor,
             })),
@@ -160,7 +160,7 @@ fn questions_and_answers() {
         (
             "inventory-backlog",
             ReportsQuery::Backlog(NOW),
-            ReportsAnswer::Backlog(Backlog {
+            ReportsResponse::Backlog(Backlog {
                 running: 2,
                 waiting: 3,
                 failing: 1,
@@ -172,7 +172,7 @@ fn questions_and_answers() {
         check(
             name,
             &QueryReply {
-                answer: Answer::Reports(Box::new(answer)),
+                answer: QueryResponse::Reports(Box::new(answer)),
                 index: 70_000,
             },
         );

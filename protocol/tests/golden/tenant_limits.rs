@@ -6,13 +6,13 @@ use ullage_model::codec::{decode, encode_at};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::reservation::NewReservation;
 use ullage_model::ids::{AccountId, UserId, VendorId};
-use ullage_model::namespace::identity::{AccountSummary, IdentityAnswer, IdentityQuery, KeyUseRow};
+use ullage_model::namespace::identity::{AccountSummary, IdentityQuery, IdentityResponse, KeyUseRow};
 use ullage_model::namespace::rows::LimitScope;
 use ullage_model::namespace::tenant_limits::reservations::ReservationLimitRow;
 use ullage_model::namespace::tenant_limits::{
-    AccountQuotaRow, LimitsAnswer, LimitsCommand, LimitsQuery, ReservationLimit,
+    AccountQuotaRow, LimitsCommand, LimitsQuery, LimitsResponse, ReservationLimit,
 };
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::{LimitProblem, Rejection};
 use ullage_model::reply::Reply;
 use ullage_protocol::metad::{QueryReply, ReserveRequest, ReserveRequest1};
@@ -119,8 +119,8 @@ fn commands_and_rejections() {
 
 #[test]
 fn queries() {
-    let limits = |answer| Answer::Limits(Box::new(answer));
-    let identity = |answer| Answer::Identity(Box::new(answer));
+    let limits = |answer| QueryResponse::Limits(Box::new(answer));
+    let identity = |answer| QueryResponse::Identity(Box::new(answer));
     let all = LIMITS.map(|(_, scope, limit)| (scope, limit)).to_vec();
     let summary = AccountSummary {
         users: 1,
@@ -135,27 +135,27 @@ fn queries() {
         (
             "account-quota",
             Query::Limits(LimitsQuery::AccountQuota(ACCOUNT)),
-            limits(LimitsAnswer::AccountQuota(Some(QUOTA))),
+            limits(LimitsResponse::AccountQuota(Some(QUOTA))),
         ),
         (
             "account-usage",
             Query::Limits(LimitsQuery::AccountUsage),
-            limits(LimitsAnswer::AccountUsage(vec![(ACCOUNT, 5, Some(300))])),
+            limits(LimitsResponse::AccountUsage(vec![(ACCOUNT, 5, Some(300))])),
         ),
         (
             "reservation-limits",
             Query::Limits(LimitsQuery::ReservationLimits),
-            limits(LimitsAnswer::ReservationLimits(all)),
+            limits(LimitsResponse::ReservationLimits(all)),
         ),
         (
             "identity-access-key",
             Query::Identity(IdentityQuery::AccessKey("AKIA".into())),
-            identity(IdentityAnswer::AccessKey(Some(UserId(3)), Some(key_use()))),
+            identity(IdentityResponse::AccessKey(Some(UserId(3)), Some(key_use()))),
         ),
         (
             "identity-summary",
             Query::Identity(IdentityQuery::Summary(ACCOUNT)),
-            identity(IdentityAnswer::Summary(summary)),
+            identity(IdentityResponse::Summary(summary)),
         ),
     ] {
         assert!(

@@ -7,12 +7,12 @@ use ullage_model::admin::class_update::ClassChange;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::rows::{
-    ClassRow, CopyPlace, InviteRow, Probation, Selection, Terms, TrustRow, Verdict,
+    ChunkLocation, ClassRow, InviteRow, Probation, Selection, Terms, TrustRow, Verdict,
 };
 use ullage_model::fat::trust::TrustCommand;
 use ullage_model::fat::what_if::WhatIf;
 use ullage_model::ids::{Digest, VendorId};
-use ullage_model::query::{Answer, Query, TrustQuery};
+use ullage_model::query::{Query, QueryResponse, TrustQuery};
 use ullage_protocol::metad::QueryReply;
 
 const VENDOR: VendorId = VendorId(9);
@@ -91,7 +91,7 @@ fn queries() {
         bytes: 300,
         without: vec![VENDOR],
     };
-    let place = CopyPlace {
+    let place = ChunkLocation {
         blob: crate::BLOB,
         index: 7,
     };
@@ -109,8 +109,11 @@ fn queries() {
         ..Selection::default()
     };
     for (name, answer) in [
-        ("trust-vendors", Answer::Trust(vec![(VENDOR, TRUST)])),
-        ("trust-selections", Answer::Selections(vec![vec![selection]])),
+        ("trust-vendors", QueryResponse::Trust(vec![(VENDOR, TRUST)])),
+        (
+            "trust-selections",
+            QueryResponse::Selections(vec![vec![selection]]),
+        ),
     ] {
         check(
             name,

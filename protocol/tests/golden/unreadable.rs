@@ -4,7 +4,7 @@ use crate::check;
 use crate::namespace::version;
 use ullage_model::namespace::objects::UnreadableObject;
 use ullage_model::namespace::rows::Content;
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_protocol::metad::QueryReply;
 
 #[test]
@@ -24,7 +24,7 @@ fn unreadable_objects() {
     };
     let reply = QueryReply {
         index: 70_000,
-        answer: Answer::UnreadableObjects(vec![object], after),
+        answer: QueryResponse::UnreadableObjects(vec![object], after),
     };
     check("unreadable-objects", &reply);
 }

@@ -3,9 +3,10 @@
 use crate::support::{HDD, device, registration};
 use crate::{COPY, check};
 use ullage_model::fat::query::{
-    CompareReply, CompareRequest, CompareRequest1, JudgeReply, JudgeReply1, JudgeRequest, Judgement,
+    CompareReply, CompareRequest, CompareRequest1, CopyVerdict, CopyVerdictReply, CopyVerdictReply1,
+    CopyVerdictRequest,
 };
-use ullage_model::ids::{Digest, Epoch, Life, VendorId};
+use ullage_model::ids::{ClusterIncarnation, Digest, Epoch, VendorId};
 
 #[test]
 fn registration_request() {
@@ -14,19 +15,19 @@ fn registration_request() {
 
 #[test]
 fn judgements_of_copies() {
-    let request = JudgeRequest {
+    let request = CopyVerdictRequest {
         vendor: VendorId(9),
         copies: vec![COPY],
     };
     check("sample", &request);
-    let reply = JudgeReply {
-        judgements: vec![Judgement::Keep, Judgement::Erase, Judgement::Undecided],
-        life: Some(Life {
+    let reply = CopyVerdictReply {
+        judgements: vec![CopyVerdict::Keep, CopyVerdict::Erase, CopyVerdict::Undecided],
+        life: Some(ClusterIncarnation {
             founded: 300,
             epoch: Epoch(2),
         }),
     };
-    check("sample", &JudgeReply1::from(&reply));
+    check("sample", &CopyVerdictReply1::from(&reply));
     check("sample", &reply);
 }
 

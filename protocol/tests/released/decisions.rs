@@ -7,7 +7,7 @@ use ullage_model::command::Command;
 use ullage_model::decide::{Decision, decide};
 use ullage_model::fat::query::cluster_time;
 use ullage_model::reply::Reply;
-use ullage_model::step::At;
+use ullage_model::step::LogPosition;
 use ullage_model::store::{Change, Memory, StoreError};
 
 /// A difference goes unnoticed with a probability of 2^-32. Digests do not compress, so longer ones would dominate the file.
@@ -43,7 +43,7 @@ pub fn check(history: &History) -> Result<(), String> {
 
 pub fn decide_at(rows: &Memory, index: u64, command: &Command) -> Result<Decision, StoreError> {
     let cluster_time = cluster_time(rows)?;
-    decide(rows, At { index, cluster_time }, command)
+    decide(rows, LogPosition { index, cluster_time }, command)
 }
 
 /// Covers what the replicas' own digest covers: the column, key and value of each change, in order.

@@ -56,7 +56,7 @@ fn check_all<T: serde::de::DeserializeOwned>(file: &str, check: impl Fn(&T) -> R
         assert!(
             differences.is_empty(),
             "{} of {} records in {release}/{file} differ, which would break a rolling upgrade. Keep the old behaviour up to \
-             that release's format level (see docs/formats.md).\n\n{}",
+             that release's format level (see docs/internals/formats.md).\n\n{}",
             differences.len(),
             records.len(),
             differences[..differences.len().min(PRINTED_MAX)].join("\n\n"),

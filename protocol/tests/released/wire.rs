@@ -9,32 +9,32 @@ use serde_json::Value;
 use ullage_model::codec::{DecodeError, Versioned, decode, encode_at};
 use ullage_model::command::Command;
 use ullage_model::fat::query::{CompareReply, CompareRequest, copies_digest};
-use ullage_model::fat::query::{JudgeReply, JudgeRequest};
+use ullage_model::fat::query::{CopyVerdictReply, CopyVerdictRequest};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{ChunkId, CopyId, LeaseId};
 use ullage_model::query::Query;
 use ullage_model::reply::Reply;
 use ullage_protocol::agent::{
-    Directory, ERASED_CONTEXT, ErasedList, Heartbeat, HeartbeatReply, RegisterReply,
+    DELETION_CONTEXT, DeletedCopies, Directory, Heartbeat, HeartbeatReply, RegisterReply,
 };
 use ullage_protocol::chunk::{
-    ChunkHeader, ChunkRefusal, GRANT_CONTEXT, Grant, GrantBody, HopReport, ListCopiesReply,
-    ListCopiesRequest, RECEIPTS_CONTEXT, ReadRequest, ReceiptList, SignedReceipts,
+    ACCESS_TOKEN_CONTEXT, AccessToken, AccessTokenBody, ChunkHeader, ChunkRejection, HopReport,
+    ListCopiesReply, ListCopiesRequest, RECEIPTS_CONTEXT, ReadRequest, ReceiptList, SignedReceipts,
 };
 use ullage_protocol::enrol::{
     EnrolReply, EnrolRequest, InviteReply, InviteRequest, JoinReply, JoinRequest, JoinToken,
 };
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::{
-    AllocateRequest, AllocateReservedRequest, Done, EndSessionRequest, MetadError, OpenSessionReply,
+    AllocateRequest, AllocateReservedRequest, EmptyMessage, EndSessionRequest, MetadError, OpenSessionReply,
     OpenSessionRequest, ProvisionalFat, QueryManyReply, QueryManyRequest, QueryReply, RenewSessionReply,
     RenewSessionRequest, ReportDamagedRequest, ReserveRequest, ResolveRequest, StatusReply, SubmitManyReply,
     SubmitManyRequest, SubmitReply, SubmitRequest,
 };
 use ullage_protocol::probe::{Probe, ProbeCookie};
 use ullage_protocol::proof::{ProveReply, ProveRequest, STORAGE_CONTEXT, StorageList};
+use ullage_protocol::repair::{OfferReply, OfferRequest, RepairStatusReply};
 use ullage_protocol::routes;
-use ullage_protocol::upkeep::{OfferReply, OfferRequest, UpkeepReply};
 
 /// Pairs of a name in a recording and today's name, for messages, fields and variants that were renamed in the source.
 const RENAMED: &[(&str, &str)] = &[];
@@ -61,14 +61,14 @@ macro_rules! messages {
 }
 
 pub const MESSAGES: &[Message] = messages! {
-    AllocateRequest AllocateReservedRequest ChunkHeader ChunkRefusal Command CompareReply CompareRequest Directory
-    Done EndSessionRequest EnrolReply EnrolRequest ErasedList Grant GrantBody Heartbeat HeartbeatReply HopReport
-    InviteReply InviteRequest JoinReply JoinRequest JoinToken JudgeReply JudgeRequest ListCopiesReply
+    AllocateRequest AllocateReservedRequest ChunkHeader ChunkRejection Command CompareReply CompareRequest Directory
+    EmptyMessage EndSessionRequest EnrolReply EnrolRequest DeletedCopies AccessToken AccessTokenBody Heartbeat HeartbeatReply HopReport
+    InviteReply InviteRequest JoinReply JoinRequest JoinToken CopyVerdictReply CopyVerdictRequest ListCopiesReply
     ListCopiesRequest MembersReply MembersRequest MetadError OfferReply OfferRequest OpenSessionReply
     OpenSessionRequest ProbeCookie ProveReply ProveRequest ProvisionalFat Query QueryManyReply QueryManyRequest
     QueryReply ReadRequest ReceiptList RegisterReply RegisterRequest RenewSessionReply RenewSessionRequest Reply
     ReportDamagedRequest ReserveRequest ResolveRequest SignedReceipts StatusReply StorageList SubmitManyReply
-    SubmitManyRequest SubmitReply SubmitRequest UpkeepReply
+    SubmitManyRequest SubmitReply SubmitRequest RepairStatusReply
 };
 
 macro_rules! routes {
@@ -79,9 +79,9 @@ macro_rules! routes {
 pub fn constants() -> Vec<(&'static str, String)> {
     let paths_and_headers = routes! {
         ALLOCATE ALLOCATE_RESERVED BACKUP CHUNK_PROVE CHUNK_PUT CHUNK_READ COMPARE COPIES DEADLINE_MS ENROL
-        FORMAT_LEVEL FORWARDED_FOR HEARTBEAT INVITE JOIN JUDGE MEMBERS OFFER OPERATE PROBE_COOKIE QUERY QUERY_MANY
+        FORMAT_LEVEL FORWARDED_FOR HEARTBEAT INVITE JOIN EVALUATE_COPIES MEMBERS OFFER OPERATE PROBE_COOKIE QUERY QUERY_MANY
         REGISTER REPORT_DAMAGED REQUEST_ID RESERVE RESOLVE SESSION_END SESSION_OPEN SESSION_RENEW STATUS SUBMIT
-        SUBMIT_MANY UPKEEP
+        SUBMIT_MANY REPAIR_STATUS
     };
     let token = JoinToken {
         authority: [1; 32],
@@ -102,8 +102,8 @@ pub fn constants() -> Vec<(&'static str, String)> {
         lease: LeaseId(8),
     };
     let others = [
-        ("erased context", hex::encode(ERASED_CONTEXT)),
-        ("grant context", hex::encode(GRANT_CONTEXT)),
+        ("erased context", hex::encode(DELETION_CONTEXT)),
+        ("grant context", hex::encode(ACCESS_TOKEN_CONTEXT)),
         ("receipts context", hex::encode(RECEIPTS_CONTEXT)),
         ("storage context", hex::encode(STORAGE_CONTEXT)),
         (

@@ -1,4 +1,4 @@
-//! The errors of S3 requests, and which of them are worth a retry.
+//! The errors of S3 requests, and their classification as transient or permanent.
 
 use http::StatusCode;
 use std::fmt;
@@ -16,10 +16,10 @@ const TRANSIENT_CODES: [&str; 5] = [
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The connection could not be made, or it broke.
+    /// The connection could not be established, or it was lost.
     #[error(transparent)]
     Transport(reqwest::Error),
-    /// Nothing was sent or received for this long.
+    /// Nothing was sent or received for this duration.
     #[error("the request timed out: no progress for {} s", .0.as_secs())]
     Stalled(Duration),
     /// The store returned an error.
@@ -36,7 +36,6 @@ pub enum Error {
 /// An error response.
 #[derive(Debug, thiserror::Error)]
 pub struct ServiceError {
-    /// The HTTP status.
     pub status: StatusCode,
     /// S3's error code; empty if the response has no error document, as for HEAD.
     pub code: String,

@@ -32,8 +32,8 @@ use ullage_s3_protocol::percent::{Slash, encode};
 use ullage_s3_protocol::time::UnixMs;
 use zeroize::Zeroizing;
 
-/// The pause before the first retry. It doubles with each further one.
-const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The delay before the first retry. It doubles with each further retry.
+const FIRST_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The default limit of Linux's socket send buffer. The client cannot see these bytes leave, so it allows time for them.
 const SEND_BUFFER_BYTES: u32 = 4 << 20;
 /// Each idle timeout must drain at least this many bytes of the send buffer.
@@ -45,15 +45,14 @@ pub struct Config {
     pub endpoint: Url,
     /// The region in signatures.
     pub region: String,
-    /// The access key ID.
     pub access_key: String,
-    /// The secret access key.
     pub secret_key: Zeroizing<String>,
     /// The token of temporary credentials.
     pub session_token: Option<String>,
     /// How long a request may make no progress in either direction.
     pub idle_timeout: Duration,
-    /// How often [`Client::call`] sends a request that fails with a transient error; 1 disables retries.
+    /// The maximum number of times that [`Client::call`] sends a request that fails with a transient error; 1
+    /// disables retries.
     pub attempts: u32,
     /// The longest response body that [`Client::call`] buffers.
     pub response_bytes_max: usize,
@@ -93,7 +92,6 @@ impl Client {
         }
     }
 
-    /// The configuration that the client was created with.
     pub fn config(&self) -> &Config {
         &self.config
     }
@@ -104,7 +102,7 @@ impl Client {
     /// As [`Client::stream`], and also for an error document under status 200, which slow operations return.
     pub fn call<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Response, Error>> {
         Box::pin(async move {
-            let (mut attempt, mut pause) = (1, FIRST_RETRY_PAUSE);
+            let (mut attempt, mut delay) = (1, FIRST_RETRY_DELAY);
             loop {
                 let result = match self.stream(request).await {
                     Ok(response) => response.buffer(self.config.response_bytes_max).await,
@@ -112,8 +110,8 @@ impl Client {
                 };
                 match result {
                     Err(error) if error.is_transient() && attempt < self.config.attempts => {
-                        tokio::time::sleep(pause).await;
-                        (attempt, pause) = (attempt + 1, pause.saturating_mul(2));
+                        tokio::time::sleep(delay).await;
+                        (attempt, delay) = (attempt + 1, delay.saturating_mul(2));
                     }
                     result => return result,
                 }
@@ -144,8 +142,9 @@ impl Client {
 
     /// Sends the request's headers unchanged, with a signature over `signed`.
     async fn send(&self, request: &Request, signed: &Headers) -> Result<StreamingResponse, Error> {
-        let slash = signing::slashes_of(&request.key)
-            .ok_or_else(|| Error::InvalidRequest("a URL cannot name the keys . and ..".to_owned()))?;
+        let slash = signing::slash_encoding(&request.key).ok_or_else(|| {
+            Error::InvalidRequest("the object keys . and .. cannot be expressed in a URL".to_owned())
+        })?;
         let payload = &request.payload;
         let mut builder = self
             .http
@@ -173,8 +172,8 @@ impl Client {
             builder = builder.body(payload.body(progress.clone()));
         }
         let timeout = request.idle_timeout.unwrap_or(self.config.idle_timeout);
-        let response = unless_stalled(builder.send(), sent, timeout).await??;
-        StreamingResponse::successful(response, timeout).await
+        let response = with_idle_timeout(builder.send(), sent, timeout).await??;
+        StreamingResponse::check_status(response, timeout).await
     }
 
     fn url(&self, request: &Request, slash: Slash) -> String {
@@ -198,7 +197,7 @@ impl Client {
 }
 
 /// Waits for `response` while the count of body bytes in `sent` keeps growing.
-async fn unless_stalled<T>(
+async fn with_idle_timeout<T>(
     response: impl Future<Output = T>,
     mut sent: watch::Receiver<u64>,
     idle_timeout: Duration,

@@ -27,7 +27,7 @@ impl Upload {
     }
 }
 
-/// What completing an upload needs to know about one part.
+/// The details of one part that are needed to complete the upload.
 #[derive(Debug)]
 pub struct UploadedPart {
     number: usize,
@@ -38,13 +38,10 @@ pub struct UploadedPart {
 /// An entry of ListObjectVersions.
 #[derive(Debug)]
 pub struct ObjectVersion {
-    /// The object's key.
     pub key: String,
     /// `null` for an object that was written without versioning.
     pub version_id: String,
-    /// Whether it is the key's current version.
     pub is_latest: bool,
-    /// Whether it is a delete marker.
     pub is_delete_marker: bool,
 }
 

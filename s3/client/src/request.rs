@@ -1,4 +1,4 @@
-//! Requests and their bodies. Both can be sent more than once, which retries need.
+//! Requests and their bodies. Both can be sent more than once, so that they can be retried.
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
@@ -122,7 +122,6 @@ impl Request {
         self.headers(checksum.map(|it| (it.algorithm().header().to_owned(), it.to_base64())))
     }
 
-    /// Sets the body of a PUT or POST.
     pub fn payload(self, payload: Payload) -> Self {
         Self { payload, ..self }
     }

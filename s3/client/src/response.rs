@@ -18,13 +18,16 @@ pub struct StreamingResponse {
 }
 
 impl StreamingResponse {
-    pub(super) async fn successful(inner: reqwest::Response, idle_timeout: Duration) -> Result<Self, Error> {
+    pub(super) async fn check_status(
+        inner: reqwest::Response,
+        idle_timeout: Duration,
+    ) -> Result<Self, Error> {
         let status = inner.status();
         let mut response = Self { inner, idle_timeout };
         if status.is_success() {
             return Ok(response);
         }
-        // The status is the error, even if its explanation cannot be read.
+        // Report the status even if the error document cannot be read.
         let body = response.read(ERROR_BYTES_MAX).await.unwrap_or_default();
         Err(Error::Service(ServiceError::parse(status, &body).unwrap_or(
             ServiceError {
@@ -91,7 +94,6 @@ impl Response {
             .ok_or_else(|| Error::InvalidResponse("it has no ETag".to_owned()))
     }
 
-    /// The whole body.
     pub fn body(&self) -> &[u8] {
         &self.body
     }

@@ -39,7 +39,6 @@ pub struct Unsignable;
 
 /// The parts of a request that a signature covers.
 pub struct ToSign<'a> {
-    /// The HTTP method.
     pub method: &'a str,
     /// The path, already encoded.
     pub path: &'a str,
@@ -61,7 +60,7 @@ pub struct Signer {
     region: String,
     service: String,
     clock: Box<dyn Fn() -> UnixMs + Send + Sync>,
-    /// The last signing key, with its day since 1970.
+    /// The most recent signing key, with the day that it is valid for (in days since 1970).
     cached_key: Mutex<Option<(u64, SigningKey)>>,
 }
 
@@ -315,8 +314,9 @@ pub fn canonical_query(parameters: &[(&str, &str)]) -> String {
     pairs.join("&")
 }
 
-/// The ways in which stores canonicalize header values before they verify a signature. All of them collapse runs of spaces, some
-/// also tabs, and MinIO all Unicode white space. The three forms are equal for most requests.
+/// Returns the headers in each of the forms to which stores canonicalize them before verifying a signature.
+/// All stores collapse runs of spaces, some also tabs, and MinIO all Unicode white space. The three forms are
+/// equal for most requests.
 pub(super) fn canonical_forms(headers: &Headers) -> [Headers; 3] {
     let rules: [fn(char) -> bool; 3] = [|c| c == ' ', |c| c == ' ' || c == '\t', char::is_whitespace];
     rules.map(|is_space| {
@@ -328,15 +328,16 @@ pub(super) fn canonical_forms(headers: &Headers) -> [Headers; 3] {
     })
 }
 
-/// Names and values as the query of a URL, without its `?`.
+/// Formats names and values as a URL query string, without the leading `?`.
 pub fn query<'a>(parameters: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     let pair = |(name, value)| format!("{}={}", encode(name, Slash::Encode), encode(value, Slash::Encode));
     parameters.map(pair).collect::<Vec<_>>().join("&")
 }
 
-/// How a URL must write the slashes of `key`; `None` if no URL can name it. Clients resolve `.` and `..`, which would lead to
-/// another key or another bucket. Between encoded slashes they stay.
-pub fn slashes_of(key: &str) -> Option<Slash> {
+/// Returns how the slashes in `key` must be encoded in a URL, or `None` if no URL can express the key. HTTP
+/// clients resolve `.` and `..` path segments, which would address a different key or bucket. Encoding the
+/// slashes prevents that.
+pub fn slash_encoding(key: &str) -> Option<Slash> {
     let is_dots = |segment: &str| matches!(segment, "." | "..");
     if is_dots(key) {
         None

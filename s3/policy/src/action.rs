@@ -1,47 +1,45 @@
-//! Actions of S3 and of other services, what kind of resource each acts on, and patterns of them.
+//! The actions of S3 and other services, the kind of resource that each applies to, and action patterns.
 
 use super::budget::Budget;
 use super::pattern::{Pattern, Syntax};
 use super::{PolicyError, Result};
 use std::sync::LazyLock;
 
-/// What an action acts on.
+/// The kind of resource that an action applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Level {
-    /// The service: every resource that a statement names.
+    /// The service as a whole. Any resource in a statement applies.
     Service,
-    /// A bucket.
     Bucket,
-    /// An object.
     Object,
 }
 
-/// What is asked for.
+/// The action that a caller wants to perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Act<'a> {
-    /// An action of S3.
+pub enum RequestedAction<'a> {
+    /// An S3 action.
     S3(Action),
-    /// One of another service, by its whole name: `iam:CreateUser`.
+    /// An action of another service, by its full name, such as `iam:CreateUser`.
     Other(&'a str),
 }
 
 macro_rules! actions {
     ($($name:ident $level:ident;)*) => {
-        /// An action of S3, by its name without `s3:`.
+        /// An S3 action, named without the `s3:` prefix.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-        #[allow(missing_docs)] // Amazon's service authorization reference documents them by these names.
+        #[allow(missing_docs)] // Amazon's service authorization reference documents the actions under these names.
         pub enum Action { $($name,)* }
 
         impl Action {
-            /// All actions.
             pub const ALL: &[Self] = &[$(Self::$name),*];
 
-            /// The name without `s3:`.
+            /// Returns the name without the `s3:` prefix.
             pub fn as_str(self) -> &'static str {
                 match self { $(Self::$name => stringify!($name),)* }
             }
 
-            /// Whether conditions may ask for the tags of the object that it acts on (`s3:ExistingObjectTag`).
+            /// Returns whether conditions on this action may test the target object's tags
+            /// (`s3:ExistingObjectTag`).
             pub fn knows_object_tags(self) -> bool {
                 matches!(
                     self,
@@ -73,8 +71,9 @@ macro_rules! actions {
     };
 }
 
-// Those of buckets and objects, offered here or not: a policy written for Amazon may name them. What is missing
-// concerns access points, jobs, dashboards and other things that there are none of here.
+// All bucket and object actions are listed, whether or not Ullage implements them, because a policy written
+// for Amazon may name them. Actions for access points, jobs, dashboards and other resources that do not exist
+// in Ullage are omitted.
 actions! {
     ListAllMyBuckets Service;
     CreateReservation Service;
@@ -166,7 +165,7 @@ actions! {
     ReplicateTags Object;
     ObjectOwnerOverrideToBucketOwner Object;
 
-    // From format level 6 on.
+    // The following actions require format level 6.
     RenameObject Object;
     UpdateObjectEncryption Object;
     InitiateReplication Object;
@@ -175,35 +174,36 @@ actions! {
     ListTagsForResource Bucket;
 }
 
-/// Actions by a pattern of a policy.
+/// The set of actions that one pattern in a policy matches.
 #[derive(Clone, Debug)]
 pub(super) struct Actions {
-    /// Those of S3, found once when the policy is read: a bit for each.
-    of_s3: u128,
-    /// The pattern in lower case, if actions of other services may fit it.
-    of_others: Option<Pattern>,
+    /// One bit for each matching S3 action, computed once when the policy is parsed.
+    s3_bits: u128,
+    /// The pattern in lower case, if it can match actions of other services.
+    other_services: Option<Pattern>,
 }
 
 const _: () = assert!(Action::ALL.len() <= u128::BITS as usize);
 
 impl Actions {
-    /// Reads one entry of `Action` or `NotAction`: `*`, or `s3:` and a name in which `*` and `?` are wildcards.
+    /// Parses one entry of `Action` or `NotAction`: either `*`, or `s3:` followed by a name in which `*` and
+    /// `?` are wildcards.
     ///
     /// # Errors
-    /// For other services, and for what fits no action.
+    /// If the entry belongs to another service or matches no action.
     pub(super) fn parse(text: &str) -> Result<Self> {
         let actions = Self::parse_any(text)?;
-        match (actions.of_s3, &actions.of_others) {
-            (0, Some(_)) => Err(invalid(text, "it is not one of the service s3")),
+        match (actions.s3_bits, &actions.other_services) {
+            (0, Some(_)) => Err(invalid(text, "only s3: actions are allowed in this policy")),
             (0, None) => Err(invalid(text, "there is no such action")),
             _ => Ok(actions),
         }
     }
 
-    /// The same as IAM reads it: of any service, whether there is such an action or not.
+    /// Parses an entry as IAM does: it may belong to any service, and need not match an existing action.
     ///
     /// # Errors
-    /// For what names no service.
+    /// If the entry does not name a service.
     pub(super) fn parse_any(text: &str) -> Result<Self> {
         static LOWERCASE_NAMES: LazyLock<Vec<String>> = LazyLock::new(|| {
             let names = Action::ALL.iter().map(|action| action.as_str().to_lowercase());
@@ -224,54 +224,55 @@ impl Actions {
         };
         let is_service =
             |name: &str| !name.is_empty() && name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-');
-        let (of_s3, of_others) = match text.split_once(':') {
+        let (s3_bits, other_services) = match text.split_once(':') {
             _ if text == "*" => (bits(Pattern::everything()), Some(Pattern::everything())),
             Some((service, name)) if service.eq_ignore_ascii_case("s3") => (bits(pattern(name)?), None),
             Some((service, name)) if is_service(service) && !name.is_empty() => (0, Some(pattern(text)?)),
             _ => {
-                return Err(invalid(
-                    text,
-                    "it must be a service and a name, such as s3:GetObject",
-                ));
+                return Err(invalid(text, "expected SERVICE:NAME, such as s3:GetObject"));
             }
         };
-        Ok(Self { of_s3, of_others })
+        Ok(Self {
+            s3_bits,
+            other_services,
+        })
     }
 
-    pub(super) fn contain(&self, action: Action) -> bool {
-        self.of_s3 & action.bit() != 0
+    pub(super) fn contains(&self, action: Action) -> bool {
+        self.s3_bits & action.bit() != 0
     }
 
-    pub(super) fn cover(&self, asked: Act<'_>, budget: &Budget) -> bool {
-        match asked {
-            Act::S3(action) => self.contain(action),
-            Act::Other(name) => self.of_others.as_ref().is_some_and(|pattern| {
+    pub(super) fn matches(&self, requested: RequestedAction<'_>, budget: &Budget) -> bool {
+        match requested {
+            RequestedAction::S3(action) => self.contains(action),
+            RequestedAction::Other(name) => self.other_services.as_ref().is_some_and(|pattern| {
                 budget.spend(2) && pattern.matches_without_variables(&name.to_ascii_lowercase(), budget)
             }),
         }
     }
 
-    pub(super) fn include_s3(&self) -> bool {
-        self.of_s3 != 0
+    pub(super) fn includes_s3(&self) -> bool {
+        self.s3_bits != 0
     }
 
-    /// Whether releases before format level 6 know none of them.
-    pub(super) fn are_of_level_6(&self) -> bool {
-        self.of_s3 & (Action::RenameObject.bit() - 1) == 0
+    /// Returns whether all of these actions are unknown to releases before format level 6.
+    pub(super) fn requires_level_6(&self) -> bool {
+        self.s3_bits & (Action::RenameObject.bit() - 1) == 0
     }
 
-    /// Whether conditions may ask for tags of objects with any of them.
-    pub(super) fn know_object_tags(&self) -> bool {
-        let mut all = Action::ALL.iter().filter(|action| self.contain(**action));
+    /// Returns whether at least one of these actions supports conditions on object tags.
+    pub(super) fn supports_object_tags(&self) -> bool {
+        let mut all = Action::ALL.iter().filter(|action| self.contains(**action));
         all.any(|action| action.knows_object_tags())
     }
 
     pub(super) fn levels(&self) -> impl Iterator<Item = Level> {
         let all = Action::ALL.iter().copied();
-        all.filter(move |action| self.contain(*action)).map(Action::level)
+        all.filter(move |action| self.contains(*action))
+            .map(Action::level)
     }
 }
 
-fn invalid(text: &str, why: &str) -> PolicyError {
-    PolicyError::new(format!("Policy has invalid action {text:?}: {why}."))
+fn invalid(text: &str, reason: &str) -> PolicyError {
+    PolicyError::new(format!("Policy has invalid action {text:?}: {reason}."))
 }

@@ -20,16 +20,16 @@ const STEPS_MAX: usize = 10_000_000;
 /// A condition's id, [`Facts::caller_version`] and [`Context::hides_username`].
 type CacheKey = (u64, u64, bool);
 
-/// The remaining steps of one request, and the results that it need not compute again.
+/// The steps that remain for one request, and its cache of condition results.
 #[derive(Debug)]
 pub(super) struct Budget {
-    left: Cell<usize>,
+    remaining: Cell<usize>,
     granted: usize,
     is_exhausted: Cell<bool>,
     /// Set when the current decision needed a policy variable that has several values.
-    met_ambiguous_variable: Cell<bool>,
+    saw_ambiguous_variable: Cell<bool>,
     /// Set when the current statement needed a policy variable whose value is known only later in the request.
-    pub(super) met_unknown_variable: Cell<bool>,
+    pub(super) saw_unknown_variable: Cell<bool>,
     conditions: RefCell<HashMap<CacheKey, Option<bool>>>,
 }
 
@@ -42,11 +42,11 @@ impl Default for Budget {
 impl Budget {
     fn of(steps: usize) -> Self {
         Self {
-            left: Cell::new(steps),
+            remaining: Cell::new(steps),
             granted: steps,
             is_exhausted: Cell::new(false),
-            met_ambiguous_variable: Cell::new(false),
-            met_unknown_variable: Cell::new(false),
+            saw_ambiguous_variable: Cell::new(false),
+            saw_unknown_variable: Cell::new(false),
             conditions: RefCell::default(),
         }
     }
@@ -59,14 +59,14 @@ impl Budget {
     pub(super) fn begin_decision(&mut self) {
         let more = STEPS_PER_DECISION.min(STEPS_MAX.saturating_sub(self.granted));
         self.granted += more;
-        *self.left.get_mut() += more;
-        self.met_ambiguous_variable.set(false);
+        *self.remaining.get_mut() += more;
+        self.saw_ambiguous_variable.set(false);
     }
 
     /// Returns false if the budget has run out, now or earlier.
     pub(super) fn spend(&self, steps: usize) -> bool {
-        match self.left.get().checked_sub(steps) {
-            Some(left) => self.left.set(left),
+        match self.remaining.get().checked_sub(steps) {
+            Some(remaining) => self.remaining.set(remaining),
             None => self.is_exhausted.set(true),
         }
         !self.is_exhausted()
@@ -77,16 +77,16 @@ impl Budget {
     }
 
     pub(super) fn note_ambiguous_variable(&self) {
-        self.met_ambiguous_variable.set(true);
+        self.saw_ambiguous_variable.set(true);
     }
 
     /// Whether every comparison of the current decision had a definite result.
     pub(super) fn is_conclusive(&self) -> bool {
-        !self.is_exhausted() && !self.met_ambiguous_variable.get()
+        !self.is_exhausted() && !self.saw_ambiguous_variable.get()
     }
 }
 
-/// What patterns and conditions are evaluated with.
+/// The state that is needed to evaluate patterns and conditions.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Context<'a> {
     facts: &'a dyn Facts,
@@ -111,7 +111,7 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Looks up a key, and pays for the lookup and for validating or copying the values.
+    /// Looks up a key, and charges the budget for the lookup and for validating or copying the values.
     pub(super) fn fact(&self, key: &ConditionKey) -> Fact<'a> {
         if !self.budget.spend(key.lookup_steps()) || (self.hides_username && *key == ConditionKey::Username) {
             return Fact::Absent;
@@ -126,8 +126,8 @@ impl<'a> Context<'a> {
     pub(super) fn cached(&self, id: u64, evaluate: impl FnOnce() -> Option<bool>) -> Option<bool> {
         let key = (id, self.facts.caller_version(), self.hides_username);
         self.budget.spend(3);
-        let known = self.budget.conditions.borrow().get(&key).copied();
-        known.unwrap_or_else(|| {
+        let cached = self.budget.conditions.borrow().get(&key).copied();
+        cached.unwrap_or_else(|| {
             let result = evaluate();
             if self.budget.is_conclusive() {
                 self.budget.conditions.borrow_mut().insert(key, result);

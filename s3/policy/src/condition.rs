@@ -1,4 +1,4 @@
-//! Conditions of statements: operators, how they are read, and when they hold.
+//! Parses and evaluates the `Condition` element of a policy statement.
 
 use super::budget::{Budget, Context};
 use super::document::Effect;
@@ -10,16 +10,17 @@ use super::{NamedFacts, PolicyError, Principal, Result};
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// One key under one operator.
+/// One condition key tested with one operator.
 #[derive(Clone, Debug)]
 pub(super) struct Condition {
     key: ConditionKey,
-    /// Over the values of a set.
+    /// How the test applies to a multivalued key.
     quantifier: Quantifier,
-    /// Holds if the request says nothing of the key.
+    /// The `IfExists` suffix: the condition is true if the key is absent from the request.
     if_exists: bool,
     test: Test,
-    /// Identifies it in a request's cache, if its result is the same for all decisions of a request.
+    /// Identifies the condition in a request's cache. Set only if the result is the same for all decisions of
+    /// a request.
     cache_id: Option<u64>,
 }
 
@@ -34,25 +35,25 @@ enum Quantifier {
 
 #[derive(Clone, Debug)]
 enum Test {
-    /// `Null`: whether the key must be absent.
+    /// The `Null` operator. `true` requires the key to be absent.
     Absent(Vec<bool>),
-    /// One of the values fits, or for a negated operator none.
+    /// True if any of the values matches, or, for a negated operator, if none does.
     Compare { negated: bool, values: Values },
 }
 
-/// What a request's value is compared with: any of these.
+/// The policy's values. The request's value must match at least one of them.
 #[derive(Clone, Debug)]
 enum Values {
     Texts(Vec<Pattern>),
     TextsIgnoringCase(Vec<Pattern>),
     Numbers(Relation, Vec<f64>),
     Dates(Relation, Vec<i64>),
-    Truths(Vec<bool>),
+    Bools(Vec<bool>),
     Networks(Vec<Network>),
     Arns(Vec<[Pattern; 6]>),
 }
 
-/// How the request's value must stand to the policy's.
+/// How the request's value must compare with the policy's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Relation {
     Equal,
@@ -86,7 +87,7 @@ impl Relation {
     }
 }
 
-/// An operator's name, taken apart.
+/// A parsed operator name.
 #[derive(Clone, Copy, Debug)]
 struct Operator {
     family: Family,
@@ -100,7 +101,7 @@ enum Family {
     TextLike,
     Number(Relation),
     Date(Relation),
-    Truth,
+    Bool,
     Address,
     Arn,
     Null,
@@ -115,7 +116,7 @@ impl Operator {
             "StringNotEqualsIgnoreCase" => (Family::TextIgnoringCase, true),
             "StringLike" => (Family::TextLike, false),
             "StringNotLike" => (Family::TextLike, true),
-            "Bool" => (Family::Truth, false),
+            "Bool" => (Family::Bool, false),
             "IpAddress" => (Family::Address, false),
             "NotIpAddress" => (Family::Address, true),
             "ArnEquals" | "ArnLike" => (Family::Arn, false),
@@ -134,32 +135,33 @@ impl Operator {
         Some(Self { family, negated })
     }
 
-    /// Whether it compares values of this kind: what never could fit is an error of whoever wrote the policy.
-    fn suits(self, kind: Kind) -> bool {
+    /// Returns whether the operator can compare values of this kind. A comparison that can never match is a
+    /// mistake in the policy.
+    fn supports(self, kind: Kind) -> bool {
         match self.family {
             _ if kind == Kind::Any => true,
             Family::Null => true,
             Family::Text | Family::TextIgnoringCase | Family::TextLike => kind != Kind::Address,
             Family::Number(_) => matches!(kind, Kind::Number | Kind::Epoch | Kind::Text | Kind::Set),
             Family::Date(_) => matches!(kind, Kind::Date | Kind::Epoch),
-            Family::Truth => kind == Kind::Truth,
+            Family::Bool => kind == Kind::Bool,
             Family::Address => kind == Kind::Address,
             Family::Arn => kind == Kind::Arn,
         }
     }
 }
 
-/// Reads the element `Condition`. `variables`: see [`Syntax`].
+/// Parses the `Condition` element. For `variables`, see [`Syntax`].
 ///
 /// # Errors
-/// For operators, keys and values that are not known.
+/// If an operator or key is unknown, or a value is invalid.
 pub(super) fn parse(condition: &Json, variables: bool) -> Result<Vec<Condition>> {
     let mut conditions = Vec::new();
     for (name, keys) in condition.fields("Condition")? {
         let (quantifier, if_exists, operator) = operator(name)?;
         for (key, values) in keys.fields(name)? {
             let key = ConditionKey::parse(key)?;
-            if !operator.suits(key.kind()) {
+            if !operator.supports(key.kind()) {
                 return Err(PolicyError::new(format!(
                     "The condition operator {name} cannot be used with the key {}.",
                     key.name()
@@ -167,11 +169,11 @@ pub(super) fn parse(condition: &Json, variables: bool) -> Result<Vec<Condition>>
             }
             if key.kind() == Kind::Set && quantifier == Quantifier::One && operator.family != Family::Null {
                 return Err(PolicyError::new(format!(
-                    "The key {} is a set: its operator begins with ForAnyValue: or ForAllValues:.",
+                    "The condition key {} is multivalued: its operator must begin with ForAnyValue: or ForAllValues:.",
                     key.name()
                 )));
             }
-            let test = test(operator, &key, values, variables)?;
+            let test = parse_test(operator, &key, values, variables)?;
             let mut condition = Condition {
                 key,
                 quantifier,
@@ -199,17 +201,17 @@ fn operator(name: &str) -> Result<(Quantifier, bool, Operator)> {
         None => (false, rest),
     };
     let operator = Operator::parse(base)
-        // Null asks about existence itself.
+        // `Null` tests for existence, so it takes neither `IfExists` nor a set operator.
         .filter(|it| it.family != Family::Null || (!if_exists && quantifier == Quantifier::One));
     operator
         .map(|operator| (quantifier, if_exists, operator))
         .ok_or_else(|| PolicyError::new(format!("Invalid Condition type : {name}.")))
 }
 
-fn test(operator: Operator, key: &ConditionKey, values: &Json, variables: bool) -> Result<Test> {
+fn parse_test(operator: Operator, key: &ConditionKey, values: &Json, variables: bool) -> Result<Test> {
     let invalid = |value: &str| {
         PolicyError::new(format!(
-            "The value {value:?} is not one that the key {} can be compared with.",
+            "The value {value:?} is not valid for the condition key {}.",
             key.name()
         ))
     };
@@ -220,16 +222,16 @@ fn test(operator: Operator, key: &ConditionKey, values: &Json, variables: bool) 
     };
     let negated = operator.negated;
     let values = match operator.family {
-        Family::Null => return Ok(Test::Absent(each(&texts, value::truth, invalid)?)),
+        Family::Null => return Ok(Test::Absent(parse_each(&texts, value::boolean, invalid)?)),
         Family::Text => Values::Texts(texts.iter().map(pattern(false)).collect::<Result<_>>()?),
         Family::TextLike => Values::Texts(texts.iter().map(pattern(true)).collect::<Result<_>>()?),
         Family::TextIgnoringCase => {
             Values::TextsIgnoringCase(texts.iter().map(pattern(false)).collect::<Result<_>>()?)
         }
-        Family::Number(relation) => Values::Numbers(relation, each(&texts, value::number, invalid)?),
-        Family::Date(relation) => Values::Dates(relation, each(&texts, value::date, invalid)?),
-        Family::Truth => Values::Truths(each(&texts, value::truth, invalid)?),
-        Family::Address => Values::Networks(each(&texts, Network::parse, invalid)?),
+        Family::Number(relation) => Values::Numbers(relation, parse_each(&texts, value::number, invalid)?),
+        Family::Date(relation) => Values::Dates(relation, parse_each(&texts, value::date, invalid)?),
+        Family::Bool => Values::Bools(parse_each(&texts, value::boolean, invalid)?),
+        Family::Address => Values::Networks(parse_each(&texts, Network::parse, invalid)?),
         Family::Arn => {
             let arns = texts.iter().map(|text| {
                 let parts = arn_pattern(text, variables)?;
@@ -241,16 +243,18 @@ fn test(operator: Operator, key: &ConditionKey, values: &Json, variables: bool) 
     Ok(Test::Compare { negated, values })
 }
 
-fn each<T>(
+fn parse_each<T>(
     texts: &[String],
-    read: impl Fn(&str) -> Option<T>,
+    parse_value: impl Fn(&str) -> Option<T>,
     invalid: impl Fn(&str) -> PolicyError,
 ) -> Result<Vec<T>> {
-    let values = texts.iter().map(|text| read(text).ok_or_else(|| invalid(text)));
+    let values = texts
+        .iter()
+        .map(|text| parse_value(text).ok_or_else(|| invalid(text)));
     values.collect()
 }
 
-/// The values as text; at least one.
+/// Returns the values as strings. There must be at least one.
 fn texts(key: &ConditionKey, values: &Json) -> Result<Vec<String>> {
     let values = values.one_or_more();
     if values.is_empty() {
@@ -261,9 +265,9 @@ fn texts(key: &ConditionKey, values: &Json) -> Result<Vec<String>> {
     }
     let texts = values.iter().map(|value| match value {
         Json::Text(text) | Json::Number(text) => Ok(text.clone()),
-        Json::Bool(truth) => Ok(truth.to_string()),
+        Json::Bool(boolean) => Ok(boolean.to_string()),
         other => Err(PolicyError::new(format!(
-            "The condition on {} has {} as a value.",
+            "The condition on {} cannot have {} as a value.",
             key.name(),
             other.kind()
         ))),
@@ -271,7 +275,8 @@ fn texts(key: &ConditionKey, values: &Json) -> Result<Vec<String>> {
     texts.collect()
 }
 
-/// An ARN whose parts are patterns, each for itself. A colon within a variable separates nothing.
+/// Splits an ARN into six patterns that are matched separately. A colon inside a policy variable is not a
+/// separator.
 fn arn_pattern(text: &str, variables: bool) -> Result<Option<[Pattern; 6]>> {
     let syntax = Syntax {
         wildcards: true,
@@ -298,7 +303,7 @@ fn arn_pattern(text: &str, variables: bool) -> Result<Option<[Pattern; 6]>> {
 }
 
 impl Condition {
-    /// Its key, and those of the variables in its values.
+    /// Returns the condition's key and the keys of the variables in its values.
     pub(super) fn keys(&self) -> impl Iterator<Item = &ConditionKey> {
         let patterns: &[Pattern] = match &self.test {
             Test::Compare { values, .. } => match values {
@@ -311,12 +316,13 @@ impl Condition {
         std::iter::once(&self.key).chain(patterns.iter().flat_map(Pattern::keys))
     }
 
-    /// Whether it asks for tags of the object that a request is about.
-    pub(super) fn asks_for_object_tags(&self) -> bool {
+    /// Returns whether the condition tests the tags of the request's target object.
+    pub(super) fn tests_object_tags(&self) -> bool {
         matches!(self.key, ConditionKey::ExistingObjectTag(_))
     }
 
-    /// Whether it holds of a request, in a statement with this effect; `None` if that is not known yet.
+    /// Evaluates the condition for a request, in a statement with the given effect. Returns `None` if the
+    /// key's value is not known yet.
     pub(super) fn holds(&self, effect: Effect, context: Context<'_>) -> Option<bool> {
         match self.cache_id {
             Some(id) => context.cached(id, || self.evaluate(effect, context)),
@@ -328,29 +334,30 @@ impl Condition {
         let fact = context.fact(&self.key);
         let (negated, values) = match &self.test {
             Test::Absent(_) if fact == Fact::Unknown => return None,
-            Test::Absent(wanted) => {
+            Test::Absent(expected) => {
                 return Some(
-                    context.budget.spend(wanted.len() / 16) && wanted.contains(&(fact == Fact::Absent)),
+                    context.budget.spend(expected.len() / 16) && expected.contains(&(fact == Fact::Absent)),
                 );
             }
             Test::Compare { negated, values } => (*negated, values),
         };
-        let fits = |text: &Cow<'_, str>| values.fit(text, context) != negated;
+        let matches = |text: &Cow<'_, str>| values.matches(text, context) != negated;
         Some(match (fact, self.quantifier) {
             (Fact::Unknown, _) => return None,
             (Fact::Absent, Quantifier::One) => self.if_exists || negated,
             (Fact::Absent, Quantifier::Any) => self.if_exists,
             (Fact::Absent, Quantifier::All) => true,
-            (Fact::One(text), _) => fits(&text),
-            (Fact::Names(names), _) => names.iter().any(|name| values.fit(name, context)) != negated,
-            (Fact::Ambiguous(texts), _) if effect == Effect::Allow => texts.iter().all(fits),
-            (Fact::Many(texts), Quantifier::All) => texts.iter().all(fits),
-            (Fact::Many(texts) | Fact::Ambiguous(texts), _) => texts.iter().any(fits),
+            (Fact::One(text), _) => matches(&text),
+            (Fact::Names(names), _) => names.iter().any(|name| values.matches(name, context)) != negated,
+            (Fact::Ambiguous(texts), _) if effect == Effect::Allow => texts.iter().all(matches),
+            (Fact::Many(texts), Quantifier::All) => texts.iter().all(matches),
+            (Fact::Many(texts) | Fact::Ambiguous(texts), _) => texts.iter().any(matches),
         })
     }
 
-    /// True if it ties a statement to few callers, so that a statement for everybody is not public (Amazon, "The
-    /// meaning of public"): by address, or by who asks, with fixed values.
+    /// Returns whether the condition limits a statement to specific callers, by fixed addresses or
+    /// identities. Such a statement is not public even if its principal is `*` (Amazon, "The meaning of
+    /// public").
     pub(super) fn is_restrictive(&self) -> bool {
         let Test::Compare {
             negated: false,
@@ -362,7 +369,7 @@ impl Condition {
         if self.if_exists || self.quantifier == Quantifier::All {
             return false;
         }
-        let names_callers = matches!(
+        let identifies_callers = matches!(
             self.key,
             ConditionKey::SourceIp
                 | ConditionKey::Userid
@@ -377,9 +384,11 @@ impl Condition {
                 | ConditionKey::AccessPointArn
                 | ConditionKey::AccessPointAccount
         );
-        // The account of callers without credentials is the fixed text "anonymous".
+        // Anonymous callers have the fixed account "anonymous", so a fixed value can still match them.
         let (anonymous, budget) = (NamedFacts::new(Principal::Anonymous), Budget::unlimited());
-        if !names_callers || self.evaluate(Effect::Allow, Context::new(&anonymous, &budget)) == Some(true) {
+        if !identifies_callers
+            || self.evaluate(Effect::Allow, Context::new(&anonymous, &budget)) == Some(true)
+        {
             return false;
         }
         match values {
@@ -392,21 +401,21 @@ impl Condition {
 }
 
 impl Values {
-    /// The cost of comparing a text with them, apart from matching patterns.
+    /// Returns the cost of comparing `text` with these values, excluding pattern matching.
     fn steps(&self, text: &str) -> usize {
         let count = match self {
             Self::Texts(_) => return 1,
             Self::TextsIgnoringCase(_) => return lowercase_steps(text),
             Self::Numbers(_, numbers) => numbers.len(),
             Self::Dates(_, dates) => dates.len(),
-            Self::Truths(truths) => truths.len(),
+            Self::Bools(booleans) => booleans.len(),
             Self::Networks(networks) => networks.len(),
             Self::Arns(arns) => arns.len(),
         };
         16 + text.len() / 4 + count / 4
     }
 
-    fn fit(&self, text: &str, context: Context<'_>) -> bool {
+    fn matches(&self, text: &str, context: Context<'_>) -> bool {
         if !context.budget.spend(self.steps(text)) {
             return false;
         }
@@ -422,7 +431,7 @@ impl Values {
                 .is_some_and(|request| numbers.iter().any(|policy| relation.holds(request, *policy))),
             Self::Dates(relation, dates) => value::date(text)
                 .is_some_and(|request| dates.iter().any(|policy| relation.holds(request, *policy))),
-            Self::Truths(truths) => value::truth(text).is_some_and(|truth| truths.contains(&truth)),
+            Self::Bools(booleans) => value::boolean(text).is_some_and(|boolean| booleans.contains(&boolean)),
             Self::Networks(networks) => value::address(text)
                 .is_some_and(|address| networks.iter().any(|network| network.contains(address))),
             Self::Arns(arns) => value::arn_parts(text).is_some_and(|parts| {

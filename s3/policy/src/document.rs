@@ -1,15 +1,15 @@
-//! Policy documents: how they are read, and what a statement is about. What is not understood is refused, never
-//! passed over.
+//! Parses and validates policy documents, and matches statements against requests. Anything that is not
+//! recognised is rejected, never ignored.
 
-use super::action::{Act, Actions, Level};
+use super::action::{Actions, Level, RequestedAction};
 use super::budget::Context;
 use super::condition::{self, Condition};
-use super::evaluate::Ask;
+use super::evaluate::PolicyRequest;
 use super::json::Json;
 use super::key::{self, ConditionKey};
 use super::other_keys;
 use super::pattern::{Pattern, Syntax};
-use super::principal::{Member, Named, Principal, Reach};
+use super::principal::{Member, Principal, PrincipalEntry, PrincipalMatch};
 use super::value::arn_parts;
 use super::{
     BUCKET_POLICY_BYTES_MAX, IAM_POLICY_BYTES_MAX, PolicyError, Result, STATEMENTS_MAX, USER_POLICY_BYTES_MAX,
@@ -18,27 +18,29 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 use ullage_model::ids::AccountId;
 
-/// Whose a policy is.
+/// What a policy is attached to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PolicyKind<'a> {
-    /// Of the bucket of this name: says whom it is about, and is about this bucket only.
+    /// A bucket policy for the named bucket. It must name its principals, and may refer only to this bucket.
     Bucket(&'a str),
-    /// Of a user, given through the admin API: is about that user, and grants nothing outside of S3.
+    /// A user policy set through the admin API. It applies to that user, and grants nothing outside S3.
     User,
-    /// Of a user, a group, a role or a session, given through IAM or STS: is about whoever has it, in any service.
+    /// A policy of a user, group, role or session, set through IAM or STS. It applies to the identity that it
+    /// is attached to, for any service.
     Identity,
-    /// Of a role: says who may assume it.
+    /// A role's trust policy, which specifies who may assume the role.
     Trust,
 }
 
 impl PolicyKind<'_> {
-    /// Whether it may name only what S3 has. IAM takes the actions, resources and keys of services that it does not know.
-    fn is_of_s3(self) -> bool {
+    /// Returns whether the policy may name only S3's actions, resources and keys. IAM policies may also name
+    /// those of unknown services.
+    fn is_s3_only(self) -> bool {
         matches!(self, Self::Bucket(_) | Self::User)
     }
 }
 
-/// A policy, read once.
+/// A parsed policy.
 #[derive(Clone, Debug)]
 pub struct Policy {
     pub(super) statements: Vec<Statement>,
@@ -46,13 +48,12 @@ pub struct Policy {
     pub(super) is_trust: bool,
 }
 
-/// One statement.
 #[derive(Clone, Debug)]
 pub(super) struct Statement {
     pub(super) effect: Effect,
-    pub(super) principals: Whom,
-    actions: Which<Actions>,
-    resources: Which<Resource>,
+    pub(super) principals: PrincipalClause,
+    actions: NegatableList<Actions>,
+    resources: NegatableList<Resource>,
     pub(super) conditions: Vec<Condition>,
 }
 
@@ -62,71 +63,76 @@ pub(super) enum Effect {
     Deny,
 }
 
-/// Whom a statement is about.
+/// The principals that a statement applies to.
 #[derive(Clone, Debug)]
-pub(super) enum Whom {
-    /// Whoever has the policy.
+pub(super) enum PrincipalClause {
+    /// The identity that the policy is attached to.
     Holder,
-    These(Vec<Named>),
-    AllBut(Vec<Named>),
+    Listed(Vec<PrincipalEntry>),
+    AllExcept(Vec<PrincipalEntry>),
 }
 
-impl Whom {
-    pub(super) fn named(&self) -> &[Named] {
+impl PrincipalClause {
+    pub(super) fn entries(&self) -> &[PrincipalEntry] {
         match self {
             Self::Holder => &[],
-            Self::These(named) | Self::AllBut(named) => named,
+            Self::Listed(entries) | Self::AllExcept(entries) => entries,
         }
     }
 
-    /// How closely it names `who`, in a policy of the account `own`. In `NotPrincipal` an account stands for its root alone.
-    pub(super) fn reach(&self, who: &Principal<'_>, own: AccountId) -> Reach {
-        let named = self.named().iter().map(|named| named.reach(who, own));
-        match (self, named.max().unwrap_or_default()) {
-            (Self::These(_), reach) => reach,
-            (Self::AllBut(_), Reach::Role | Reach::Caller) => Reach::None,
-            (Self::AllBut(_) | Self::Holder, _) => Reach::Caller,
+    /// Returns how specifically the clause matches `principal`, in a policy that belongs to `policy_account`.
+    /// In `NotPrincipal`, an account matches only its root user.
+    pub(super) fn match_level(&self, principal: &Principal<'_>, policy_account: AccountId) -> PrincipalMatch {
+        let entry = self
+            .entries()
+            .iter()
+            .map(|entry| entry.match_level(principal, policy_account));
+        match (self, entry.max().unwrap_or_default()) {
+            (Self::Listed(_), match_level) => match_level,
+            (Self::AllExcept(_), PrincipalMatch::Role | PrincipalMatch::Caller) => PrincipalMatch::None,
+            (Self::AllExcept(_) | Self::Holder, _) => PrincipalMatch::Caller,
         }
     }
 }
 
-/// Any of these, or for `Not…` none of them.
+/// Matches if any entry does, or, for `NotAction` and `NotResource`, if none does.
 #[derive(Clone, Debug)]
-struct Which<T> {
+struct NegatableList<T> {
     negated: bool,
     entries: Vec<T>,
 }
 
-impl<T> Which<T> {
-    fn contains(&self, fits: impl Fn(&T) -> bool) -> bool {
-        self.entries.iter().any(fits) != self.negated
+impl<T> NegatableList<T> {
+    fn contains(&self, matches: impl Fn(&T) -> bool) -> bool {
+        self.entries.iter().any(matches) != self.negated
     }
 }
 
-/// `Resource`: everything, a pattern of `bucket` or `bucket/key`, or one of whole ARNs.
+/// One `Resource` entry: `*`, a `bucket` or `bucket/key` pattern, or a pattern for complete ARNs.
 #[derive(Clone, Debug)]
 struct Resource {
     pattern: Pattern,
     levels: Levels,
 }
 
-/// What a resource's pattern may be one of.
+/// The kinds of resource that a pattern can match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Levels {
     Buckets,
     Objects,
     Both,
-    /// Whatever there is, in any service.
+    /// Any resource of any service.
     Everything,
-    /// What has an ARN that fits.
+    /// Any resource whose ARN matches.
     Arns,
 }
 
 impl Policy {
-    /// Reads a document.
+    /// Parses a policy document.
     ///
     /// # Errors
-    /// When it is too long, is not JSON, or has anything that is not known here; says what.
+    /// If the document is too long, is not JSON, or contains anything that is not recognised. The error names
+    /// the cause.
     pub fn parse(text: &str, kind: PolicyKind<'_>) -> Result<Self> {
         let bytes_max = match kind {
             PolicyKind::Bucket(_) => BUCKET_POLICY_BYTES_MAX,
@@ -135,7 +141,7 @@ impl Policy {
         };
         if text.len() > bytes_max {
             return Err(PolicyError::new(format!(
-                "Policy has {} bytes, more than the {bytes_max} allowed.",
+                "Policy size of {} bytes exceeds the limit of {bytes_max} bytes.",
                 text.len()
             )));
         }
@@ -143,10 +149,10 @@ impl Policy {
         let (mut variables, mut statements) = (false, None);
         for (name, value) in document.fields("The policy")? {
             match name.as_str() {
-                "Version" => variables = version(value.text(name)?)?,
+                "Version" => variables = supports_variables(value.text(name)?)?,
                 "Id" => drop(value.text(name)?),
                 "Statement" => statements = Some(value.one_or_more()),
-                other => return Err(unknown(other)),
+                other => return Err(unknown_field(other)),
             }
         }
         let statements = statements.unwrap_or_default();
@@ -162,25 +168,26 @@ impl Policy {
             .map(|value| Statement::parse(value, kind, variables));
         Ok(Self {
             statements: statements.collect::<Result<_>>()?,
-            grants_s3_only: kind.is_of_s3(),
+            grants_s3_only: kind.is_s3_only(),
             is_trust: kind == PolicyKind::Trust,
         })
     }
 
-    /// What the name `readwrite` stands for: everything in S3.
+    /// Returns the built-in `readwrite` policy, which allows all S3 actions.
     pub fn read_write() -> &'static Self {
         static POLICY: LazyLock<Policy> = LazyLock::new(|| Policy::simple(Effect::Allow, &["*"]));
         &POLICY
     }
 
-    /// What the name `readonly` stands for: reads and listings in S3.
+    /// Returns the built-in `readonly` policy, which allows S3 reads and listings.
     pub fn read_only() -> &'static Self {
         static POLICY: LazyLock<Policy> =
             LazyLock::new(|| Policy::simple(Effect::Allow, &["s3:Get*", "s3:List*"]));
         &POLICY
     }
 
-    /// Nothing to anybody: what a document comes to that was stored once and cannot be read now.
+    /// Returns a policy that denies everything. It takes the place of a stored document that cannot be
+    /// parsed.
     pub fn deny_everything() -> &'static Self {
         static POLICY: LazyLock<Policy> = LazyLock::new(|| Policy::simple(Effect::Deny, &["*"]));
         &POLICY
@@ -192,8 +199,8 @@ impl Policy {
             is_trust: false,
             statements: vec![Statement {
                 effect,
-                principals: Whom::Holder,
-                actions: Which {
+                principals: PrincipalClause::Holder,
+                actions: NegatableList {
                     negated: false,
                     entries: actions
                         .iter()
@@ -206,52 +213,58 @@ impl Policy {
         }
     }
 
-    /// The accounts, users, roles and sessions that it names as principals, each with its account if the ARN has one.
-    pub fn members_named(&self) -> impl Iterator<Item = (Option<AccountId>, &Member)> {
-        let named = self.statements.iter().flat_map(|it| it.principals.named());
+    /// Returns the accounts, users, roles and sessions that the policy names as principals, each with its
+    /// account if the ARN includes one.
+    pub fn named_members(&self) -> impl Iterator<Item = (Option<AccountId>, &Member)> {
+        let named = self.statements.iter().flat_map(|it| it.principals.entries());
         named.filter_map(|named| match named {
-            Named::Member(account, member) => Some((*account, member)),
+            PrincipalEntry::Member(account, member) => Some((*account, member)),
             _ => None,
         })
     }
 
-    /// Puts each principal into the account that `meant` makes of what its ARN says.
-    pub fn resolve_accounts(&mut self, meant: impl Fn(Option<AccountId>) -> AccountId) {
+    /// Assigns each principal to the account that `resolve` returns for the account in its ARN.
+    pub fn resolve_accounts(&mut self, resolve: impl Fn(Option<AccountId>) -> AccountId) {
         for statement in &mut self.statements {
-            if let Whom::These(all) | Whom::AllBut(all) = &mut statement.principals {
+            if let PrincipalClause::Listed(all) | PrincipalClause::AllExcept(all) = &mut statement.principals
+            {
                 for named in all {
-                    if let Named::Member(account, _) = named {
-                        *account = Some(meant(*account));
+                    if let PrincipalEntry::Member(account, _) = named {
+                        *account = Some(resolve(*account));
                     }
                 }
             }
         }
     }
 
-    /// Whether a bucket or user policy names a condition key that releases before format level 7 reject.
-    pub fn is_of_level_7(&self) -> bool {
+    /// Returns whether a bucket or user policy names a condition key that releases before format level 7
+    /// reject.
+    pub fn requires_level_7(&self) -> bool {
         let mut keys = self.statements.iter().flat_map(Statement::keys);
         keys.any(|key| matches!(key, ConditionKey::Other(_)))
     }
 
-    /// Whether it says something that releases before format level 6 cannot read: their gateways would deny everything.
-    pub fn is_of_level_6(&self) -> bool {
-        let is_older = |named: &Named| {
+    /// Returns whether the policy uses anything that releases before format level 6 cannot parse. Their
+    /// gateways would deny all requests.
+    pub fn requires_level_6(&self) -> bool {
+        let is_older = |named: &PrincipalEntry| {
             matches!(
                 named,
-                Named::Everybody | Named::Canonical(_) | Named::Member(_, Member::Root | Member::User(_))
+                PrincipalEntry::Wildcard
+                    | PrincipalEntry::Canonical(_)
+                    | PrincipalEntry::Member(_, Member::Root | Member::User(_))
             )
         };
         self.statements.iter().any(|statement| {
-            statement.keys().any(ConditionKey::is_of_level_6)
-                || statement.actions.entries.iter().any(Actions::are_of_level_6)
-                || !statement.principals.named().iter().all(is_older)
+            statement.keys().any(ConditionKey::requires_level_6)
+                || statement.actions.entries.iter().any(Actions::requires_level_6)
+                || !statement.principals.entries().iter().all(is_older)
         })
     }
 }
 
-/// Whether the version has policy variables.
-fn version(text: &str) -> Result<bool> {
+/// Validates the policy's `Version`, and returns whether it supports policy variables.
+fn supports_variables(text: &str) -> Result<bool> {
     match text {
         "2012-10-17" => Ok(true),
         "2008-10-17" => Ok(false),
@@ -261,11 +274,11 @@ fn version(text: &str) -> Result<bool> {
     }
 }
 
-fn unknown(element: &str) -> PolicyError {
+fn unknown_field(element: &str) -> PolicyError {
     PolicyError::new(format!("Unknown field {element:?} in the policy."))
 }
 
-/// Sids are unique in a policy.
+/// Checks that the statement IDs in a policy are unique.
 fn check_sids(statements: &[Json]) -> Result<()> {
     let mut seen = BTreeSet::new();
     for statement in statements {
@@ -290,41 +303,43 @@ impl Statement {
         let (mut effect, mut principals, mut actions, mut resources) = (None, None, None, None);
         let mut conditions = Vec::new();
         for (name, value) in value.fields("Statement")? {
-            let is_second = match name.as_str() {
+            let is_duplicate = match name.as_str() {
                 "Sid" => value.text(name).map(|_| false)?,
                 "Effect" => effect.replace(self::effect(value.text(name)?)?).is_some(),
                 "Principal" => principals
-                    .replace(Whom::These(Named::parse_all(value, name)?))
+                    .replace(PrincipalClause::Listed(PrincipalEntry::parse_all(value, name)?))
                     .is_some(),
                 "NotPrincipal" => principals
-                    .replace(Whom::AllBut(Named::parse_all(value, name)?))
+                    .replace(PrincipalClause::AllExcept(PrincipalEntry::parse_all(
+                        value, name,
+                    )?))
                     .is_some(),
                 "Action" | "NotAction" => {
-                    let read = if kind.is_of_s3() {
+                    let read = if kind.is_s3_only() {
                         Actions::parse
                     } else {
                         Actions::parse_any
                     };
-                    actions.replace(which(name, value, read)?).is_some()
+                    actions.replace(parse_negatable(name, value, read)?).is_some()
                 }
                 "Resource" | "NotResource" if kind == PolicyKind::Trust => {
                     return Err(PolicyError::new(
-                        "A trust policy must not have a Resource: it is about its role.",
+                        "A trust policy must not have a Resource: it always applies to its own role.",
                     ));
                 }
                 "Resource" | "NotResource" => {
                     let read = |text: &str| Resource::parse(text, kind, variables);
-                    resources.replace(which(name, value, read)?).is_some()
+                    resources.replace(parse_negatable(name, value, read)?).is_some()
                 }
                 "Condition" => {
                     conditions = condition::parse(value, variables)?;
                     false
                 }
-                other => return Err(unknown(other)),
+                other => return Err(unknown_field(other)),
             };
-            if is_second {
+            if is_duplicate {
                 return Err(PolicyError::new(format!(
-                    "A statement must not have both {} and its opposite.",
+                    "A statement must not have both {} and its negated form.",
                     name.trim_start_matches("Not")
                 )));
             }
@@ -335,10 +350,10 @@ impl Statement {
             principals: match (kind, principals) {
                 (PolicyKind::Bucket(_) | PolicyKind::Trust, Some(principals)) => principals,
                 (PolicyKind::Bucket(_) | PolicyKind::Trust, None) => return Err(missing("Principal")),
-                (PolicyKind::User | PolicyKind::Identity, None) => Whom::Holder,
+                (PolicyKind::User | PolicyKind::Identity, None) => PrincipalClause::Holder,
                 (PolicyKind::User | PolicyKind::Identity, Some(_)) => {
                     return Err(PolicyError::new(
-                        "The policy of a user must not have a Principal: it is about that user.",
+                        "An identity policy must not have a Principal: it applies to the user, group or role that it is attached to.",
                     ));
                 }
             },
@@ -353,27 +368,25 @@ impl Statement {
         Ok(statement)
     }
 
-    /// Refuses statements that could not mean what their writer thinks.
+    /// Rejects statements that cannot have the effect that their author intended.
     fn check(&self, kind: PolicyKind<'_>) -> Result<()> {
-        if matches!(self.principals, Whom::AllBut(_)) && self.effect == Effect::Allow {
+        if matches!(self.principals, PrincipalClause::AllExcept(_)) && self.effect == Effect::Allow {
             return Err(PolicyError::new(
-                "NotPrincipal needs the Effect Deny: with Allow it would let in everybody else, anonymous \
-                 callers too.",
+                "NotPrincipal requires the Effect Deny: with Allow it would grant access to all other callers, including anonymous ones.",
             ));
         }
-        if !kind.is_of_s3() {
+        if !kind.is_s3_only() {
             return Ok(());
         }
         let is_unknown = |key: &&ConditionKey| matches!(key, ConditionKey::Other(name) if !other_keys::is_valid_for_s3(name));
         if let Some(unknown) = self.keys().find(is_unknown) {
             return Err(key::invalid(unknown.name()));
         }
-        let by_tags = self.conditions.iter().any(Condition::asks_for_object_tags);
-        let knows_tags = |actions: &Actions| actions.know_object_tags();
-        if by_tags && !self.actions.negated && !self.actions.entries.iter().all(knows_tags) {
+        let tests_tags = self.conditions.iter().any(Condition::tests_object_tags);
+        let supports_tags = |actions: &Actions| actions.supports_object_tags();
+        if tests_tags && !self.actions.negated && !self.actions.entries.iter().all(supports_tags) {
             return Err(PolicyError::new(
-                "Conditions do not apply to combination of actions and resources in statement: an action has \
-                 nothing to do with s3:ExistingObjectTag.",
+                "Conditions do not apply to combination of actions and resources in statement: one of the actions does not support s3:ExistingObjectTag.",
             ));
         }
         if kind == PolicyKind::User || self.actions.negated || self.resources.negated {
@@ -389,43 +402,49 @@ impl Statement {
             };
             if !actions.levels().any(applies) {
                 return Err(PolicyError::new(
-                    "Action does not apply to any resource(s) in statement: actions on objects need a resource \
-                     like arn:aws:s3:::bucket/*, actions on buckets one like arn:aws:s3:::bucket.",
+                    "Action does not apply to any resource(s) in statement: object actions require a \
+                     resource like arn:aws:s3:::bucket/*, and bucket actions one like \
+                     arn:aws:s3:::bucket.",
                 ));
             }
         }
         Ok(())
     }
 
-    /// All keys of its conditions and variables.
+    /// Returns all keys that the statement's conditions and variables use.
     pub(super) fn keys(&self) -> impl Iterator<Item = &ConditionKey> {
-        let of_resources = self.resources.entries.iter().flat_map(|it| it.pattern.keys());
+        let resource_keys = self.resources.entries.iter().flat_map(|it| it.pattern.keys());
         self.conditions
             .iter()
             .flat_map(Condition::keys)
-            .chain(of_resources)
+            .chain(resource_keys)
     }
 
-    /// Whether it can apply to an S3 action that exists here.
+    /// Returns whether the statement can apply to an S3 action that Ullage recognises.
     pub(super) fn covers_s3_actions(&self) -> bool {
-        self.actions.negated || self.actions.entries.iter().any(Actions::include_s3)
+        self.actions.negated || self.actions.entries.iter().any(Actions::includes_s3)
     }
 
-    /// Whether it is about this action and resource, conditions included; `None` if that is not known yet.
-    pub(super) fn is_about(&self, ask: &Ask<'_>, context: Context<'_>) -> Option<bool> {
+    /// Returns whether the statement's actions, resources and conditions match the request, or `None` if that
+    /// is not known yet.
+    pub(super) fn matches(&self, request: &PolicyRequest<'_>, context: Context<'_>) -> Option<bool> {
         let budget = context.budget;
-        let is_about = budget.spend(1 + self.actions.entries.len() / 4)
-            && self.actions.contains(|actions| actions.cover(ask.action, budget))
-            && self.resources.contains(|resource| resource.covers(ask, context));
-        let mut known = true;
-        for condition in self.conditions.iter().filter(|_| is_about) {
+        let matches = budget.spend(1 + self.actions.entries.len() / 4)
+            && self
+                .actions
+                .contains(|actions| actions.matches(request.action, budget))
+            && self
+                .resources
+                .contains(|resource| resource.covers(request, context));
+        let mut is_known = true;
+        for condition in self.conditions.iter().filter(|_| matches) {
             match condition.holds(self.effect, context) {
                 Some(true) => {}
                 Some(false) => return Some(false),
-                None => known = false,
+                None => is_known = false,
             }
         }
-        known.then_some(is_about)
+        is_known.then_some(matches)
     }
 }
 
@@ -437,68 +456,78 @@ fn effect(text: &str) -> Result<Effect> {
     }
 }
 
-fn which<T>(name: &str, value: &Json, read: impl Fn(&str) -> Result<T>) -> Result<Which<T>> {
+fn parse_negatable<T>(
+    name: &str,
+    value: &Json,
+    read: impl Fn(&str) -> Result<T>,
+) -> Result<NegatableList<T>> {
     let entries = value.texts(name)?.into_iter().map(read);
-    Ok(Which {
+    Ok(NegatableList {
         negated: name.starts_with("Not"),
         entries: entries.collect::<Result<_>>()?,
     })
 }
 
 impl Resource {
-    fn everything() -> Which<Self> {
+    fn everything() -> NegatableList<Self> {
         let (pattern, levels) = (Pattern::everything(), Levels::Everything);
-        Which {
+        NegatableList {
             negated: false,
             entries: vec![Self { pattern, levels }],
         }
     }
 
-    fn covers(&self, ask: &Ask<'_>, context: Context<'_>) -> bool {
-        match (self.levels, ask.action) {
+    fn covers(&self, request: &PolicyRequest<'_>, context: Context<'_>) -> bool {
+        match (self.levels, request.action) {
             (Levels::Everything, _) => true,
-            (Levels::Arns, Act::S3(_)) => {
-                context.budget.spend(4 + ask.resource.len() / 128)
+            (Levels::Arns, RequestedAction::S3(_)) => {
+                context.budget.spend(4 + request.resource.len() / 128)
                     && self
                         .pattern
-                        .matches(&["arn:aws:s3:::", ask.resource].concat(), context)
+                        .matches(&["arn:aws:s3:::", request.resource].concat(), context)
             }
-            (Levels::Arns, _) | (_, Act::S3(_)) => self.pattern.matches(ask.resource, context),
-            (_, Act::Other(_)) => false,
+            (Levels::Arns, _) | (_, RequestedAction::S3(_)) => {
+                self.pattern.matches(request.resource, context)
+            }
+            (_, RequestedAction::Other(_)) => false,
         }
     }
 
-    /// Reads `*` or `arn:aws:s3:::bucket/key`, with wildcards behind the last colon; in a policy of IAM, any ARN.
+    /// Parses `*` or `arn:aws:s3:::bucket/key`, with wildcards allowed after the last colon. IAM policies may
+    /// contain any ARN.
     fn parse(text: &str, kind: PolicyKind<'_>, variables: bool) -> Result<Self> {
-        let invalid = |why: &str| PolicyError::new(format!("Policy has invalid resource {text:?}: {why}."));
+        let invalid =
+            |reason: &str| PolicyError::new(format!("Policy has invalid resource {text:?}: {reason}."));
         let syntax = Syntax {
             wildcards: true,
             variables,
         };
-        let whole = |levels| Pattern::parse(text, syntax).map(|pattern| Self { pattern, levels });
-        let named = match arn_parts(text) {
-            _ if text == "*" => return whole(Levels::Everything),
-            Some([_, "aws" | "aws-cn" | "aws-us-gov", "s3", "", "", named]) if !named.is_empty() => named,
-            _ if kind.is_of_s3() => return Err(invalid("it is not an ARN of a bucket or of objects")),
-            _ if text.starts_with("arn:") => return whole(Levels::Arns),
+        let unsplit = |levels| Pattern::parse(text, syntax).map(|pattern| Self { pattern, levels });
+        let path = match arn_parts(text) {
+            _ if text == "*" => return unsplit(Levels::Everything),
+            Some([_, "aws" | "aws-cn" | "aws-us-gov", "s3", "", "", path]) if !path.is_empty() => path,
+            _ if kind.is_s3_only() => return Err(invalid("it is not an S3 bucket or object ARN")),
+            _ if text.starts_with("arn:") => return unsplit(Levels::Arns),
             _ => return Err(invalid("it is neither an ARN nor *")),
         };
-        let pattern = Pattern::parse(named, syntax)?;
+        let pattern = Pattern::parse(path, syntax)?;
         let special = |character: char| matches!(character, '*' | '?' | '$');
-        let fixed = &named[..named.find(special).unwrap_or(named.len())];
+        let fixed = &path[..path.find(special).unwrap_or(path.len())];
         if let PolicyKind::Bucket(bucket) = kind {
-            let is_of_bucket = match fixed.split_once('/') {
+            let is_in_bucket = match fixed.split_once('/') {
                 Some((name, _)) => name == bucket,
-                None if fixed.len() == named.len() => fixed == bucket,
+                None if fixed.len() == path.len() => fixed == bucket,
                 None => bucket.starts_with(fixed),
             };
-            if !is_of_bucket {
-                return Err(invalid("it is not this bucket nor in it"));
+            if !is_in_bucket {
+                return Err(invalid(
+                    "a bucket policy may refer only to its own bucket and the objects in it",
+                ));
             }
         }
-        let levels = if named.contains('/') {
+        let levels = if path.contains('/') {
             Levels::Objects
-        } else if fixed.len() == named.len() {
+        } else if fixed.len() == path.len() {
             Levels::Buckets
         } else {
             Levels::Both

@@ -1,52 +1,59 @@
-//! Amazon's order of evaluation (IAM user guide, "Policy evaluation logic"). An explicit deny anywhere wins. Within an account
-//! an allow of the caller's or of the resource's is enough; across accounts, and for a role's trust, both sides must allow.
+//! Evaluates policies in the same order as Amazon (IAM user guide, "Policy evaluation logic").
+//!
+//! An explicit deny in any policy takes precedence. Within an account, an allow in either the caller's
+//! policies or the resource's policy is sufficient. For cross-account access, and for a role's trust policy,
+//! both sides must allow. The exact requirement on the caller's side depends on how specifically the
+//! resource's policy names the caller (`PrincipalMatch`).
+//!
+//! Some condition keys, such as the tags of an existing object, have no value until the object has been
+//! looked up. If such a key could change the outcome, the result is `Decision::Undetermined`, and the request
+//! must be evaluated again after the lookup. A decision that exceeds the request's work limit, or that
+//! depends on an ambiguous policy variable, is a deny.
 
-use super::action::Act;
+use super::action::RequestedAction;
 use super::budget::{Budget, Context};
-use super::document::{Effect, Policy, Statement, Whom};
+use super::document::{Effect, Policy, PrincipalClause, Statement};
 use super::key::Facts;
-use super::principal::{Named, Principal, Reach};
+use super::principal::{Principal, PrincipalEntry, PrincipalMatch};
 use std::cell::Cell;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use ullage_model::ids::AccountId;
 
-/// One action that somebody asks to do.
+/// A request to perform one action on one resource.
 #[derive(Clone, Copy, Debug)]
-pub struct Ask<'a> {
-    /// Who.
+pub struct PolicyRequest<'a> {
     pub principal: &'a Principal<'a>,
-    /// What.
-    pub action: Act<'a>,
-    /// With what. In S3 `bucket`, `bucket/key`, or nothing for the service; elsewhere an ARN.
+    pub action: RequestedAction<'a>,
+    /// For S3: `bucket`, `bucket/key`, or empty for service-level actions. For other services: an ARN.
     pub resource: &'a str,
-    /// What else is known of the request.
+    /// The request context, which supplies the values of condition keys.
     pub facts: &'a dyn Facts,
 }
 
-/// The policies that come with a caller.
+/// The caller's identity-based policies.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Identity<'a> {
-    /// Of the user and its groups, or of the role: one of them must allow.
+    /// The policies of the user and its groups, or of the role. At least one must allow the action.
     pub policies: &'a [Arc<Policy>],
-    /// The permissions boundary, which must allow too.
+    /// The permissions boundary, which must also allow the action.
     pub boundary: Option<&'a Policy>,
-    /// Of the session, if it is limited: one of them must allow too.
+    /// The session policies, if the session has any. At least one must also allow the action.
     pub session: Option<&'a [Arc<Policy>]>,
 }
 
-/// All that may grant or deny.
+/// Everything that can allow or deny a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Policies<'a> {
-    /// Of the caller.
+    /// The caller's policies.
     pub identity: Identity<'a>,
-    /// Who owns the resource.
+    /// The account that owns the resource.
     pub account: AccountId,
     /// The bucket's policy, or the role's trust policy.
     pub resource: Option<&'a Policy>,
-    /// Whether the resource's policy grants nothing, though it may deny.
+    /// If set, the resource's policy can deny access but cannot grant it.
     pub restricted: bool,
-    /// To whom an access control list grants it.
-    pub acl: Reach,
+    /// How specifically an ACL grant for this action matches the caller.
+    pub acl: PrincipalMatch,
 }
 
 impl Default for Policies<'_> {
@@ -56,27 +63,27 @@ impl Default for Policies<'_> {
             account: AccountId::FIRST,
             resource: None,
             restricted: false,
-            acl: Reach::None,
+            acl: PrincipalMatch::None,
         }
     }
 }
 
-/// What came of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// A statement denies it, whatever grants it.
+    /// Explicit deny: a statement denies the action, which overrides any allow.
     Denied,
-    /// It is granted.
+    /// The action is allowed.
     Allowed,
-    /// It is not granted, which is a no.
+    /// Implicit deny: nothing allows the action.
     NotAllowed,
-    /// A statement that may decide it asks for what is not known yet ([`Fact::Unknown`](super::Fact::Unknown)).
-    Open,
+    /// The outcome depends on a condition key whose value is not known yet
+    /// ([`Fact::Unknown`](super::Fact::Unknown)).
+    Undetermined,
 }
 
-/// Evaluates the only decision of a request.
-pub fn evaluate(ask: &Ask<'_>, policies: Policies<'_>) -> Decision {
-    Evaluator::default().evaluate(ask, policies)
+/// Evaluates a request that needs only one decision.
+pub fn evaluate(request: &PolicyRequest<'_>, policies: Policies<'_>) -> Decision {
+    Evaluator::default().evaluate(request, policies)
 }
 
 /// Evaluates all decisions of one request. They share a limit on the work, and the results of request-wide conditions.
@@ -84,24 +91,26 @@ pub fn evaluate(ask: &Ask<'_>, policies: Policies<'_>) -> Decision {
 pub struct Evaluator(Mutex<Budget>);
 
 impl Evaluator {
-    /// The cluster's root may do everything, so that it can repair a policy that shuts everybody out; only a role's trust
-    /// binds it. A decision that cannot be completed within the limit is [`Decision::Denied`].
-    pub fn evaluate(&self, ask: &Ask<'_>, policies: Policies<'_>) -> Decision {
-        self.run(ask, policies, |pass| pass.decide())
+    /// Evaluates one action. The cluster's root user is always allowed, so that it can repair a policy that
+    /// locks out all users; only trust policies apply to it. A decision that cannot be completed within the
+    /// work limit is [`Decision::Denied`].
+    pub fn evaluate(&self, request: &PolicyRequest<'_>, policies: Policies<'_>) -> Decision {
+        self.run(request, policies, |pass| pass.decide())
             .unwrap_or(Decision::Denied)
     }
 
-    /// Whether it is allowed if each condition that is not known turns out in the caller's favour.
-    pub fn may_be_allowed(&self, ask: &Ask<'_>, policies: Policies<'_>) -> bool {
-        let allowed = self.run(ask, policies, |mut pass| {
+    /// Returns whether the action would be allowed if every unknown condition turned out in the caller's
+    /// favour.
+    pub fn may_be_allowed(&self, request: &PolicyRequest<'_>, policies: Policies<'_>) -> bool {
+        let allowed = self.run(request, policies, |mut pass| {
             let is_denied = pass.denies();
-            pass.unknown_holds = true;
+            pass.assume_unknown_true = true;
             !is_denied && pass.allows()
         });
         allowed.unwrap_or(false)
     }
 
-    /// Whether the limit has been reached, so that all further decisions are denied.
+    /// Returns whether the work limit has been reached, in which case all further decisions are denied.
     pub fn is_exhausted(&self) -> bool {
         self.budget().is_exhausted()
     }
@@ -111,52 +120,57 @@ impl Evaluator {
     }
 
     /// Returns `None` if the result is unreliable.
-    fn run<T>(&self, ask: &Ask<'_>, policies: Policies<'_>, decide: impl FnOnce(Pass<'_>) -> T) -> Option<T> {
+    fn run<T>(
+        &self,
+        request: &PolicyRequest<'_>,
+        policies: Policies<'_>,
+        decide: impl FnOnce(Pass<'_>) -> T,
+    ) -> Option<T> {
         let mut budget = self.budget();
         budget.begin_decision();
-        let result = decide(Pass::new(ask, policies, &budget));
+        let result = decide(Pass::new(request, policies, &budget));
         budget.is_conclusive().then_some(result)
     }
 }
 
 /// One pass over the statements, with one assumption about conditions that are not known yet.
 struct Pass<'a> {
-    ask: &'a Ask<'a>,
+    request: &'a PolicyRequest<'a>,
     policies: Policies<'a>,
     context: Context<'a>,
     is_trust: bool,
-    unknown_holds: bool,
-    met_unknown: Cell<bool>,
+    assume_unknown_true: bool,
+    saw_unknown: Cell<bool>,
 }
 
 impl<'a> Pass<'a> {
-    fn new(ask: &'a Ask<'a>, policies: Policies<'a>, budget: &'a Budget) -> Self {
+    fn new(request: &'a PolicyRequest<'a>, policies: Policies<'a>, budget: &'a Budget) -> Self {
         Self {
-            ask,
+            request,
             policies,
-            context: Context::new(ask.facts, budget),
+            context: Context::new(request.facts, budget),
             is_trust: policies.resource.is_some_and(|policy| policy.is_trust),
-            unknown_holds: false,
-            met_unknown: Cell::new(false),
+            assume_unknown_true: false,
+            saw_unknown: Cell::new(false),
         }
     }
 
     fn decide(mut self) -> Decision {
-        if matches!(self.ask.principal, Principal::Root { .. }) && !self.is_trust {
+        if matches!(self.request.principal, Principal::Root { .. }) && !self.is_trust {
             return Decision::Allowed;
         }
         if self.denies() {
             return Decision::Denied;
         }
-        if self.met_unknown.get() {
-            return Decision::Open;
+        if self.saw_unknown.get() {
+            return Decision::Undetermined;
         }
         if self.allows() {
             return Decision::Allowed;
         }
-        self.unknown_holds = true;
-        if self.met_unknown.get() && self.allows() {
-            Decision::Open
+        self.assume_unknown_true = true;
+        if self.saw_unknown.get() && self.allows() {
+            Decision::Undetermined
         } else {
             Decision::NotAllowed
         }
@@ -173,7 +187,7 @@ impl<'a> Pass<'a> {
             .chain(session.unwrap_or_default())
             .map(|policy| &**policy);
         let mut all = shared.chain(boundary).chain(self.policies.resource);
-        all.any(|policy| self.reach(policy, Effect::Deny) != Reach::None)
+        all.any(|policy| self.match_level(policy, Effect::Deny) != PrincipalMatch::None)
     }
 
     fn allows(&self) -> bool {
@@ -184,71 +198,78 @@ impl<'a> Pass<'a> {
             restricted,
             acl,
         } = self.policies;
-        let allows = |policy: &Policy| self.reach(policy, Effect::Allow) != Reach::None;
+        let allows = |policy: &Policy| self.match_level(policy, Effect::Allow) != PrincipalMatch::None;
         let any_allows = |policies: &[Arc<Policy>]| policies.iter().any(|policy| allows(policy));
         let is_within_limits =
             identity.boundary.is_none_or(allows) && identity.session.is_none_or(any_allows);
-        let by_identity = is_within_limits && (self.ask.principal.is_root() || any_allows(identity.policies));
+        let by_identity =
+            is_within_limits && (self.request.principal.is_root() || any_allows(identity.policies));
         let granted = || {
             let granting = resource.filter(|_| !restricted);
-            granting.map_or(acl, |policy| self.reach(policy, Effect::Allow).max(acl))
+            granting.map_or(acl, |policy| self.match_level(policy, Effect::Allow).max(acl))
         };
-        match self.ask.principal.account() {
-            Some(own) if own != account => by_identity && granted() != Reach::None,
+        match self.request.principal.account() {
+            Some(caller_account) if caller_account != account => {
+                by_identity && granted() != PrincipalMatch::None
+            }
             Some(_) if by_identity && !self.is_trust => true,
             _ => match granted() {
-                Reach::None => false,
-                Reach::Account => by_identity,
-                Reach::Role => is_within_limits,
-                Reach::Caller => true,
+                PrincipalMatch::None => false,
+                PrincipalMatch::Account => by_identity,
+                PrincipalMatch::Role => is_within_limits,
+                PrincipalMatch::Caller => true,
             },
         }
     }
 
-    /// How closely the statements of this effect that apply name the caller.
-    fn reach(&self, policy: &Policy, effect: Effect) -> Reach {
-        if policy.grants_s3_only && effect == Effect::Allow && matches!(self.ask.action, Act::Other(_)) {
-            return Reach::None;
+    /// Returns the most specific match of the caller among the applicable statements that have this effect.
+    fn match_level(&self, policy: &Policy, effect: Effect) -> PrincipalMatch {
+        if policy.grants_s3_only
+            && effect == Effect::Allow
+            && matches!(self.request.action, RequestedAction::Other(_))
+        {
+            return PrincipalMatch::None;
         }
-        let (mut closest, budget) = (Reach::None, self.context.budget);
+        let (mut best, budget) = (PrincipalMatch::None, self.context.budget);
         budget.spend(policy.statements.len() / 8);
         for statement in policy.statements.iter().filter(|it| it.effect == effect) {
-            if !budget.spend(1 + statement.principals.named().len()) {
+            if !budget.spend(1 + statement.principals.entries().len()) {
                 break;
             }
-            let reach = statement
+            let match_level = statement
                 .principals
-                .reach(self.ask.principal, self.policies.account);
-            if reach > closest && self.applies(statement) {
-                closest = reach;
+                .match_level(self.request.principal, self.policies.account);
+            if match_level > best && self.applies(statement) {
+                best = match_level;
             }
         }
-        closest
+        best
     }
 
-    /// Every account chooses its users' names. So in a statement about everybody, the name of another account's user opens nothing.
+    /// Every account chooses its own user names. In a statement whose principal is `*`, the name of a user
+    /// from another account must therefore never gain that user access.
     fn applies(&self, statement: &Statement) -> bool {
         let with_name = self.applies_to(self.context, statement);
-        let is_guest = !self.policies.restricted
-            && matches!(self.ask.principal, Principal::User { account, .. } if *account != self.policies.account);
-        if !is_guest
-            || !matches!(&statement.principals, Whom::These(whom) if whom.contains(&Named::Everybody))
+        let is_cross_account = !self.policies.restricted
+            && matches!(self.request.principal, Principal::User { account, .. } if *account != self.policies.account);
+        if !is_cross_account
+            || !matches!(&statement.principals, PrincipalClause::Listed(entries) if entries.contains(&PrincipalEntry::Wildcard))
         {
             return with_name;
         }
-        let nameless = self.context.without_username();
+        let without_name = self.context.without_username();
         match statement.effect {
-            Effect::Allow => with_name && self.applies_to(nameless, statement),
-            Effect::Deny => with_name || self.applies_to(nameless, statement),
+            Effect::Allow => with_name && self.applies_to(without_name, statement),
+            Effect::Deny => with_name || self.applies_to(without_name, statement),
         }
     }
 
     fn applies_to(&self, context: Context<'_>, statement: &Statement) -> bool {
-        let applies = statement.is_about(self.ask, context);
-        let is_unknown = context.budget.met_unknown_variable.take();
+        let applies = statement.matches(self.request, context);
+        let is_unknown = context.budget.saw_unknown_variable.take();
         applies.filter(|_| !is_unknown).unwrap_or_else(|| {
-            self.met_unknown.set(true);
-            self.unknown_holds
+            self.saw_unknown.set(true);
+            self.assume_unknown_true
         })
     }
 }

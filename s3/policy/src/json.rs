@@ -1,12 +1,11 @@
-//! JSON as policies need it: fields in their order, a field that stands twice is an error (two readers would
-//! understand it differently), numbers as they were written.
+//! A JSON parser for policies. It preserves the order of fields and the original text of numbers, and rejects
+//! duplicate fields, which different parsers would interpret differently.
 
 use super::{PolicyError, Result};
 use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use std::fmt;
-use ullage_model::text::unmarked;
+use ullage_model::text::strip_byte_order_mark;
 
-/// A JSON value.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Json {
     Null,
@@ -18,21 +17,21 @@ pub(super) enum Json {
 }
 
 impl Json {
-    /// Reads a document; editors may have put a byte order mark in front of it.
+    /// Parses a document, ignoring the byte order mark that some editors add.
     ///
     /// # Errors
-    /// When the text is not JSON, nests too deep, or has a field twice.
+    /// If the text is not JSON, is nested too deeply, or has a duplicate field.
     pub(super) fn parse(text: &str) -> Result<Self> {
         let read = |text: &str| {
             serde_json::from_str::<Self>(text)
                 .map_err(|error| PolicyError::new(format!("Policies must be valid JSON: {error}.")))
         };
-        // The text is checked as it was written, so that an error has the right column.
-        read(unmarked(text))?;
-        read(&quote_inexact_numbers(unmarked(text)))
+        // Parse the original text first, so that errors report the correct column.
+        read(strip_byte_order_mark(text))?;
+        read(&quote_inexact_numbers(strip_byte_order_mark(text)))
     }
 
-    /// What kind of value it is, for messages.
+    /// Returns the name of the value's type, for error messages.
     pub(super) fn kind(&self) -> &'static str {
         match self {
             Self::Null => "null",
@@ -44,8 +43,6 @@ impl Json {
         }
     }
 
-    /// # Errors
-    /// Unless it is a string.
     pub(super) fn text(&self, element: &str) -> Result<&str> {
         match self {
             Self::Text(text) => Ok(text),
@@ -56,8 +53,6 @@ impl Json {
         }
     }
 
-    /// # Errors
-    /// Unless it is an object.
     pub(super) fn fields(&self, element: &str) -> Result<&[(String, Json)]> {
         match self {
             Self::Object(fields) => Ok(fields),
@@ -68,7 +63,7 @@ impl Json {
         }
     }
 
-    /// A list's values; any other value as the only one.
+    /// Returns the elements of a list, or any other value as a one-element slice.
     pub(super) fn one_or_more(&self) -> &[Json] {
         match self {
             Self::List(values) => values,
@@ -76,10 +71,10 @@ impl Json {
         }
     }
 
-    /// A string, or a list of them with at least one.
+    /// Returns a single string or a non-empty list of strings.
     ///
     /// # Errors
-    /// For anything else.
+    /// If the value is anything else.
     pub(super) fn texts(&self, element: &str) -> Result<Vec<&str>> {
         let values = self.one_or_more();
         if values.is_empty() {
@@ -172,7 +167,7 @@ impl<'de> Visitor<'de> for JsonVisitor {
         let mut seen = std::collections::BTreeSet::new();
         while let Some((name, value)) = access.next_entry::<String, Json>()? {
             if !seen.insert(name.clone()) {
-                return Err(A::Error::custom(format_args!("the field {name:?} stands twice")));
+                return Err(A::Error::custom(format_args!("duplicate field {name:?}")));
             }
             fields.push((name, value));
         }
@@ -185,7 +180,7 @@ mod tests {
     use super::Json;
 
     #[test]
-    fn numbers_keep_their_text() {
+    fn numbers_keep_their_original_text() {
         let written = r#"["a\"1.0\\", 1.10, 1e3, -0, 123456789012345678901234, 7, true]"#;
         let expected = r#"["a\"1.0\\", "1.10", "1e3", "-0", "123456789012345678901234", 7, true]"#;
         assert_eq!(super::quote_inexact_numbers(written), expected);
@@ -193,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_order_mark_is_no_part_of_a_document() {
+    fn ignores_leading_byte_order_mark() {
         let (plain, marked) = (
             Json::parse("{\"a\": [1]}"),
             Json::parse("\u{feff}{\"a\": [1]}\r\n"),

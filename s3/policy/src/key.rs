@@ -1,21 +1,22 @@
-//! Condition keys: what a policy may ask of a request, and who answers.
+//! Condition keys, and the interface through which a request supplies their values.
 
 use super::{PolicyError, Result};
 use std::borrow::Cow;
 use std::fmt;
 
-/// What a request says of a condition key.
+/// The value of a condition key in a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fact<'a> {
-    /// Nothing.
+    /// The request has no value for the key.
     Absent,
-    /// It is not known yet: the object that the request is about has not been looked up.
+    /// The value is not known yet, because the target object has not been looked up.
     Unknown,
-    /// This.
+    /// A single value.
     One(Cow<'a, str>),
-    /// A set, which may be empty; only of keys that are sets.
+    /// A set of values, which may be empty. Used only for multivalued keys.
     Many(Vec<Cow<'a, str>>),
-    /// One thing with several equivalent names, the canonical one first. A value of a condition may match any of them.
+    /// A single value with several equivalent names, the canonical one first. A condition may match any of
+    /// them.
     Names(Vec<Cow<'a, str>>),
     /// The values of several tags or claims whose names differ only in case. A Deny applies if its condition holds for any of
     /// them, an Allow only if it holds for all.
@@ -23,12 +24,11 @@ pub enum Fact<'a> {
 }
 
 impl<'a> Fact<'a> {
-    /// A fact of one value.
     pub fn text(value: impl Into<Cow<'a, str>>) -> Self {
         Self::One(value.into())
     }
 
-    /// A fact of a set; absent if that is empty.
+    /// Creates a multivalued fact, or `Absent` if there are no values.
     pub fn set(values: impl IntoIterator<Item = impl Into<Cow<'a, str>>>) -> Self {
         let values: Vec<Cow<'a, str>> = values.into_iter().map(Into::into).collect();
         if values.is_empty() {
@@ -38,12 +38,12 @@ impl<'a> Fact<'a> {
         }
     }
 
-    /// A fact of what may be there.
+    /// Creates a single-valued fact, or `Absent` for `None`.
     pub fn of(value: Option<impl Into<Cow<'a, str>>>) -> Self {
         value.map_or(Self::Absent, |value| Self::One(value.into()))
     }
 
-    /// The value of the tag with this key, ignoring the case of the key.
+    /// Returns the value of the tag with this key, ignoring the case of the key.
     pub fn tag(tags: &'a [(String, String)], key: &str) -> Self {
         let matching = tags.iter().filter(|(other, _)| eq_ignoring_case(other, key));
         let mut values: Vec<_> = matching.map(|(_, value)| Cow::Borrowed(value.as_str())).collect();
@@ -54,7 +54,6 @@ impl<'a> Fact<'a> {
         }
     }
 
-    /// All of its values.
     pub fn values(&self) -> &[Cow<'a, str>] {
         match self {
             Self::Absent | Self::Unknown => &[],
@@ -73,9 +72,10 @@ pub fn eq_ignoring_case(one: &str, other: &str) -> bool {
     lower(one).eq(lower(other))
 }
 
-/// Who knows a request. Numbers are decimal, times ISO 8601 or seconds, truths `true` or `false`.
+/// The request context, which supplies the values of condition keys. Numbers are decimal, times are ISO 8601
+/// or seconds since 1970, and booleans are `true` or `false`.
 pub trait Facts: fmt::Debug {
-    /// What the request says of `key`.
+    /// Returns the request's value for `key`.
     fn fact(&self, key: &ConditionKey) -> Fact<'_>;
 
     /// Changes when the caller's settings are reloaded during a request, which invalidates cached results of conditions.
@@ -84,21 +84,21 @@ pub trait Facts: fmt::Debug {
     }
 }
 
-/// What kind of value a key has, which says by which operators it may be compared.
+/// The type of a key's value, which determines the operators that it can be used with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Text,
     Number,
-    /// A time.
+    /// A timestamp.
     Date,
-    /// A time as seconds, which is a number too.
+    /// A timestamp in seconds, which can also be compared as a number.
     Epoch,
-    Truth,
+    Bool,
     Address,
     Arn,
-    /// A set of texts.
+    /// A set of strings.
     Set,
-    /// Whatever its operator makes of it.
+    /// Untyped: the operator determines how the value is interpreted.
     Any,
 }
 
@@ -109,17 +109,16 @@ const REQUEST_TAG: &str = "aws:RequestTag";
 
 macro_rules! keys {
     ($($(#[$doc:meta])* $variant:ident $name:literal $kind:ident;)*) => {
-        /// A condition key.
         #[derive(Clone, Debug, PartialEq, Eq, Hash)]
         pub enum ConditionKey {
             $($(#[$doc])* $variant,)*
-            /// The value of a tag that the request sets: `s3:RequestObjectTag/` and the tag's key.
+            /// The value of a tag that the request sets: `s3:RequestObjectTag/KEY`.
             RequestObjectTag(String),
-            /// The value of a tag that the object has: `s3:ExistingObjectTag/` and the tag's key.
+            /// The value of an existing tag on the object: `s3:ExistingObjectTag/KEY`.
             ExistingObjectTag(String),
-            /// The value of a tag of the caller: `aws:PrincipalTag/` and the tag's key.
+            /// The value of one of the caller's tags: `aws:PrincipalTag/KEY`.
             PrincipalTag(String),
-            /// The value of a tag for a new bucket, user or role: `aws:RequestTag/` and the tag's key.
+            /// The value of a tag for a new bucket, user or role: `aws:RequestTag/KEY`.
             RequestTag(String),
             /// Any other key, by its name. The module `other_keys` defines where each is valid.
             Other(String),
@@ -129,7 +128,7 @@ macro_rules! keys {
             /// Keys with a fixed name.
             const NAMED: &[(&str, Self, Kind)] = &[$(($name, Self::$variant, Kind::$kind)),*];
 
-            /// Its name; of a tag's, the part before the tag's key.
+            /// Returns the key's name. For tag keys, this is the part before the slash.
             pub fn name(&self) -> &str {
                 match self {
                     $(Self::$variant => $name,)*
@@ -153,137 +152,137 @@ macro_rules! keys {
 }
 
 keys! {
-    /// The address that the request came from.
+    /// The client's IP address.
     SourceIp "aws:SourceIp" Address;
-    /// Whether the request came by TLS.
-    SecureTransport "aws:SecureTransport" Truth;
-    /// When it came.
+    /// Whether the request used TLS.
+    SecureTransport "aws:SecureTransport" Bool;
+    /// The time of the request.
     CurrentTime "aws:CurrentTime" Date;
-    /// When it came, in seconds since 1970.
+    /// The time of the request, in seconds since 1970.
     EpochTime "aws:EpochTime" Epoch;
-    /// The user's name; neither root nor an anonymous caller has one.
+    /// The user name. Absent for root and anonymous callers.
     Username "aws:username" Text;
-    /// The caller's id.
+    /// The caller's ID.
     Userid "aws:userid" Text;
     /// The caller's ARN.
     PrincipalArn "aws:PrincipalArn" Arn;
-    /// The header Referer.
+    /// The `Referer` header.
     Referer "aws:Referer" Text;
-    /// The header User-Agent.
+    /// The `User-Agent` header.
     UserAgent "aws:UserAgent" Text;
-    /// Which keys a listing asks for.
+    /// The `prefix` parameter of a listing.
     Prefix "s3:prefix" Text;
-    /// How a listing groups keys.
+    /// The `delimiter` parameter of a listing.
     Delimiter "s3:delimiter" Text;
-    /// How many keys a listing asks for.
+    /// The `max-keys` parameter of a listing.
     MaxKeys "s3:max-keys" Number;
-    /// The version named.
+    /// The version ID in the request.
     VersionId "s3:VersionId" Text;
-    /// The canned access control list asked for.
+    /// The requested canned ACL.
     Acl "s3:x-amz-acl" Text;
-    /// `bucket/key` of a copy's source.
+    /// The source of a copy, as `bucket/key`.
     CopySource "s3:x-amz-copy-source" Text;
     /// COPY or REPLACE.
     MetadataDirective "s3:x-amz-metadata-directive" Text;
-    /// What the signature says of the body.
+    /// The payload hash that the signature covers.
     ContentSha256 "s3:x-amz-content-sha256" Text;
-    /// Which kind of signature.
+    /// The signature version.
     SignatureVersion "s3:signatureversion" Text;
-    /// Where the signature stands.
+    /// How the request carries its signature.
     AuthType "s3:authType" Text;
-    /// The storage class asked for.
+    /// The requested storage class.
     StorageClass "s3:x-amz-storage-class" Text;
-    /// The encryption asked for.
+    /// The requested server-side encryption.
     ServerSideEncryption "s3:x-amz-server-side-encryption" Text;
-    /// The region asked for.
+    /// The requested region.
     LocationConstraint "s3:LocationConstraint" Text;
-    /// Keys of the tags that the request sets.
+    /// The keys of the tags that the request sets.
     RequestObjectTagKeys "s3:RequestObjectTagKeys" Set;
 
-    // From format level 6 on.
+    // The following keys require format level 6.
     /// The caller's account.
     PrincipalAccount "aws:PrincipalAccount" Text;
-    /// What kind of caller it is.
+    /// The caller's principal type.
     PrincipalType "aws:PrincipalType" Text;
-    /// Whether the store itself asks.
-    PrincipalIsService "aws:PrincipalIsAWSService" Truth;
-    /// Under which name it does.
+    /// Whether the caller is one of the store's own services.
+    PrincipalIsService "aws:PrincipalIsAWSService" Bool;
+    /// The name of that service.
     PrincipalServiceName "aws:PrincipalServiceName" Text;
-    /// Whether a service asks with the caller's credentials: never.
-    ViaService "aws:ViaAWSService" Truth;
+    /// Whether a service is calling with the caller's credentials. Never true in Ullage.
+    ViaService "aws:ViaAWSService" Bool;
     /// When temporary credentials were issued.
     TokenIssueTime "aws:TokenIssueTime" Date;
-    /// The bucket's account.
+    /// The account that owns the bucket.
     ResourceAccount "aws:ResourceAccount" Text;
-    /// The same by S3's own name.
+    /// S3's own name for `aws:ResourceAccount`.
     S3ResourceAccount "s3:ResourceAccount" Text;
-    /// The bucket for which the store delivers something.
+    /// The source bucket of a delivery by the store.
     SourceArn "aws:SourceArn" Arn;
-    /// That bucket's account.
+    /// The account that owns that source bucket.
     SourceAccount "aws:SourceAccount" Text;
     /// The gateway's region.
     RequestedRegion "aws:RequestedRegion" Text;
-    /// Keys of the tags for a new bucket, user or role.
+    /// The keys of the tags for a new bucket, user or role.
     TagKeys "aws:TagKeys" Any;
-    /// The version of TLS.
+    /// The TLS version.
     TlsVersion "s3:TlsVersion" Number;
     /// Milliseconds since a URL or a form was signed.
     SignatureAge "s3:signatureAge" Number;
-    /// Who is to read.
+    /// The grantees of the READ permission.
     GrantRead "s3:x-amz-grant-read" Text;
-    /// Who is to write.
+    /// The grantees of the WRITE permission.
     GrantWrite "s3:x-amz-grant-write" Text;
-    /// Who is to read the access control list.
+    /// The grantees of the READ_ACP permission.
     GrantReadAcp "s3:x-amz-grant-read-acp" Text;
-    /// Who is to write it.
+    /// The grantees of the WRITE_ACP permission.
     GrantWriteAcp "s3:x-amz-grant-write-acp" Text;
-    /// Who is to do all of that.
+    /// The grantees of the FULL_CONTROL permission.
     GrantFullControl "s3:x-amz-grant-full-control" Text;
     /// The object ownership of a new bucket.
     ObjectOwnership "s3:x-amz-object-ownership" Text;
-    /// The KMS key that the data is stored with.
+    /// The KMS key that encrypts the data.
     KmsKeyId "s3:x-amz-server-side-encryption-aws-kms-key-id" Arn;
-    /// The algorithm for a customer's key.
+    /// The algorithm for a customer-provided key (SSE-C).
     CustomerAlgorithm "s3:x-amz-server-side-encryption-customer-algorithm" Text;
-    /// Where a website is to redirect.
+    /// The website redirect location.
     WebsiteRedirect "s3:x-amz-website-redirect-location" Text;
-    /// The mode of the retention asked for.
+    /// The requested retention mode.
     LockMode "s3:object-lock-mode" Text;
-    /// Its date.
+    /// The requested retain-until date.
     LockRetainUntil "s3:object-lock-retain-until-date" Date;
-    /// Days until then, rounded up.
+    /// The number of days until that date, rounded up.
     LockRemainingDays "s3:object-lock-remaining-retention-days" Number;
-    /// The legal hold asked for.
+    /// The requested legal hold status.
     LockLegalHold "s3:object-lock-legal-hold" Text;
-    /// If-Match of a write.
+    /// The `If-Match` header of a write.
     IfMatch "s3:if-match" Text;
-    /// If-None-Match of a write, if it is `*`.
+    /// The `If-None-Match` header of a write, if it is `*`.
     IfNoneMatch "s3:if-none-match" Text;
-    /// Whether the request makes an object, not an upload or a part.
-    ObjectCreation "s3:ObjectCreationOperation" Truth;
-    /// Absent: there is no second factor.
-    MultiFactorAuthPresent "aws:MultiFactorAuthPresent" Truth;
-    /// Absent, likewise.
+    /// Whether the request creates an object, as opposed to a multipart upload or a part.
+    ObjectCreation "s3:ObjectCreationOperation" Bool;
+    /// Always absent: Ullage has no multi-factor authentication.
+    MultiFactorAuthPresent "aws:MultiFactorAuthPresent" Bool;
+    /// Always absent: Ullage has no multi-factor authentication.
     MultiFactorAuthAge "aws:MultiFactorAuthAge" Number;
-    /// Absent: there are no organizations.
+    /// Always absent: Ullage has no organizations.
     PrincipalOrgId "aws:PrincipalOrgID" Text;
-    /// Absent: there are no private clouds.
+    /// Always absent: Ullage has no VPCs.
     SourceVpc "aws:SourceVpc" Text;
-    /// Absent, likewise.
+    /// Always absent: Ullage has no VPCs.
     SourceVpce "aws:SourceVpce" Text;
-    /// Absent, likewise.
+    /// Always absent: Ullage has no VPCs.
     VpcSourceIp "aws:VpcSourceIp" Address;
-    /// Absent: there are no access points.
+    /// Always absent: Ullage has no access points.
     AccessPointArn "s3:DataAccessPointArn" Arn;
-    /// Absent, likewise.
+    /// Always absent: Ullage has no access points.
     AccessPointAccount "s3:DataAccessPointAccount" Text;
 }
 
 impl ConditionKey {
-    /// The key of this name, whatever the case of its letters.
+    /// Parses a key name, ignoring case.
     ///
     /// # Errors
-    /// For names that begin with no service or provider.
+    /// If the name has no service or provider prefix.
     pub(super) fn parse(name: &str) -> Result<Self> {
         if let Some((family, tag)) = name.split_once('/').filter(|(_, tag)| !tag.is_empty()) {
             let families = [
@@ -307,12 +306,14 @@ impl ConditionKey {
         }
     }
 
-    /// True if a policy may write `${key}`: keys with one value, which is known before anything is looked up.
+    /// Returns whether a policy may use the key as a variable (`${key}`). It must have a single value that is
+    /// known before the object is looked up.
     pub(super) fn is_variable(&self) -> bool {
         self.kind() != Kind::Set && !matches!(self, Self::ExistingObjectTag(_))
     }
 
-    /// Whether it has the same value in all decisions of one request, whatever their action, bucket and object.
+    /// Returns whether the key has the same value in all decisions of one request, regardless of action,
+    /// bucket and object.
     pub(super) fn is_request_wide(&self) -> bool {
         matches!(
             self,
@@ -351,10 +352,10 @@ impl ConditionKey {
         )
     }
 
-    /// The cost of finding its value, in steps of the budget.
+    /// Returns the cost of looking up the key's value, in budget steps.
     pub(super) fn lookup_steps(&self) -> usize {
         match self {
-            // The name is compared with up to 50 others, which is slow outside ASCII.
+            // The name is compared with up to 50 others, which is slow for non-ASCII text.
             Self::RequestObjectTag(name)
             | Self::ExistingObjectTag(name)
             | Self::PrincipalTag(name)
@@ -365,8 +366,8 @@ impl ConditionKey {
         }
     }
 
-    /// Whether releases before format level 6 do not know it.
-    pub(super) fn is_of_level_6(&self) -> bool {
+    /// Returns whether the key is unknown to releases before format level 6.
+    pub(super) fn requires_level_6(&self) -> bool {
         let mut older = Self::NAMED
             .iter()
             .take_while(|(_, key, _)| *key != Self::PrincipalAccount);

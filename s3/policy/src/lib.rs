@@ -1,13 +1,17 @@
-//! The policy language of IAM and S3: documents in, decisions out. Pure: no storage, no sockets, and no clock but
-//! the time that comes with the facts of a request. Which action an operation is, and which resource it acts on, is
-//! defined by the gateway; nothing here knows operations, only actions, resources, principals and facts.
+//! Parses and evaluates IAM and S3 policies.
 //!
-//! - [`Policy::parse`] reads a document, and refuses whatever it does not know: a policy is kept whole or not at all.
-//! - [`evaluate()`] judges one action under the caller's policies, the resource's policy and what an access control list
-//!   grants, in Amazon's order. An [`Evaluator`] does so for all actions of one request, within a limit on the work.
+//! This crate is pure: it uses no storage, sockets or clock, and the current time is supplied as part of the
+//! request context ([`Facts`]). It deals only in actions, resources, principals and condition keys. The
+//! gateway maps each operation to its action and resource.
 //!
-//! The language is that of Amazon's "IAM JSON policy reference" and of "Actions, resources, and condition keys for
-//! Amazon S3".
+//! - [`Policy::parse`] parses a document and rejects anything that it does not recognise, so a policy is
+//!   never partially applied.
+//! - [`evaluate()`] evaluates one action against the caller's policies, the resource's policy and any ACL
+//!   grants, in the same order as Amazon. An [`Evaluator`] does this for all actions of one request, within a
+//!   limit on the total work.
+//!
+//! The language is specified in Amazon's "IAM JSON policy reference" and "Actions, resources, and condition
+//! keys for Amazon S3".
 
 mod action;
 mod budget;
@@ -23,27 +27,28 @@ mod principal;
 mod public;
 mod value;
 
-pub use action::{Act, Action};
+pub use action::{Action, RequestedAction};
 pub use document::{Policy, PolicyKind};
-pub use evaluate::{Ask, Decision, Evaluator, Identity, Policies, evaluate};
+pub use evaluate::{Decision, Evaluator, Identity, Policies, PolicyRequest, evaluate};
 pub use json::quote_inexact_numbers;
 pub use key::{ConditionKey, Fact, Facts, eq_ignoring_case};
 pub use named_facts::NamedFacts;
-pub use principal::{Member, Principal, Reach};
+pub use principal::{Member, Principal, PrincipalMatch};
 pub use value::Network;
 
 use thiserror::Error;
 
-/// Most bytes of a bucket's policy (Amazon S3: 20 KiB).
+/// The maximum size of a bucket policy (Amazon S3: 20 KiB).
 pub const BUCKET_POLICY_BYTES_MAX: usize = 20 * 1024;
-/// Most bytes of a user's policy (IAM: 2 to 10 KiB, by kind of identity).
+/// The maximum size of a user policy (IAM: 2 to 10 KiB, depending on the kind of identity).
 pub const USER_POLICY_BYTES_MAX: usize = ullage_model::limits::USER_POLICY_BYTES_MAX;
-/// Most bytes of a policy given through IAM or STS, white space included (IAM API reference, `PolicyDocument`).
+/// The maximum size of a policy submitted through IAM or STS, including white space (IAM API reference,
+/// `PolicyDocument`).
 const IAM_POLICY_BYTES_MAX: usize = 128 * 1024;
-/// Most statements of a policy.
+/// The maximum number of statements in a policy.
 pub const STATEMENTS_MAX: usize = 256;
 
-/// Why a document is no policy.
+/// The reason why a policy document is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{0}")]
 pub struct PolicyError(String);

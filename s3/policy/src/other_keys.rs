@@ -1,12 +1,13 @@
-//! Which condition keys without a [`ConditionKey`] variant of their own a policy may name.
+//! Validates the condition keys that have no [`ConditionKey`] variant of their own.
 //!
-//! A condition on a key that is never set silently disables a Deny, so misspelled and misplaced keys are rejected. Amazon's
-//! global keys are accepted everywhere, even those that have no value here, because policies written for Amazon use them and
-//! Amazon too leaves them unset for a caller outside an organization or a VPC.
+//! A condition on a key that is never set silently disables a Deny, so misspelled and misplaced keys are
+//! rejected. Amazon's global keys are accepted everywhere, even those that have no value here, because
+//! policies written for Amazon use them and Amazon too leaves them unset for a caller outside an organization
+//! or a VPC.
 
-use super::document::{Policy, PolicyKind, Statement, Whom};
+use super::document::{Policy, PolicyKind, PrincipalClause, Statement};
 use super::key::ConditionKey;
-use super::principal::Named;
+use super::principal::PrincipalEntry;
 use super::{PolicyError, Result};
 
 /// The rest of the IAM user guide's "AWS global condition context keys". A name that ends in `/` is followed by a tag key.
@@ -58,21 +59,22 @@ const ASSUME_ROLE: &[&str] = &[
     "sts:TransitiveTagKeys",
 ];
 
-/// Set only for actions of IAM.
+/// Set only for IAM actions.
 const IAM: &[&str] = &["iam:PermissionsBoundary", "iam:PolicyARN"];
 
-/// The claims of an ID token that its session keeps, as at Amazon. The others are visible to the trust policy only.
+/// The ID token claims that are retained in the session, as at Amazon. Other claims are visible only to the
+/// trust policy.
 const SESSION_CLAIMS: &[&str] = &["amr", "aud", "sub"];
 
 fn is_in(list: &[&str], name: &str) -> bool {
     list.iter().any(|known| match known.ends_with('/') {
-        true => after(name, known).is_some_and(|tag| !tag.is_empty()),
+        true => strip_prefix_ignoring_case(name, known).is_some_and(|tag| !tag.is_empty()),
         false => known.eq_ignore_ascii_case(name),
     })
 }
 
 /// Strips a prefix, ignoring case.
-fn after<'a>(name: &'a str, prefix: &str) -> Option<&'a str> {
+fn strip_prefix_ignoring_case<'a>(name: &'a str, prefix: &str) -> Option<&'a str> {
     let (start, rest) = name.split_at_checked(prefix.len())?;
     start.eq_ignore_ascii_case(prefix).then_some(rest)
 }
@@ -130,7 +132,7 @@ impl Policy {
     }
 }
 
-/// The keys of services that Ullage does not offer are accepted, like their actions.
+/// Keys of services that Ullage does not implement are accepted, as are their actions.
 fn problem_in_identity_policy(statement: &Statement, key: &ConditionKey) -> Option<&'static str> {
     let ConditionKey::Other(name) = key else {
         return None;
@@ -142,9 +144,9 @@ fn problem_in_identity_policy(statement: &Statement, key: &ConditionKey) -> Opti
             "a session keeps only ISSUER:sub, ISSUER:aud and ISSUER:amr, with ISSUER written without https://. Test other \
              claims in the role's trust policy, or pass them as session tags",
         )
-    } else if after(name, "aws:").is_some() {
+    } else if strip_prefix_ignoring_case(name, "aws:").is_some() {
         Some("there is no such global key. Check its spelling")
-    } else if after(name, "s3:").is_some() && statement.covers_s3_actions() {
+    } else if strip_prefix_ignoring_case(name, "s3:").is_some() && statement.covers_s3_actions() {
         Some("Ullage has no such S3 key. Check its spelling, or remove the condition")
     } else {
         None
@@ -166,22 +168,22 @@ fn problem_in_trust_policy(statement: &Statement, key: &ConditionKey) -> Option<
 }
 
 /// Whether one of a statement's principals can present the claim that this key names.
-fn can_have_claim(principals: &Whom, name: &str) -> bool {
-    let of_any_issuer = is_session_claim(name) || (is_claim(name) && !has_scheme(name));
-    let Whom::These(principals) = principals else {
-        return of_any_issuer;
+fn can_have_claim(principals: &PrincipalClause, name: &str) -> bool {
+    let for_any_issuer = is_session_claim(name) || (is_claim(name) && !has_scheme(name));
+    let PrincipalClause::Listed(principals) = principals else {
+        return for_any_issuer;
     };
     principals.iter().any(|principal| match principal {
-        Named::Federated(provider) => {
+        PrincipalEntry::Federated(provider) => {
             let issuer = provider
                 .split_once(":oidc-provider/")
                 .map_or(provider.as_str(), |(_, issuer)| issuer);
-            let claim = after(name, issuer).and_then(|rest| rest.strip_prefix(':'));
+            let claim = strip_prefix_ignoring_case(name, issuer).and_then(|rest| rest.strip_prefix(':'));
             claim.is_some_and(|claim| !claim.is_empty() && !is_in(&["exp", "nbf"], claim))
         }
-        Named::Everybody => of_any_issuer,
+        PrincipalEntry::Wildcard => for_any_issuer,
         // A web identity's session may assume another role.
-        Named::Member(..) | Named::Canonical(_) => is_session_claim(name),
-        Named::Service(_) => false,
+        PrincipalEntry::Member(..) | PrincipalEntry::Canonical(_) => is_session_claim(name),
+        PrincipalEntry::Service(_) => false,
     })
 }

@@ -1,8 +1,10 @@
-//! Text with wildcards (`*`: any text, `?`: any one character) and policy variables (`${aws:username}`).
+//! Matches text against patterns with wildcards (`*` for any text, `?` for any one character) and policy
+//! variables (`${aws:username}`).
 //!
-//! Matching never backtracks over a `*`: each run between two `*` is put at the first place where it fits, which is as good as
-//! any other. That is linear in pattern and text, except for a run with `?` between literals, which can cost its length at
-//! each place of the text. All work is paid from the request's [`Budget`].
+//! Matching never backtracks over a `*`. Each run of elements between two `*` is matched at its earliest
+//! possible position, which can never rule out a match that a later position would allow. The cost is linear
+//! in the pattern and the text, except that a run with `?` between literals can cost its own length at every
+//! position of the text. All work is charged to the request's [`Budget`].
 
 use super::budget::{Budget, Context};
 use super::key::{ConditionKey, Fact};
@@ -12,7 +14,7 @@ use std::borrow::Cow;
 
 /// One element of a pattern.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Piece<'a> {
+enum PatternElement<'a> {
     Literal(Cow<'a, str>),
     AnyText,
     AnyCharacter,
@@ -26,14 +28,14 @@ struct Variable {
     default: Option<String>,
 }
 
-/// A pattern, read once.
+/// A parsed pattern.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Pattern {
-    pieces: Vec<Piece<'static>>,
+    elements: Vec<PatternElement<'static>>,
     has_variables: bool,
 }
 
-/// Which special text a pattern may have.
+/// The special syntax that is enabled in a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Syntax {
     /// `*` and `?`.
@@ -43,16 +45,16 @@ pub(super) struct Syntax {
 }
 
 impl Pattern {
-    /// What fits every text.
+    /// Returns a pattern that matches any text.
     pub(super) fn everything() -> Self {
         Self {
-            pieces: vec![Piece::AnyText],
+            elements: vec![PatternElement::AnyText],
             has_variables: false,
         }
     }
 
     /// # Errors
-    /// For variables that are not known.
+    /// If a variable is unknown or is not terminated.
     pub(super) fn parse(text: &str, syntax: Syntax) -> Result<Self> {
         let mut pattern = Self::default();
         let mut rest = text;
@@ -62,7 +64,7 @@ impl Pattern {
             {
                 let Some((name, after)) = variable.split_once('}') else {
                     return Err(PolicyError::new(format!(
-                        "The policy variable in {text:?} has no end."
+                        "The policy variable in {text:?} is missing its closing brace."
                     )));
                 };
                 pattern.push_variable(name)?;
@@ -71,11 +73,11 @@ impl Pattern {
             }
             match character {
                 '*' if syntax.wildcards => {
-                    if pattern.pieces.last() != Some(&Piece::AnyText) {
-                        pattern.pieces.push(Piece::AnyText);
+                    if pattern.elements.last() != Some(&PatternElement::AnyText) {
+                        pattern.elements.push(PatternElement::AnyText);
                     }
                 }
-                '?' if syntax.wildcards => pattern.pieces.push(Piece::AnyCharacter),
+                '?' if syntax.wildcards => pattern.elements.push(PatternElement::AnyCharacter),
                 other => pattern.push_literal(other.encode_utf8(&mut [0; 4])),
             }
             rest = &rest[character.len_utf8()..];
@@ -84,20 +86,22 @@ impl Pattern {
     }
 
     fn push_literal(&mut self, text: &str) {
-        if let Some(Piece::Literal(literal)) = self.pieces.last_mut() {
+        if let Some(PatternElement::Literal(literal)) = self.elements.last_mut() {
             literal.to_mut().push_str(text);
         } else {
-            self.pieces.push(Piece::Literal(text.to_owned().into()));
+            self.elements
+                .push(PatternElement::Literal(text.to_owned().into()));
         }
     }
 
-    /// `${*}`, `${?}` and `${$}` are the characters themselves; `${key, 'default'}` has a default.
+    /// `${*}`, `${?}` and `${$}` are escapes for those characters. `${key, 'default'}` specifies a default
+    /// value.
     fn push_variable(&mut self, name: &str) -> Result<()> {
         if matches!(name, "*" | "?" | "$") {
             self.push_literal(name);
             return Ok(());
         }
-        let unknown = || PolicyError::new(format!("The policy variable ${{{name}}} is not known."));
+        let unknown = || PolicyError::new(format!("The policy variable ${{{name}}} is not supported."));
         let (key, default) = match name.split_once(',') {
             None => (name, None),
             Some((key, default)) => {
@@ -112,65 +116,69 @@ impl Pattern {
         if !key.is_variable() {
             return Err(unknown());
         }
-        self.pieces
-            .push(Piece::Variable(Box::new(Variable { key, default })));
+        self.elements
+            .push(PatternElement::Variable(Box::new(Variable { key, default })));
         self.has_variables = true;
         Ok(())
     }
 
-    /// The keys of its variables.
+    /// Returns the keys of the pattern's variables.
     pub(super) fn keys(&self) -> impl Iterator<Item = &ConditionKey> {
-        self.pieces.iter().filter_map(|piece| match piece {
-            Piece::Variable(variable) => Some(&variable.key),
+        self.elements.iter().filter_map(|element| match element {
+            PatternElement::Variable(variable) => Some(&variable.key),
             _ => None,
         })
     }
 
-    /// True if one text alone fits, whoever asks: without wildcards and variables.
+    /// Returns whether the pattern has no wildcards or variables, so that it matches exactly one string for
+    /// every caller.
     pub(super) fn is_fixed(&self) -> bool {
-        self.pieces.iter().all(|piece| matches!(piece, Piece::Literal(_)))
+        self.elements
+            .iter()
+            .all(|element| matches!(element, PatternElement::Literal(_)))
     }
 
-    /// Whether `text` fits. A variable without a value and without a default fits nothing.
+    /// Returns whether `text` matches. A variable that has neither a value nor a default matches nothing.
     pub(super) fn matches(&self, text: &str, context: Context<'_>) -> bool {
         if !self.has_variables {
             return self.matches_without_variables(text, context.budget);
         }
         self.resolve(context)
-            .is_some_and(|pieces| fits(&pieces, text, context.budget))
+            .is_some_and(|elements| matches_elements(&elements, text, context.budget))
     }
 
     /// As [`Pattern::matches`], for a pattern that was parsed without variables.
     pub(super) fn matches_without_variables(&self, text: &str, budget: &Budget) -> bool {
-        fits(&self.pieces, text, budget)
+        matches_elements(&self.elements, text, budget)
     }
 
     /// As [`Pattern::matches`], ignoring case. The text must be in lower case already.
     pub(super) fn matches_lowercase(&self, text: &str, context: Context<'_>) -> bool {
-        let Some(mut pieces) = self.resolve(context) else {
+        let Some(mut elements) = self.resolve(context) else {
             return false;
         };
-        for piece in &mut pieces {
-            if let Piece::Literal(literal) = piece {
+        for element in &mut elements {
+            if let PatternElement::Literal(literal) = element {
                 if !context.budget.spend(lowercase_steps(literal)) {
                     return false;
                 }
                 *literal = literal.to_lowercase().into();
             }
         }
-        fits(&pieces, text, context.budget)
+        matches_elements(&elements, text, context.budget)
     }
 
-    /// The pattern with its variables' values: text of variables is literal, whatever is in it.
-    fn resolve<'a>(&'a self, context: Context<'a>) -> Option<Vec<Piece<'a>>> {
-        if !context.budget.spend(2 + self.pieces.len()) {
+    /// Substitutes the values of the variables. Values are treated as literals, even if they contain wildcard
+    /// characters.
+    fn resolve<'a>(&'a self, context: Context<'a>) -> Option<Vec<PatternElement<'a>>> {
+        if !context.budget.spend(2 + self.elements.len()) {
             return None;
         }
-        let resolved = self.pieces.iter().map(|piece| match piece {
-            Piece::Literal(text) => Some(Piece::Literal(Cow::Borrowed(&**text))),
-            Piece::AnyText => Some(Piece::AnyText),
-            Piece::AnyCharacter => Some(Piece::AnyCharacter),
-            Piece::Variable(variable) => variable.value(context).map(Piece::Literal),
+        let resolved = self.elements.iter().map(|element| match element {
+            PatternElement::Literal(text) => Some(PatternElement::Literal(Cow::Borrowed(&**text))),
+            PatternElement::AnyText => Some(PatternElement::AnyText),
+            PatternElement::AnyCharacter => Some(PatternElement::AnyCharacter),
+            PatternElement::Variable(variable) => variable.value(context).map(PatternElement::Literal),
         });
         resolved.collect()
     }
@@ -186,7 +194,7 @@ impl Variable {
                 None
             }
             Fact::Unknown if self.key == ConditionKey::KmsKeyId => {
-                context.budget.met_unknown_variable.set(true);
+                context.budget.saw_unknown_variable.set(true);
                 None
             }
             Fact::Absent | Fact::Unknown | Fact::Many(_) => self.default.as_deref().map(Cow::Borrowed),
@@ -194,13 +202,13 @@ impl Variable {
     }
 }
 
-/// The cost of converting a text to lower case.
+/// Returns the cost of converting `text` to lower case.
 pub(super) fn lowercase_steps(text: &str) -> usize {
     4 + text.len() / if text.is_ascii() { 16 } else { 1 }
 }
 
-impl Piece<'_> {
-    /// The cost of comparing it at one place.
+impl PatternElement<'_> {
+    /// Returns the cost of comparing this element at one position.
     fn steps(&self) -> usize {
         match self {
             Self::Literal(literal) => 1 + literal.len() / 128,
@@ -209,13 +217,13 @@ impl Piece<'_> {
     }
 }
 
-/// Returns the rest of `text`, if it starts with a match of `run` (pieces without `AnyText`).
-fn strip<'t>(run: &[Piece<'_>], text: &'t str, budget: &Budget) -> Option<&'t str> {
-    run.iter().try_fold(text, |rest, piece| match piece {
-        _ if !budget.spend(piece.steps()) => None,
-        Piece::Literal(literal) => rest.strip_prefix(&**literal),
-        Piece::AnyCharacter => strip_character(rest),
-        Piece::AnyText | Piece::Variable(_) => None,
+/// Returns the rest of `text` if it starts with a match of `run` (a sequence of elements without `AnyText`).
+fn strip<'t>(run: &[PatternElement<'_>], text: &'t str, budget: &Budget) -> Option<&'t str> {
+    run.iter().try_fold(text, |rest, element| match element {
+        _ if !budget.spend(element.steps()) => None,
+        PatternElement::Literal(literal) => rest.strip_prefix(&**literal),
+        PatternElement::AnyCharacter => strip_character(rest),
+        PatternElement::AnyText | PatternElement::Variable(_) => None,
     })
 }
 
@@ -223,13 +231,15 @@ fn strip_character(text: &str) -> Option<&str> {
     text.strip_prefix(|_: char| true)
 }
 
-/// Returns what follows the first match of `run` in `text`.
-fn strip_first<'t>(run: &[Piece<'_>], text: &'t str, budget: &Budget) -> Option<&'t str> {
-    // `*??b` means the same as `??*b`, so leading `?` are matched only once.
-    let leading = run.iter().take_while(|piece| **piece == Piece::AnyCharacter);
+/// Returns the text after the first match of `run` in `text`.
+fn strip_first<'t>(run: &[PatternElement<'_>], text: &'t str, budget: &Budget) -> Option<&'t str> {
+    // `*??b` is equivalent to `??*b`, so leading `?` are matched only once.
+    let leading = run
+        .iter()
+        .take_while(|element| **element == PatternElement::AnyCharacter);
     let (leading, run) = run.split_at(leading.count());
     let mut rest = strip(leading, text, budget)?;
-    let Some(Piece::Literal(first)) = run.first() else {
+    let Some(PatternElement::Literal(first)) = run.first() else {
         return Some(rest);
     };
     loop {
@@ -237,32 +247,32 @@ fn strip_first<'t>(run: &[Piece<'_>], text: &'t str, budget: &Budget) -> Option<
         if !budget.spend(3 + (first.len() + found.unwrap_or(rest.len())) / 32) {
             return None;
         }
-        // One valid UTF-8 text can occur in another only at a character boundary.
+        // A valid UTF-8 string can occur in another only at a character boundary.
         rest = rest.get(found?..)?;
-        if let Some(behind) = strip(run, rest, budget) {
-            return Some(behind);
+        if let Some(remainder) = strip(run, rest, budget) {
+            return Some(remainder);
         }
         rest = strip_character(rest)?;
     }
 }
 
-/// Whether `run` fits the end of `text`.
-fn fits_end(run: &[Piece<'_>], text: &str, budget: &Budget) -> bool {
-    let stripped = run.iter().rev().try_fold(text, |rest, piece| match piece {
-        _ if !budget.spend(piece.steps()) => None,
-        Piece::Literal(literal) => rest.strip_suffix(&**literal),
-        Piece::AnyCharacter => rest.strip_suffix(|_: char| true),
-        Piece::AnyText | Piece::Variable(_) => None,
+/// Returns whether `run` matches the end of `text`.
+fn matches_end(run: &[PatternElement<'_>], text: &str, budget: &Budget) -> bool {
+    let stripped = run.iter().rev().try_fold(text, |rest, element| match element {
+        _ if !budget.spend(element.steps()) => None,
+        PatternElement::Literal(literal) => rest.strip_suffix(&**literal),
+        PatternElement::AnyCharacter => rest.strip_suffix(|_: char| true),
+        PatternElement::AnyText | PatternElement::Variable(_) => None,
     });
     stripped.is_some()
 }
 
-fn fits(pieces: &[Piece<'_>], text: &str, budget: &Budget) -> bool {
-    // Pays for splitting the pattern into runs.
-    if !budget.spend(1 + pieces.len() / 8) {
+fn matches_elements(elements: &[PatternElement<'_>], text: &str, budget: &Budget) -> bool {
+    // Charge for splitting the pattern into runs.
+    if !budget.spend(1 + elements.len() / 8) {
         return false;
     }
-    let mut runs = pieces.split(|piece| matches!(piece, Piece::AnyText));
+    let mut runs = elements.split(|element| matches!(element, PatternElement::AnyText));
     let Some(mut rest) = strip(runs.next().unwrap_or(&[]), text, budget) else {
         return false;
     };
@@ -271,12 +281,12 @@ fn fits(pieces: &[Piece<'_>], text: &str, budget: &Budget) -> bool {
     };
     for next in runs {
         match strip_first(run, rest, budget) {
-            Some(behind) => rest = behind,
+            Some(remainder) => rest = remainder,
             None => return false,
         }
         run = next;
     }
-    fits_end(run, rest, budget)
+    matches_end(run, rest, budget)
 }
 
 #[cfg(test)]
@@ -290,18 +300,18 @@ pub(super) mod tests {
         variables: false,
     };
 
-    /// The meaning of wildcards, as short as it can be said; not for long texts.
+    /// A minimal reference implementation of wildcard matching. Too slow for long texts.
     fn reference(pattern: &[char], text: &[char]) -> bool {
         match pattern.split_first() {
             None => text.is_empty(),
             Some(('*', rest)) => (0..=text.len()).any(|at| reference(rest, &text[at..])),
-            Some((&one, rest)) => text
-                .split_first()
-                .is_some_and(|(&first, behind)| (one == '?' || one == first) && reference(rest, behind)),
+            Some((&one, rest)) => text.split_first().is_some_and(|(&first, remainder)| {
+                (one == '?' || one == first) && reference(rest, remainder)
+            }),
         }
     }
 
-    /// Requires that the budget of a single decision is enough.
+    /// Also asserts that the budget of a single decision is sufficient.
     fn matches(pattern: &Pattern, text: &str) -> bool {
         let budget = Budget::default();
         let is_match = pattern.matches_without_variables(text, &budget);
@@ -315,7 +325,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn wildcards_mean_what_they_say() {
+    fn wildcards_match_expected_texts() {
         for (pattern, text, expected) in [
             ("", "", true),
             ("", "a", false),
@@ -337,7 +347,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn without_wildcards_they_are_characters() {
+    fn special_characters_are_literal_when_syntax_is_disabled() {
         let syntax = Syntax {
             wildcards: false,
             variables: false,
@@ -351,14 +361,14 @@ pub(super) mod tests {
     fn many_wildcards_are_matched_in_linear_time() {
         let text = "a".repeat(30_000);
         check(&("*a".repeat(5000) + "b"), &text, false);
-        let questions = format!("*{}b*", "?".repeat(5000));
-        check(&questions, &text, false);
-        check(&questions, &format!("{text}b"), true);
+        let question_marks = format!("*{}b*", "?".repeat(5000));
+        check(&question_marks, &text, false);
+        check(&question_marks, &format!("{text}b"), true);
     }
 
     proptest! {
         #[test]
-        fn matching_agrees_with_the_meaning(pattern in "[ab*?é]{0,8}", text in "[abé]{0,8}") {
+        fn matching_agrees_with_reference_implementation(pattern in "[ab*?é]{0,8}", text in "[abé]{0,8}") {
             let (p, t): (Vec<char>, Vec<char>) = (pattern.chars().collect(), text.chars().collect());
             let parsed = Pattern::parse(&pattern, WILD).unwrap();
             prop_assert_eq!(matches(&parsed, &text), reference(&p, &t));

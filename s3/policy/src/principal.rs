@@ -1,4 +1,4 @@
-//! Who asks, and whom a statement is about.
+//! The callers of requests, and the principals that statements name.
 
 use super::json::Json;
 use super::key::{ConditionKey, Fact};
@@ -7,33 +7,25 @@ use super::value::arn_parts;
 use super::{PolicyError, Result};
 use ullage_model::ids::AccountId;
 
-/// Who asks. `id` is what policies see as `aws:userid`; a `path` begins and ends with a slash.
+/// The caller of a request. `id` is the value of `aws:userid`. A `path` begins and ends with a slash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Principal<'a> {
-    /// Nobody knows.
+    /// An unauthenticated caller.
     Anonymous,
-    /// The holder of the cluster's root keys, who is also the root of the first account.
+    /// The holder of the cluster's root keys, who is also the root user of the first account.
     Root {
-        /// Its canonical id.
+        /// The canonical user ID.
         id: &'a str,
     },
-    /// The root of another account.
-    AccountRoot {
-        /// That account.
-        account: AccountId,
-    },
-    /// A user.
+    /// The root user of any other account.
+    AccountRoot { account: AccountId },
     User {
-        /// Its account.
         account: AccountId,
-        /// Its path.
         path: &'a str,
-        /// Its name.
         name: &'a str,
-        /// Its id.
         id: &'a str,
     },
-    /// Somebody who has assumed a role.
+    /// A session of an assumed role.
     Session {
         /// The role's account.
         account: AccountId,
@@ -43,26 +35,24 @@ pub enum Principal<'a> {
         role: &'a str,
         /// The session's name.
         name: &'a str,
-        /// Its id.
         id: &'a str,
     },
-    /// Somebody with credentials from GetFederationToken.
+    /// A caller with credentials from GetFederationToken.
     FederatedUser {
-        /// The account of whoever asked for them.
+        /// The account of the caller that requested the credentials.
         account: AccountId,
-        /// The name that was given.
+        /// The name that was passed to GetFederationToken.
         name: &'a str,
-        /// Its id.
         id: &'a str,
     },
-    /// The store itself, by a name such as `logging.s3.amazonaws.com`.
+    /// One of the store's own services, with a name such as `logging.s3.amazonaws.com`.
     Service(&'a str),
-    /// Somebody for whom the identity provider of this ARN vouches.
+    /// A caller authenticated by the identity provider with this ARN.
     Federated(&'a str),
 }
 
 impl<'a> Principal<'a> {
-    /// The account that it belongs to, if any.
+    /// Returns the account that the caller belongs to, if any.
     pub fn account(&self) -> Option<AccountId> {
         match *self {
             Self::Anonymous | Self::Service(_) | Self::Federated(_) => None,
@@ -74,12 +64,11 @@ impl<'a> Principal<'a> {
         }
     }
 
-    /// Whether it is the root of its account.
     pub fn is_root(&self) -> bool {
         matches!(self, Self::Root { .. } | Self::AccountRoot { .. })
     }
 
-    /// Its ARN, if it belongs to an account.
+    /// Returns the caller's ARN, if it belongs to an account.
     pub fn arn(&self) -> Option<String> {
         let account = self.account()?;
         Some(match self {
@@ -90,7 +79,7 @@ impl<'a> Principal<'a> {
         })
     }
 
-    /// What it says of a condition key; absent for keys that are not about who asks.
+    /// Returns the value of a condition key that describes the caller, or `Absent` for any other key.
     pub fn fact(&self, key: &ConditionKey) -> Fact<'a> {
         use ConditionKey as Key;
         match (key, *self) {
@@ -138,21 +127,22 @@ impl<'a> Principal<'a> {
     }
 }
 
-/// How closely a statement or a grant names a caller. The closer, the less the caller's own policies have to add.
+/// How specifically a statement or an ACL grant matches a caller. The more specific the match, the less the
+/// caller's own policies have to allow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Reach {
-    /// Not at all.
+pub enum PrincipalMatch {
+    /// No match.
     #[default]
     None,
-    /// Its account, whose policies say who there may use it.
+    /// Matches the caller's account, whose own policies decide which of its identities get access.
     Account,
-    /// The role that it has assumed.
+    /// Matches the role that the caller has assumed.
     Role,
-    /// The caller itself, or everybody.
+    /// Matches the caller itself, or all callers.
     Caller,
 }
 
-/// Somebody in an account, as an ARN names it: by what follows the first slash.
+/// An identity within an account, named by the part of its ARN after the first slash.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Member {
     /// The account itself.
@@ -168,103 +158,111 @@ pub enum Member {
 }
 
 impl Member {
-    /// How closely it names somebody of its account.
-    fn reach(&self, who: &Principal<'_>) -> Reach {
-        let is = |named: &str, path: &str, name: &str| {
+    /// Returns how specifically this matches a caller from the same account.
+    fn match_level(&self, principal: &Principal<'_>) -> PrincipalMatch {
+        let is_same = |named: &str, path: &str, name: &str| {
             named.strip_suffix(name) == Some(path.strip_prefix('/').unwrap_or(path))
         };
-        match (self, *who) {
-            (Self::Root, _) if who.is_root() => Reach::Caller,
-            (Self::Root, _) => Reach::Account,
-            (Self::User(named), Principal::User { path, name, .. }) if is(named, path, name) => Reach::Caller,
-            (Self::Role(named), Principal::Session { path, role, .. }) if is(named, path, role) => {
-                Reach::Role
+        match (self, *principal) {
+            (Self::Root, _) if principal.is_root() => PrincipalMatch::Caller,
+            (Self::Root, _) => PrincipalMatch::Account,
+            (Self::User(named), Principal::User { path, name, .. }) if is_same(named, path, name) => {
+                PrincipalMatch::Caller
+            }
+            (Self::Role(named), Principal::Session { path, role, .. }) if is_same(named, path, role) => {
+                PrincipalMatch::Role
             }
             (Self::Session(named), Principal::Session { role, name, .. })
                 if named.split_once('/') == Some((role, name)) =>
             {
-                Reach::Caller
+                PrincipalMatch::Caller
             }
             (Self::FederatedUser(named), Principal::FederatedUser { name, .. }) if named == name => {
-                Reach::Caller
+                PrincipalMatch::Caller
             }
-            _ => Reach::None,
+            _ => PrincipalMatch::None,
         }
     }
 }
 
 /// One entry of `Principal` or `NotPrincipal`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Named {
-    /// `*`: everybody, anonymous callers too.
-    Everybody,
-    /// Somebody in this account; without one, in the account of the resource.
+pub(super) enum PrincipalEntry {
+    /// `*`: all callers, including anonymous ones.
+    Wildcard,
+    /// An identity in the given account, or in the resource's account if none is given.
     Member(Option<AccountId>, Member),
-    /// The user of the first account, or its root, who has this canonical id.
+    /// The user or root user of the first account with this canonical ID.
     Canonical(String),
     Service(String),
     Federated(String),
 }
 
-impl Named {
-    /// Reads `"*"` or `{"AWS": …, "CanonicalUser": …, "Service": …, "Federated": …}`.
+impl PrincipalEntry {
+    /// Parses `"*"` or `{"AWS": …, "CanonicalUser": …, "Service": …, "Federated": …}`.
     ///
     /// # Errors
-    /// For what can name nobody.
+    /// If an entry cannot identify any principal.
     pub(super) fn parse_all(value: &Json, element: &str) -> Result<Vec<Self>> {
         match value {
-            Json::Text(text) if text == "*" => return Ok(vec![Self::Everybody]),
+            Json::Text(text) if text == "*" => return Ok(vec![Self::Wildcard]),
             Json::Text(text) => return Err(invalid(text)),
             _ => {}
         }
-        let mut named = Vec::new();
+        let mut entries = Vec::new();
         for (kind, values) in value.fields(element)? {
             for text in values.texts(kind)? {
-                let one = match kind.as_str() {
-                    "AWS" if text == "*" => Some(Self::Everybody),
-                    // Wildcards would be part of a name that nobody has.
+                let entry = match kind.as_str() {
+                    "AWS" if text == "*" => Some(Self::Wildcard),
+                    // Wildcards would be compared literally, and so could never match.
                     _ if text.is_empty() || text.contains(['*', '?']) => None,
-                    "AWS" => member(text),
-                    "CanonicalUser" => canonical(text),
+                    "AWS" => account_member(text),
+                    "CanonicalUser" => parse_canonical_id(text),
                     "Service" => Some(Self::Service(text.to_owned())),
                     "Federated" => Some(Self::Federated(text.to_owned())),
                     other => return Err(invalid(other)),
                 };
-                named.push(one.ok_or_else(|| invalid(text))?);
+                entries.push(entry.ok_or_else(|| invalid(text))?);
             }
         }
-        if named.is_empty() {
+        if entries.is_empty() {
             return Err(PolicyError::new(format!("{element} must not be empty.")));
         }
-        Ok(named)
+        Ok(entries)
     }
 
-    /// How closely it names `who`, in a policy of the account `own`.
-    pub(super) fn reach(&self, who: &Principal<'_>, own: AccountId) -> Reach {
-        match (self, *who) {
-            (Self::Everybody, _) => Reach::Caller,
-            (Self::Member(account, member), _) if who.account() == Some(account.unwrap_or(own)) => {
-                member.reach(who)
+    /// Returns how specifically the entry matches `principal`, in a policy that belongs to `policy_account`.
+    pub(super) fn match_level(&self, principal: &Principal<'_>, policy_account: AccountId) -> PrincipalMatch {
+        match (self, *principal) {
+            (Self::Wildcard, _) => PrincipalMatch::Caller,
+            (Self::Member(account, member), _)
+                if principal.account() == Some(account.unwrap_or(policy_account)) =>
+            {
+                member.match_level(principal)
             }
             (Self::Canonical(named), Principal::Root { id } | Principal::User { id, .. }) if named == id => {
-                Reach::Caller
+                PrincipalMatch::Caller
             }
-            // To other accounts the id of the cluster's root is that of the first account.
+            // In other accounts' policies, the canonical ID of the cluster's root user identifies the first
+            // account.
             (Self::Canonical(named), _)
-                if own != AccountId::FIRST
-                    && who.account() == Some(AccountId::FIRST)
+                if policy_account != AccountId::FIRST
+                    && principal.account() == Some(AccountId::FIRST)
                     && AccountId::from_canonical_id(named) == Some(AccountId::FIRST) =>
             {
-                Reach::Account
+                PrincipalMatch::Account
             }
-            (Self::Service(named), Principal::Service(name)) if named == name => Reach::Caller,
-            (Self::Federated(named), Principal::Federated(arn)) if is_provider(named, arn) => Reach::Caller,
-            _ => Reach::None,
+            (Self::Service(named), Principal::Service(name)) if named == name => PrincipalMatch::Caller,
+            (Self::Federated(named), Principal::Federated(arn)) if is_provider(named, arn) => {
+                PrincipalMatch::Caller
+            }
+            _ => PrincipalMatch::None,
         }
     }
 }
 
-/// A provider is named by its ARN, in which the account may be left out, or by its host and path alone.
+/// A provider is identified either by its ARN, in which the account may be omitted, or by its host and path
+/// alone.
 fn is_provider(named: &str, arn: &str) -> bool {
     let bare = named
         .strip_prefix("arn:aws:iam:::oidc-provider/")
@@ -279,10 +277,10 @@ fn invalid(text: &str) -> PolicyError {
     PolicyError::new(format!("Invalid principal in policy: {text:?}."))
 }
 
-/// An account's number, or an ARN of somebody in an account.
-fn member(text: &str) -> Option<Named> {
+/// Parses an account number, or the ARN of an identity in an account.
+fn account_member(text: &str) -> Option<PrincipalEntry> {
     if let Some(account) = AccountId::parse(text) {
-        return Some(Named::Member(Some(account), Member::Root));
+        return Some(PrincipalEntry::Member(Some(account), Member::Root));
     }
     let [_, partition, service, "", number, resource] = arn_parts(text)? else {
         return None;
@@ -292,7 +290,7 @@ fn member(text: &str) -> Option<Named> {
     } else {
         Some(AccountId::parse(number)?)
     };
-    let member = match (service, resource.split_once('/')) {
+    let account_member = match (service, resource.split_once('/')) {
         ("iam", None) if resource == "root" => Member::Root,
         (_, Some((_, ""))) => return None,
         ("iam", Some(("user", name))) => Member::User(name.to_owned()),
@@ -303,13 +301,13 @@ fn member(text: &str) -> Option<Named> {
     };
     partition
         .starts_with("aws")
-        .then_some(Named::Member(account, member))
+        .then_some(PrincipalEntry::Member(account, account_member))
 }
 
-fn canonical(text: &str) -> Option<Named> {
+fn parse_canonical_id(text: &str) -> Option<PrincipalEntry> {
     if let Some(account) = AccountId::from_canonical_id(text).filter(|it| *it != AccountId::FIRST) {
-        return Some(Named::Member(Some(account), Member::Root));
+        return Some(PrincipalEntry::Member(Some(account), Member::Root));
     }
     let hex = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
-    (text.len() == 64 && text.bytes().all(hex)).then(|| Named::Canonical(text.to_owned()))
+    (text.len() == 64 && text.bytes().all(hex)).then(|| PrincipalEntry::Canonical(text.to_owned()))
 }

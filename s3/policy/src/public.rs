@@ -1,18 +1,18 @@
-//! Whether a bucket's policy lets in the public: what GetBucketPolicyStatus answers.
+//! Determines whether a bucket policy is public, as reported by GetBucketPolicyStatus.
 
 use super::condition::Condition;
-use super::document::{Effect, Policy, Whom};
-use super::principal::Named;
+use super::document::{Effect, Policy, PrincipalClause};
+use super::principal::PrincipalEntry;
 
 impl Policy {
-    /// True if some statement lets in everybody without a condition that ties it to few (Amazon S3 user guide, "The
-    /// meaning of public").
+    /// Returns whether any statement allows the principal `*` without a condition that limits it to specific
+    /// callers (Amazon S3 user guide, "The meaning of public").
     pub fn is_public(&self) -> bool {
         self.statements.iter().any(|statement| {
-            let everybody =
-                matches!(&statement.principals, Whom::These(whom) if whom.contains(&Named::Everybody));
+            let has_wildcard =
+                matches!(&statement.principals, PrincipalClause::Listed(entries) if entries.contains(&PrincipalEntry::Wildcard));
             statement.effect == Effect::Allow
-                && everybody
+                && has_wildcard
                 && !statement.conditions.iter().any(Condition::is_restrictive)
         })
     }

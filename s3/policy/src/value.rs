@@ -1,17 +1,17 @@
-//! Values that conditions compare: numbers, times, addresses, truths, ARNs.
+//! Parses the values that conditions compare: numbers, times, IP addresses, booleans and ARNs.
 
 use chrono::NaiveDate;
 use std::net::IpAddr;
 
-/// A decimal number, with or without an exponent.
+/// Parses a decimal number, with or without an exponent.
 pub(super) fn number(text: &str) -> Option<f64> {
     let valid = |byte: u8| byte.is_ascii_digit() || matches!(byte, b'+' | b'-' | b'.' | b'e' | b'E');
     let number: f64 = text.trim().parse().ok()?;
     (text.trim().bytes().all(valid) && number.is_finite()).then_some(number)
 }
 
-/// `true` or `false`.
-pub(super) fn truth(text: &str) -> Option<bool> {
+/// Parses `true` or `false`, ignoring case.
+pub(super) fn boolean(text: &str) -> Option<bool> {
     match text {
         _ if text.eq_ignore_ascii_case("true") => Some(true),
         _ if text.eq_ignore_ascii_case("false") => Some(false),
@@ -19,14 +19,15 @@ pub(super) fn truth(text: &str) -> Option<bool> {
     }
 }
 
-/// A time in milliseconds since 1970: seconds, or one of the W3C's forms of ISO 8601 (`2013`, `2013-12`,
-/// `2013-12-31`, `2013-12-31T23:59Z`, `2013-12-31T23:59:59Z`, with a fraction, with an offset).
+/// Parses a time into milliseconds since 1970. Accepts seconds since 1970, or one of the W3C profiles of ISO
+/// 8601 (`2013`, `2013-12`, `2013-12-31`, `2013-12-31T23:59Z`, `2013-12-31T23:59:59Z`, optionally with a
+/// fraction or an offset).
 pub(super) fn date(text: &str) -> Option<i64> {
     let text = text.trim();
     if text.len() > 4 && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return text.parse::<i64>().ok()?.checked_mul(1000);
     }
-    // JSON writers may give whole seconds as `1.7e9` or `1700000000.0`.
+    // JSON encoders may write whole seconds as `1.7e9` or `1700000000.0`.
     if text.contains(['.', 'e', 'E'])
         && let Some(seconds) = number(text)
     {
@@ -73,7 +74,7 @@ pub(super) fn date(text: &str) -> Option<i64> {
         .checked_add(ms)
 }
 
-/// The clock of `23:59:59+01:00` and its offset in minutes. A time without a zone is none.
+/// Splits `23:59:59+01:00` into the time of day and the offset in minutes. A time without a zone is invalid.
 fn zone(time: &str) -> Option<(&str, i64)> {
     if let Some(clock) = time.strip_suffix(['Z', 'z']) {
         return Some((clock, 0));
@@ -90,7 +91,7 @@ fn digits(text: &str, count: usize) -> Option<u32> {
     (text.len() == count && text.bytes().all(|byte| byte.is_ascii_digit())).then(|| text.parse().ok())?
 }
 
-/// Addresses that begin alike: `192.0.2.0/24`, `2001:db8::/32`, or one address.
+/// A CIDR block such as `192.0.2.0/24` or `2001:db8::/32`, or a single address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Network {
     address: IpAddr,
@@ -105,14 +106,14 @@ impl Network {
             None => (text, None),
         };
         let address: IpAddr = address.parse().ok()?;
-        let most = match address {
+        let max_bits = match address {
             IpAddr::V4(_) => 32,
             IpAddr::V6(_) => 128,
         };
         let bits = match bits {
-            None => most,
+            None => max_bits,
             Some(bits) if bits.len() <= 3 && bits.bytes().all(|byte| byte.is_ascii_digit()) => {
-                bits.parse().ok().filter(|bits| *bits <= most)?
+                bits.parse().ok().filter(|bits| *bits <= max_bits)?
             }
             Some(_) => return None,
         };
@@ -134,8 +135,8 @@ impl Network {
         }
     }
 
-    /// True for so many addresses that naming them restricts nothing (Amazon, "The meaning of public": broader than
-    /// /8, for IPv6 than /32).
+    /// Returns whether the network is too large to count as a restriction (Amazon, "The meaning of public":
+    /// broader than /8 for IPv4, or /32 for IPv6).
     pub(super) fn is_broad(&self) -> bool {
         match self.address {
             IpAddr::V4(_) => self.bits < 8,
@@ -144,12 +145,11 @@ impl Network {
     }
 }
 
-/// The address of a fact.
 pub(super) fn address(text: &str) -> Option<IpAddr> {
     text.parse().ok()
 }
 
-/// The six parts of an ARN.
+/// Splits an ARN into its six components.
 pub(super) fn arn_parts(text: &str) -> Option<[&str; 6]> {
     let mut parts = text.splitn(6, ':');
     let mut next = || parts.next();
@@ -163,7 +163,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn times_are_read_in_all_forms() {
+    fn parses_all_time_formats() {
         let day = 1_388_448_000_000;
         for (text, expected) in [
             ("2013-12-31", Some(day)),
@@ -224,8 +224,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn reading_never_panics(text in "[-0-9TZ:.+/a-f]{0,40}|.{0,40}") {
-            let _ = (number(&text), truth(&text), date(&text), Network::parse(&text), arn_parts(&text));
+        fn parsing_never_panics(text in "[-0-9TZ:.+/a-f]{0,40}|.{0,40}") {
+            let _ = (number(&text), boolean(&text), date(&text), Network::parse(&text), arn_parts(&text));
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Access control lists as requests say them: by a canned name, by `x-amz-grant-*` or by a document. Who the ids and addresses in
-//! them are is looked up by the operations.
+//! Parses the ACLs in requests: canned ACLs, `x-amz-grant-*` headers and XML documents. The operations
+//! resolve the IDs and email addresses in them.
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::head::Head;
@@ -8,16 +8,16 @@ use ullage_model::namespace::grants::GRANTS_MAX;
 use ullage_model::namespace::rows::{CannedAcl, ObjectOwnership};
 use ullage_model::namespace::rows::{Grant, Grantee, OWNER_GRANT, Permission};
 
-/// Names a canned list.
+/// Specifies a canned ACL.
 pub const ACL_HEADER: &str = "x-amz-acl";
-/// Names the object ownership of a new bucket.
+/// Specifies the object ownership of a new bucket.
 pub const OWNERSHIP_HEADER: &str = "x-amz-object-ownership";
 
-/// `bucket-owner-full-control`, by which a writer can give an object to the bucket's owner.
+/// `bucket-owner-full-control`, with which a writer can hand an object over to the bucket owner.
 pub const BUCKET_OWNER_FULL_CONTROL: &[Grant] =
     &[OWNER_GRANT, (Grantee::BucketOwner, Permission::FullControl)];
 
-/// Permissions by their names in documents.
+/// Permissions by their XML names.
 pub(crate) const PERMISSIONS: [(&str, Permission); 5] = [
     ("READ", Permission::Read),
     ("WRITE", Permission::Write),
@@ -34,7 +34,7 @@ const GRANT_HEADERS: [(&str, Permission); 5] = [
     ("x-amz-grant-full-control", Permission::FullControl),
 ];
 
-/// Groups by their URIs.
+/// Predefined groups by URI.
 pub const GROUPS: [(&str, Grantee); 3] = [
     (
         "http://acs.amazonaws.com/groups/global/AllUsers",
@@ -50,14 +50,14 @@ pub const GROUPS: [(&str, Grantee); 3] = [
     ),
 ];
 
-/// Kinds of object ownership by their names.
+/// Object ownership settings by name.
 pub(crate) const OWNERSHIPS: [(&str, ObjectOwnership); 3] = [
     ("ObjectWriter", ObjectOwnership::ObjectWriter),
     ("BucketOwnerPreferred", ObjectOwnership::BucketOwnerPreferred),
     ("BucketOwnerEnforced", ObjectOwnership::BucketOwnerEnforced),
 ];
 
-/// The name that one of these tables has for `value`; empty if it has none.
+/// Returns the name of `value` in one of the tables above, or an empty string if it is not listed.
 pub fn name_of<T: PartialEq>(table: &[(&'static str, T)], value: &T) -> &'static str {
     table
         .iter()
@@ -71,19 +71,19 @@ fn by_name<T: Copy>(table: &[(&str, T)], name: &str) -> Option<T> {
         .find_map(|(it, value)| (*it == name).then_some(*value))
 }
 
-/// A grantee as a request names it.
+/// A grantee as specified in a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NamedGrantee {
-    /// By its canonical id.
+pub enum RequestGrantee {
+    /// A canonical user ID.
     Id(String),
-    /// By the email address of its account.
+    /// The email address of an account.
     Email(String),
-    /// One of S3's groups.
+    /// One of S3's predefined groups.
     Group(Grantee),
 }
 
-impl NamedGrantee {
-    /// `kind` is the name of an element, or what stands before `=` in a header.
+impl RequestGrantee {
+    /// `kind` is an XML element name, or the text before `=` in a header.
     fn new(kind: &str, value: &str) -> Result<Option<Self>> {
         Ok(match kind.to_ascii_lowercase().as_str() {
             "id" => Some(Self::Id(value.to_owned())),
@@ -97,40 +97,41 @@ impl NamedGrantee {
     }
 }
 
-/// An access control list of a request.
+/// The ACL that a request specifies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RequestAcl {
-    /// The grants of a canned list.
+    /// The grants of a canned ACL.
     Canned(&'static [Grant]),
-    /// Grants one by one.
+    /// An explicit list of grants.
     Listed {
-        /// The canonical id that a document names as the owner's.
+        /// The owner's canonical ID, if the document specifies one.
         owner: Option<String>,
         /// At most [`GRANTS_MAX`].
-        grants: Vec<(NamedGrantee, Permission)>,
+        grants: Vec<(RequestGrantee, Permission)>,
     },
 }
 
 impl RequestAcl {
-    /// Reads `x-amz-acl` and `x-amz-grant-*`; `None` if there are none, or nothing in them.
+    /// Parses the `x-amz-acl` and `x-amz-grant-*` headers. Returns `None` if they are absent or empty.
     ///
     /// # Errors
-    /// InvalidArgument for what S3 does not have; InvalidRequest for both kinds together.
+    /// InvalidArgument for an unknown canned ACL or an invalid grantee; InvalidRequest if both kinds of
+    /// header are present.
     pub(crate) fn parse_headers(head: &Head<'_>) -> Result<Option<Self>> {
         let mut grants = Vec::new();
         for (header, permission) in GRANT_HEADERS {
             let entries = head.amz(header)?.unwrap_or_default().split(',');
             for entry in entries.map(str::trim).filter(|entry| !entry.is_empty()) {
-                let wrong = || {
+                let invalid = || {
                     S3Error::argument(
                         header,
                         entry,
-                        "A grantee must be id=, uri= or emailAddress= and a value",
+                        "A grantee must have the form id=VALUE, uri=VALUE or emailAddress=VALUE",
                     )
                 };
-                let (kind, value) = entry.split_once('=').ok_or_else(wrong)?;
-                let grantee = NamedGrantee::new(kind.trim(), value.trim().trim_matches('"'))?;
-                grants.push((grantee.ok_or_else(wrong)?, permission));
+                let (kind, value) = entry.split_once('=').ok_or_else(invalid)?;
+                let grantee = RequestGrantee::new(kind.trim(), value.trim().trim_matches('"'))?;
+                grants.push((grantee.ok_or_else(invalid)?, permission));
             }
         }
         match head.amz(ACL_HEADER)?.filter(|name| !name.is_empty()) {
@@ -144,19 +145,20 @@ impl RequestAcl {
         }
     }
 
-    /// Reads an `AccessControlPolicy` document.
+    /// Parses an `AccessControlPolicy` document.
     ///
     /// # Errors
-    /// MalformedACLError; InvalidArgument for a group that S3 does not have.
+    /// MalformedACLError, or InvalidArgument for an unknown group.
     pub fn parse_document(document: &[u8]) -> Result<Self> {
-        let read = Element::parse(document, "AccessControlPolicy").and_then(|root| Self::of_element(&root));
-        read.map_err(|error| match error.code() {
+        let parsed =
+            Element::parse(document, "AccessControlPolicy").and_then(|root| Self::from_element(&root));
+        parsed.map_err(|error| match error.code() {
             ErrorCode::InvalidArgument | ErrorCode::MalformedACLError => error,
             _ => S3Error::new(ErrorCode::MalformedACLError, error.message().to_owned()),
         })
     }
 
-    fn of_element(root: &Element) -> Result<Self> {
+    fn from_element(root: &Element) -> Result<Self> {
         root.only(&["Owner", "AccessControlList"])?;
         let owner = match root.child("Owner")? {
             Some(owner) => owner.only(&["ID", "DisplayName"])?.text_of("ID")?,
@@ -165,26 +167,26 @@ impl RequestAcl {
         let mut grants = Vec::new();
         for grant in &root.required("AccessControlList")?.only(&["Grant"])?.children {
             let grantee = grant.only(&["Grantee", "Permission"])?.required("Grantee")?;
-            // Some clients write all elements, and leave those empty that they do not mean.
+            // Some clients send all elements and leave the unused ones empty.
             let mut names = grantee
                 .children
                 .iter()
                 .filter(|it| it.name != "DisplayName" && !it.text.trim().is_empty());
             let named = match (names.next(), names.next()) {
-                (Some(name), None) => NamedGrantee::new(&name.name, name.text.trim())?,
+                (Some(name), None) => RequestGrantee::new(&name.name, name.text.trim())?,
                 _ => None,
             };
-            let named =
-                named.ok_or_else(|| grantee.malformed("must have one of ID, URI and EmailAddress"))?;
+            let named = named
+                .ok_or_else(|| grantee.malformed("must have exactly one of ID, URI and EmailAddress"))?;
             grants.push((named, grant.required("Permission")?.one_of(&PERMISSIONS)?));
         }
         Self::listed(owner.map(|id| id.trim().to_owned()), grants)
     }
 
-    fn listed(owner: Option<String>, grants: Vec<(NamedGrantee, Permission)>) -> Result<Self> {
+    fn listed(owner: Option<String>, grants: Vec<(RequestGrantee, Permission)>) -> Result<Self> {
         if grants.len() > GRANTS_MAX {
             let message = format!(
-                "An access control list can have {GRANTS_MAX} grants, not {}.",
+                "An ACL can have at most {GRANTS_MAX} grants, but this one has {}.",
                 grants.len()
             );
             return Err(S3Error::new(ErrorCode::MalformedACLError, message));
@@ -195,7 +197,7 @@ impl RequestAcl {
 
 fn canned(name: &str) -> Result<&'static [Grant]> {
     Ok(match name {
-        // The second would let Amazon EC2 read too.
+        // At Amazon, `aws-exec-read` also grants read access to Amazon EC2.
         "private" | "aws-exec-read" => CannedAcl::Private.grants(),
         "public-read" => CannedAcl::PublicRead.grants(),
         "public-read-write" => CannedAcl::PublicReadWrite.grants(),
@@ -211,28 +213,30 @@ fn canned(name: &str) -> Result<&'static [Grant]> {
             return Err(S3Error::argument(
                 ACL_HEADER,
                 other,
-                "There is no such canned ACL",
+                "The specified canned ACL is not valid",
             ));
         }
     })
 }
 
-/// Reads the object ownership that CreateBucket asks for.
+/// Parses the object ownership header of CreateBucket.
 ///
 /// # Errors
-/// InvalidArgument.
+/// InvalidArgument for an unknown value.
 pub(crate) fn parse_ownership_header(head: &Head<'_>) -> Result<Option<ObjectOwnership>> {
-    let known = |name| {
-        by_name(&OWNERSHIPS, name)
-            .ok_or_else(|| S3Error::argument(OWNERSHIP_HEADER, name, "There is no such object ownership"))
+    let parse = |name| {
+        by_name(&OWNERSHIPS, name).ok_or_else(|| {
+            S3Error::argument(
+                OWNERSHIP_HEADER,
+                name,
+                "The specified object ownership is not valid",
+            )
+        })
     };
-    head.amz(OWNERSHIP_HEADER)?.map(known).transpose()
+    head.amz(OWNERSHIP_HEADER)?.map(parse).transpose()
 }
 
-/// Reads an `OwnershipControls` document.
-///
-/// # Errors
-/// MalformedXML.
+/// Parses an `OwnershipControls` document. Fails with MalformedXML.
 pub fn parse_ownership_controls(document: &[u8]) -> Result<ObjectOwnership> {
     let root = Element::parse(document, "OwnershipControls")?;
     let rule = root.only(&["Rule"])?.required("Rule")?;
@@ -247,7 +251,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn ownership_is_read() {
+    fn parses_ownership_controls() {
         let document = |text: &str| {
             let document = format!("<OwnershipControls><Rule>{text}</Rule></OwnershipControls>");
             parse_ownership_controls(document.as_bytes()).map_err(|error| error.code())
@@ -263,7 +267,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn strange_documents_never_panic(text in "(<(/?(AccessControlPolicy|AccessControlList|Grant|Grantee|ID|URI|Owner|Permission))>|.){0,30}") {
+        fn arbitrary_documents_never_panic(text in "(<(/?(AccessControlPolicy|AccessControlList|Grant|Grantee|ID|URI|Owner|Permission))>|.){0,30}") {
             let _ = RequestAcl::parse_document(text.as_bytes());
             let _ = parse_ownership_controls(text.as_bytes());
         }

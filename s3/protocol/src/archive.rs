@@ -1,5 +1,7 @@
-//! How objects in Amazon's archive classes are reported. Every object here can be read at once, but clients refuse to download
-//! a `GLACIER` or `DEEP_ARCHIVE` object unless it has been restored. Such objects are therefore always reported as restored.
+//! Reports objects in Amazon's archive storage classes as restored.
+//!
+//! Every object in Ullage can be read immediately, but clients refuse to download a `GLACIER` or
+//! `DEEP_ARCHIVE` object unless it has been restored.
 
 use crate::time::UnixMs;
 use crate::xml::XmlWriter;
@@ -7,12 +9,12 @@ use crate::xml::XmlWriter;
 /// 2100-01-01. The restored copy never expires, but clients expect a date, and some cannot represent much later ones.
 const RESTORED_UNTIL: UnixMs = UnixMs(4_102_444_800_000);
 
-/// Whether objects of this class need RestoreObject at Amazon.
+/// Returns whether objects of this class require RestoreObject at Amazon.
 pub fn is_archive(class: &str) -> bool {
     matches!(class, "GLACIER" | "DEEP_ARCHIVE")
 }
 
-/// The value of `x-amz-restore` for an object of this class.
+/// Returns the value of `x-amz-restore` for an object of this class.
 pub(crate) fn restore_header(class: &str) -> Option<String> {
     is_archive(class).then(|| {
         let until = RESTORED_UNTIL.http_date();

@@ -1,9 +1,8 @@
-//! The ten checksums of S3: their names, their digests, and how those of
-//! parts become that of an object. Where they are expected in a request or
-//! a body is not known here.
+//! S3's ten checksum algorithms: their names, their digests, and how part checksums combine into an object
+//! checksum. Other modules determine where in a request a checksum is expected.
 
 use crate::error::{ErrorCode, Result, S3Error};
-use crate::md5::LoneMd5;
+use crate::md5::ScalarMd5;
 use aws_lc_rs::digest;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -11,45 +10,39 @@ use crc_fast::CrcAlgorithm;
 use std::hash::Hasher as _;
 use twox_hash::{XxHash3_64, XxHash3_128, XxHash64};
 
-/// A checksum algorithm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum ChecksumAlgorithm {
-    /// CRC-32 of ISO-HDLC.
+    /// CRC-32/ISO-HDLC.
     Crc32,
-    /// CRC-32 of Castagnoli.
+    /// CRC-32 with the Castagnoli polynomial.
     Crc32c,
-    /// CRC-64 of NVMe; S3's default.
+    /// CRC-64/NVME, which is S3's default.
     Crc64Nvme,
-    /// SHA-1.
     Sha1,
-    /// SHA-256.
     Sha256,
-    /// MD5.
     Md5,
-    /// SHA-512.
     Sha512,
-    /// XXH64.
     XxHash64,
-    /// XXH3 of 64 bits.
+    /// 64-bit XXH3.
     XxHash3,
-    /// XXH3 of 128 bits.
+    /// 128-bit XXH3.
     XxHash128,
 }
 
-/// Bytes of the longest digest.
+/// The size of the longest digest.
 const DIGEST_BYTES_MAX: usize = 64;
 
-/// How the checksum of an object of parts comes about.
+/// How the checksum of a multipart object is computed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ChecksumType {
-    /// A checksum of the parts' checksums, written with `-N`.
+    /// A checksum of the parts' checksums, written with the suffix `-N`.
     Composite,
-    /// The checksum of all bytes.
+    /// The checksum of all of the object's bytes.
     FullObject,
 }
 
 impl ChecksumType {
-    /// As in `x-amz-checksum-type`.
+    /// Returns the value for `x-amz-checksum-type`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Composite => "COMPOSITE",
@@ -57,10 +50,7 @@ impl ChecksumType {
         }
     }
 
-    /// Reads `x-amz-checksum-type`.
-    ///
-    /// # Errors
-    /// InvalidRequest for another word.
+    /// Parses `x-amz-checksum-type`. Fails with InvalidRequest for an unknown value.
     pub fn parse(text: &str) -> Result<Self> {
         match text {
             "COMPOSITE" => Ok(Self::Composite),
@@ -74,7 +64,6 @@ impl ChecksumType {
 }
 
 impl ChecksumAlgorithm {
-    /// All algorithms.
     pub const ALL: [Self; 10] = [
         Self::Crc32,
         Self::Crc32c,
@@ -88,7 +77,7 @@ impl ChecksumAlgorithm {
         Self::XxHash128,
     ];
 
-    /// As in `x-amz-checksum-algorithm`.
+    /// Returns the value for `x-amz-checksum-algorithm`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Crc32 => "CRC32",
@@ -104,7 +93,7 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// The header (or trailer) that carries the value.
+    /// Returns the name of the header (or trailer) that carries the checksum.
     pub fn header(self) -> &'static str {
         match self {
             Self::Crc32 => "x-amz-checksum-crc32",
@@ -120,7 +109,7 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// The XML element that carries the value.
+    /// Returns the name of the XML element that carries the checksum.
     pub fn element(self) -> &'static str {
         match self {
             Self::Crc32 => "ChecksumCRC32",
@@ -136,7 +125,7 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// Bytes of the digest.
+    /// Returns the size of the digest.
     pub fn digest_bytes(self) -> usize {
         match self {
             Self::Crc32 | Self::Crc32c => 4,
@@ -148,10 +137,8 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// Reads `x-amz-checksum-algorithm` or `x-amz-sdk-checksum-algorithm`.
-    ///
-    /// # Errors
-    /// InvalidRequest for an unknown name.
+    /// Parses `x-amz-checksum-algorithm` or `x-amz-sdk-checksum-algorithm`. Fails with InvalidRequest for an
+    /// unknown name.
     pub fn parse(text: &str) -> Result<Self> {
         Self::ALL.into_iter().find(|known| known.as_str().eq_ignore_ascii_case(text)).ok_or_else(|| {
             S3Error::new(
@@ -162,14 +149,14 @@ impl ChecksumAlgorithm {
         })
     }
 
-    /// The algorithm of a checksum header's or trailer's name.
-    pub fn of_header(name: &str) -> Option<Self> {
+    /// Returns the algorithm for the name of a checksum header or trailer.
+    pub fn from_header(name: &str) -> Option<Self> {
         Self::ALL
             .into_iter()
             .find(|known| known.header().eq_ignore_ascii_case(name))
     }
 
-    /// The type that an upload of this algorithm has unless it asks for one.
+    /// Returns the checksum type of an upload that does not specify one.
     pub fn default_type(self) -> ChecksumType {
         match self {
             Self::Crc64Nvme => ChecksumType::FullObject,
@@ -177,8 +164,8 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// Whether an upload of this algorithm may have this type: full-object
-    /// needs a CRC, and CRC64NVME has nothing else.
+    /// Returns whether an upload with this algorithm may use this checksum type. Full-object checksums
+    /// require a CRC, and CRC64NVME supports only full-object checksums.
     pub fn allows(self, kind: ChecksumType) -> bool {
         match kind {
             ChecksumType::FullObject => self.crc().is_some(),
@@ -186,9 +173,9 @@ impl ChecksumAlgorithm {
         }
     }
 
-    /// Whether an object of parts has a checksum of this algorithm only if the upload asked for it when it was begun
-    /// (S3 user guide, "Checking object integrity for data uploads").
-    pub fn must_be_asked_for(self) -> bool {
+    /// Returns whether a multipart object can have a checksum of this algorithm only if CreateMultipartUpload
+    /// specified it (S3 user guide, "Checking object integrity for data uploads").
+    pub fn must_be_declared_at_creation(self) -> bool {
         match self {
             Self::Crc32 | Self::Crc32c | Self::Crc64Nvme | Self::Sha1 | Self::Sha256 => false,
             Self::Md5 | Self::Sha512 | Self::XxHash64 | Self::XxHash3 | Self::XxHash128 => true,
@@ -205,7 +192,7 @@ impl ChecksumAlgorithm {
     }
 }
 
-/// One digest of one algorithm. Big-endian where it is a number, as S3 writes them.
+/// A digest and its algorithm. Numeric digests are big-endian, as in S3.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Checksum {
     algorithm: ChecksumAlgorithm,
@@ -219,23 +206,23 @@ impl std::fmt::Debug for Checksum {
 }
 
 impl Checksum {
-    /// From a digest of the algorithm's own length, else `None`.
+    /// Returns `None` if `digest` has the wrong length for the algorithm.
     #[inline]
     pub fn from_bytes(algorithm: ChecksumAlgorithm, digest: &[u8]) -> Option<Self> {
-        (digest.len() == algorithm.digest_bytes()).then(|| Self::made(algorithm, digest))
+        (digest.len() == algorithm.digest_bytes()).then(|| Self::from_digest(algorithm, digest))
     }
 
-    /// From a digest that the algorithm has made.
-    fn made(algorithm: ChecksumAlgorithm, digest: &[u8]) -> Self {
+    /// `digest` must have the correct length for the algorithm.
+    fn from_digest(algorithm: ChecksumAlgorithm, digest: &[u8]) -> Self {
         let mut bytes = [0; DIGEST_BYTES_MAX];
         bytes[..digest.len()].copy_from_slice(digest);
         Self { algorithm, bytes }
     }
 
-    /// Reads the base64 of a header, trailer or element.
+    /// Parses the base64 value of a header, trailer or XML element.
     ///
     /// # Errors
-    /// InvalidRequest, naming the header, if it is not base64 of the right length.
+    /// InvalidRequest, naming the header, if the value is not base64 or has the wrong length.
     pub fn from_base64(algorithm: ChecksumAlgorithm, text: &str) -> Result<Self> {
         let mut buffer = [0; DIGEST_BYTES_MAX + 2];
         let invalid = || {
@@ -246,26 +233,24 @@ impl Checksum {
         Self::from_bytes(algorithm, &buffer[..length]).ok_or_else(invalid)
     }
 
-    /// Of one buffer.
+    /// Computes the checksum of a single buffer.
     pub fn of(algorithm: ChecksumAlgorithm, bytes: &[u8]) -> Self {
         let mut hasher = ChecksumHasher::new(algorithm);
         hasher.update(bytes);
         hasher.finish()
     }
 
-    /// Its algorithm.
     #[inline]
     pub fn algorithm(&self) -> ChecksumAlgorithm {
         self.algorithm
     }
 
-    /// The digest.
     #[inline]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes[..self.algorithm.digest_bytes()]
     }
 
-    /// As headers and elements carry it.
+    /// Returns the value for a header or XML element.
     #[inline]
     pub fn to_base64(&self) -> String {
         BASE64.encode(self.bytes())
@@ -280,24 +265,21 @@ impl Checksum {
     fn from_crc(algorithm: ChecksumAlgorithm, value: u64) -> Self {
         let all = value.to_be_bytes();
         let length = algorithm.digest_bytes().min(8);
-        Self::made(algorithm, &all[8 - length..])
+        Self::from_digest(algorithm, &all[8 - length..])
     }
 }
 
-/// A checksum of a stream of bytes.
-#[allow(clippy::large_enum_variant)] // One for each body; a box would cost more than the bytes.
+/// Computes a checksum incrementally.
+#[allow(clippy::large_enum_variant)] // There is only one per body, so boxing would cost more than it saves.
 pub enum ChecksumHasher {
-    /// A CRC.
     Crc(ChecksumAlgorithm, crc_fast::Digest),
-    /// One of the SHAs, with the CPU's own instructions where it has them.
+    /// A SHA variant, hardware-accelerated where the CPU supports it.
     Sha(ChecksumAlgorithm, digest::Context),
-    /// MD5.
-    Md5(LoneMd5),
-    /// XXH64.
+    Md5(ScalarMd5),
     XxHash64(XxHash64),
-    /// XXH3 of 64 bits.
+    /// 64-bit XXH3.
     XxHash3(XxHash3_64),
-    /// XXH3 of 128 bits.
+    /// 128-bit XXH3.
     XxHash128(XxHash3_128),
 }
 
@@ -308,10 +290,9 @@ impl std::fmt::Debug for ChecksumHasher {
 }
 
 impl ChecksumHasher {
-    /// Of nothing yet.
     pub fn new(algorithm: ChecksumAlgorithm) -> Self {
-        let crc = |of| Self::Crc(algorithm, crc_fast::Digest::new(of));
-        let sha = |of| Self::Sha(algorithm, digest::Context::new(of));
+        let crc = |variant| Self::Crc(algorithm, crc_fast::Digest::new(variant));
+        let sha = |variant| Self::Sha(algorithm, digest::Context::new(variant));
         match algorithm {
             ChecksumAlgorithm::Crc32 => crc(CrcAlgorithm::Crc32IsoHdlc),
             ChecksumAlgorithm::Crc32c => crc(CrcAlgorithm::Crc32Iscsi),
@@ -319,14 +300,13 @@ impl ChecksumHasher {
             ChecksumAlgorithm::Sha1 => sha(&digest::SHA1_FOR_LEGACY_USE_ONLY),
             ChecksumAlgorithm::Sha256 => sha(&digest::SHA256),
             ChecksumAlgorithm::Sha512 => sha(&digest::SHA512),
-            ChecksumAlgorithm::Md5 => Self::Md5(LoneMd5::default()),
+            ChecksumAlgorithm::Md5 => Self::Md5(ScalarMd5::default()),
             ChecksumAlgorithm::XxHash64 => Self::XxHash64(XxHash64::with_seed(0)),
             ChecksumAlgorithm::XxHash3 => Self::XxHash3(XxHash3_64::new()),
             ChecksumAlgorithm::XxHash128 => Self::XxHash128(XxHash3_128::new()),
         }
     }
 
-    /// Takes more bytes.
     pub fn update(&mut self, bytes: &[u8]) {
         match self {
             Self::Crc(_, crc) => crc.update(bytes),
@@ -338,32 +318,35 @@ impl ChecksumHasher {
         }
     }
 
-    /// The checksum.
     pub fn finish(self) -> Checksum {
         match self {
             Self::Crc(algorithm, crc) => Checksum::from_crc(algorithm, crc.finalize()),
-            Self::Sha(algorithm, sha) => Checksum::made(algorithm, sha.finish().as_ref()),
-            Self::Md5(md5) => Checksum::made(ChecksumAlgorithm::Md5, &md5.finish()),
-            Self::XxHash64(hash) => Checksum::made(ChecksumAlgorithm::XxHash64, &hash.finish().to_be_bytes()),
-            Self::XxHash3(hash) => Checksum::made(ChecksumAlgorithm::XxHash3, &hash.finish().to_be_bytes()),
+            Self::Sha(algorithm, sha) => Checksum::from_digest(algorithm, sha.finish().as_ref()),
+            Self::Md5(md5) => Checksum::from_digest(ChecksumAlgorithm::Md5, &md5.finish()),
+            Self::XxHash64(hash) => {
+                Checksum::from_digest(ChecksumAlgorithm::XxHash64, &hash.finish().to_be_bytes())
+            }
+            Self::XxHash3(hash) => {
+                Checksum::from_digest(ChecksumAlgorithm::XxHash3, &hash.finish().to_be_bytes())
+            }
             Self::XxHash128(hash) => {
-                Checksum::made(ChecksumAlgorithm::XxHash128, &hash.finish_128().to_be_bytes())
+                Checksum::from_digest(ChecksumAlgorithm::XxHash128, &hash.finish_128().to_be_bytes())
             }
         }
     }
 }
 
-/// A checksum as an object has it: of one body, or of parts.
+/// The checksum of an object: either full-object or composite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ObjectChecksum {
-    /// The digest: of the bytes, or of the parts' digests.
+    /// The digest of the object's bytes, or of its parts' digests.
     pub checksum: Checksum,
     /// `None` for full-object; the number of parts for composite.
     pub composite_parts: Option<u32>,
 }
 
 impl ObjectChecksum {
-    /// The checksum of all bytes.
+    /// Creates a full-object checksum.
     pub fn full(checksum: Checksum) -> Self {
         Self {
             checksum,
@@ -371,7 +354,6 @@ impl ObjectChecksum {
         }
     }
 
-    /// Its type.
     pub fn kind(&self) -> ChecksumType {
         match self.composite_parts {
             None => ChecksumType::FullObject,
@@ -379,7 +361,7 @@ impl ObjectChecksum {
         }
     }
 
-    /// As headers and elements carry it: base64, with `-N` if composite.
+    /// Returns the value for a header or XML element: base64, with the suffix `-N` if composite.
     pub fn value(&self) -> String {
         match self.composite_parts {
             None => self.checksum.to_base64(),
@@ -387,11 +369,11 @@ impl ObjectChecksum {
         }
     }
 
-    /// Reads what [`ObjectChecksum::value`] writes; a composite one may come
-    /// without its `-N` (`None` then), as clients send it to Complete.
+    /// Parses the format of [`ObjectChecksum::value`]. Clients may omit the `-N` of a composite checksum in
+    /// CompleteMultipartUpload, in which case `composite_parts` is `None`.
     ///
     /// # Errors
-    /// InvalidRequest if it is not base64 of the right length.
+    /// InvalidRequest if the value is not base64 or has the wrong length.
     pub fn parse(algorithm: ChecksumAlgorithm, text: &str) -> Result<Self> {
         match text.rsplit_once('-') {
             Some((value, parts)) => {
@@ -408,17 +390,17 @@ impl ObjectChecksum {
         }
     }
 
-    /// Whether a client that sent `claimed` means this checksum. A composite
-    /// one may come without its number of parts.
-    pub fn agrees_with(&self, claimed: &Self) -> bool {
+    /// Returns whether the checksum that a client sent matches this one. The client may omit the part count
+    /// of a composite checksum.
+    pub fn matches_claimed(&self, claimed: &Self) -> bool {
         self.checksum == claimed.checksum
             && (claimed.composite_parts.is_none() || claimed.composite_parts == self.composite_parts)
     }
 
-    /// The checksum of an object made of parts, given each part's checksum
-    /// and length in order. `None` if a part has another algorithm, there is
-    /// no part, or the algorithm does not allow the type.
-    pub fn of_parts(kind: ChecksumType, parts: &[(Checksum, u64)]) -> Option<Self> {
+    /// Computes the checksum of a multipart object from each part's checksum and length, in order. Returns
+    /// `None` if there are no parts, the parts use different algorithms, or the algorithm does not support
+    /// the type.
+    pub fn from_parts(kind: ChecksumType, parts: &[(Checksum, u64)]) -> Option<Self> {
         let (first, _) = parts.first()?;
         let algorithm = first.algorithm;
         if !algorithm.allows(kind) || parts.iter().any(|(part, _)| part.algorithm != algorithm) {
@@ -452,8 +434,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn check_values_of_the_algorithms() {
-        // The check input of the CRC catalogue. What xxHash makes of it was computed with its own library.
+    fn algorithms_produce_known_check_values() {
+        // The input is the CRC catalogue's check string. The xxHash values were computed with the xxHash
+        // library.
         for (algorithm, expected) in [
             (ChecksumAlgorithm::Crc32, "cbf43926"),
             (ChecksumAlgorithm::Crc32c, "e3069283"),
@@ -481,13 +464,16 @@ mod tests {
                 Checksum::from_base64(algorithm, &checksum.to_base64()),
                 Ok(checksum)
             );
-            assert_eq!(ChecksumAlgorithm::of_header(algorithm.header()), Some(algorithm));
+            assert_eq!(
+                ChecksumAlgorithm::from_header(algorithm.header()),
+                Some(algorithm)
+            );
             assert_eq!(ChecksumAlgorithm::parse(algorithm.as_str()), Ok(algorithm));
         }
     }
 
     #[test]
-    fn bytes_may_come_in_any_pieces() {
+    fn checksum_is_independent_of_update_sizes() {
         let bytes: Vec<u8> = (0..=255).cycle().take(9 * 256).collect();
         for algorithm in ChecksumAlgorithm::ALL {
             let whole = Checksum::of(algorithm, &bytes);
@@ -497,7 +483,7 @@ mod tests {
                 assert_eq!(hasher.finish(), whole, "{piece}");
             }
         }
-        // xxHash treats long inputs in another way than short ones.
+        // xxHash uses a different code path for long inputs.
         for (algorithm, expected) in [
             (ChecksumAlgorithm::XxHash64, "b6bc56ac49fe30e6"),
             (ChecksumAlgorithm::XxHash3, "5703bd07d242ea32"),
@@ -508,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_values_are_refused() {
+    fn rejects_invalid_checksum_values() {
         for text in [
             "",
             "!",
@@ -532,7 +518,7 @@ mod tests {
     }
 
     #[test]
-    fn types_follow_s3s_table() {
+    fn allowed_checksum_types_match_s3() {
         use ChecksumAlgorithm::{
             Crc32, Crc32c, Crc64Nvme, Md5, Sha1, Sha256, Sha512, XxHash3, XxHash64, XxHash128,
         };
@@ -555,7 +541,7 @@ mod tests {
     }
 
     #[test]
-    fn a_composite_is_the_checksum_of_the_checksums() {
+    fn composite_checksum_is_checksum_of_part_checksums() {
         let parts: Vec<(Checksum, u64)> = [b"ab", b"cd"]
             .iter()
             .map(|p| (Checksum::of(ChecksumAlgorithm::Sha256, *p), 2))
@@ -564,21 +550,21 @@ mod tests {
             ChecksumAlgorithm::Sha256,
             &[parts[0].0.bytes(), parts[1].0.bytes()].concat(),
         );
-        let whole = ObjectChecksum::of_parts(ChecksumType::Composite, &parts).unwrap();
+        let whole = ObjectChecksum::from_parts(ChecksumType::Composite, &parts).unwrap();
         assert_eq!(whole.value(), format!("{}-2", expected.to_base64()));
-        assert!(whole.agrees_with(&whole) && whole.agrees_with(&ObjectChecksum::full(expected)));
-        assert!(!whole.agrees_with(&ObjectChecksum {
+        assert!(whole.matches_claimed(&whole) && whole.matches_claimed(&ObjectChecksum::full(expected)));
+        assert!(!whole.matches_claimed(&ObjectChecksum {
             composite_parts: Some(3),
             ..whole
         }));
-        assert!(!whole.agrees_with(&ObjectChecksum::full(parts[0].0)));
-        assert_eq!(ObjectChecksum::of_parts(ChecksumType::FullObject, &parts), None);
-        assert_eq!(ObjectChecksum::of_parts(ChecksumType::Composite, &[]), None);
+        assert!(!whole.matches_claimed(&ObjectChecksum::full(parts[0].0)));
+        assert_eq!(ObjectChecksum::from_parts(ChecksumType::FullObject, &parts), None);
+        assert_eq!(ObjectChecksum::from_parts(ChecksumType::Composite, &[]), None);
     }
 
     proptest::proptest! {
         #[test]
-        fn crcs_of_parts_combine_to_that_of_the_whole(
+        fn part_crcs_combine_to_full_object_crc(
             bytes in proptest::collection::vec(proptest::num::u8::ANY, 1..500),
             cuts in proptest::collection::vec(0usize..500, 0..5),
         ) {
@@ -591,7 +577,7 @@ mod tests {
                     .map(|w| (Checksum::of(algorithm, &bytes[w[0]..w[1]]), (w[1] - w[0]) as u64))
                     .collect();
                 proptest::prop_assert_eq!(
-                    ObjectChecksum::of_parts(ChecksumType::FullObject, &parts),
+                    ObjectChecksum::from_parts(ChecksumType::FullObject, &parts),
                     Some(ObjectChecksum::full(Checksum::of(algorithm, &bytes)))
                 );
             }

@@ -14,23 +14,23 @@ use ullage_model::namespace::rows::UploadRow;
 /// Rejects a checksum type that differs from the one the upload was created with.
 pub fn check_type(row: &UploadRow, expected: Option<ChecksumType>) -> Result<()> {
     let Some(expected) = expected else { return Ok(()) };
-    match row.checksum.map(|(_, of)| kind(of)) {
-        Some(of_upload) if of_upload != expected => Err(S3Error::new(
+    match row.checksum.map(|(_, stored)| kind(stored)) {
+        Some(upload_type) if upload_type != expected => Err(S3Error::new(
             ErrorCode::InvalidRequest,
             format!(
                 "The upload was created using the {} checksum mode. The complete request must use the same \
                  checksum mode.",
-                of_upload.as_str()
+                upload_type.as_str()
             ),
         )),
         _ => Ok(()),
     }
 }
 
-/// Some checksums can be compared only if the upload asked for them when it was begun.
-pub fn check_asked_for(row: &UploadRow, claimed: Option<&ObjectChecksum>) -> Result<()> {
+/// Some checksum algorithms can be verified only if the upload was created with them.
+pub fn check_algorithm_declared(row: &UploadRow, claimed: Option<&ObjectChecksum>) -> Result<()> {
     let claimed = claimed.map(|claimed| claimed.checksum.algorithm());
-    match claimed.filter(|claimed| row.checksum.is_none() && claimed.must_be_asked_for()) {
+    match claimed.filter(|claimed| row.checksum.is_none() && claimed.must_be_declared_at_creation()) {
         None => Ok(()),
         Some(claimed) => Err(S3Error::new(
             ErrorCode::InvalidRequest,
@@ -43,14 +43,14 @@ pub fn check_asked_for(row: &UploadRow, claimed: Option<&ObjectChecksum>) -> Res
     }
 }
 
-/// A checksum of the parts' checksums is of parts 1 to the last, each of which the client names with its own (Amazon S3
-/// API reference, "CompletedPart").
+/// A composite checksum requires consecutive part numbers from 1, and the client must list each part's
+/// checksum (Amazon S3 API reference, "CompletedPart").
 pub fn check_composite(row: &UploadRow, parts: &[CompletedPart]) -> Result<()> {
-    let Some((of_upload, ChecksumKind::Composite)) = row.checksum else {
+    let Some((upload_algorithm, ChecksumKind::Composite)) = row.checksum else {
         return Ok(());
     };
     if let Some(part) = parts.iter().find(|part| part.checksum.is_none()) {
-        let name = algorithm(of_upload).as_str().to_ascii_lowercase();
+        let name = algorithm(upload_algorithm).as_str().to_ascii_lowercase();
         let message = format!(
             "The upload was created using a {name} checksum. The complete request must include the checksum for \
              each part. It was missing for part {} in the request.",
@@ -64,11 +64,11 @@ pub fn check_composite(row: &UploadRow, parts: &[CompletedPart]) -> Result<()> {
     }
 }
 
-/// A part as the client lists it. An ETag that no part can have names no part.
+/// Converts a part from the client's list. An ETag that is not an MD5 cannot match any part.
 pub fn listed_part(row: &UploadRow, upload_id: &str, part: &CompletedPart) -> Result<ListedPart> {
     let no_such_part = || no_such_part(upload_id, part);
-    if let (Some((of_upload, _)), Some(checksum)) = (row.checksum, &part.checksum)
-        && algorithm(of_upload) != checksum.algorithm()
+    if let (Some((upload_algorithm, _)), Some(checksum)) = (row.checksum, &part.checksum)
+        && algorithm(upload_algorithm) != checksum.algorithm()
     {
         return Err(no_such_part());
     }
@@ -82,7 +82,7 @@ pub fn listed_part(row: &UploadRow, upload_id: &str, part: &CompletedPart) -> Re
     })
 }
 
-/// The InvalidPart error for a listed part.
+/// Returns the InvalidPart error for a listed part.
 pub fn no_such_part(upload_id: &str, part: &CompletedPart) -> S3Error {
     S3Error::from(ErrorCode::InvalidPart)
         .with("UploadId", upload_id)
@@ -90,23 +90,25 @@ pub fn no_such_part(upload_id: &str, part: &CompletedPart) -> S3Error {
         .with("ETag", part.etag.as_str())
 }
 
-/// Entity tag and checksum of the whole, from its parts' (entity tag, checksum, bytes).
+/// Computes the object's ETag and checksum from the (ETag, checksum, size) of each part.
 ///
 /// # Errors
-/// BadDigest when the client knows another checksum.
-pub fn whole_of(
+/// BadDigest if the client sent a different checksum.
+pub fn combine_parts(
     row: &UploadRow,
     request: &CompleteMultipartUpload,
     parts: &[(Etag, Option<Checksum>, u64)],
 ) -> Result<(Etag, Option<Checksum>)> {
-    let of_parts: Option<Vec<_>> = parts
+    let part_checksums: Option<Vec<_>> = parts
         .iter()
         .map(|(_, checksum, bytes)| Some((object_checksum(checksum.as_ref()?)?.checksum, *bytes)))
         .collect();
-    let of = row.checksum.map_or(ChecksumType::FullObject, |(_, of)| kind(of));
-    let checksum = of_parts.and_then(|parts| ObjectChecksum::of_parts(of, &parts));
+    let checksum_type = row
+        .checksum
+        .map_or(ChecksumType::FullObject, |(_, checksum_type)| kind(checksum_type));
+    let checksum = part_checksums.and_then(|parts| ObjectChecksum::from_parts(checksum_type, &parts));
     match (&request.checksum, &checksum) {
-        (Some(claimed), Some(made)) if made.agrees_with(claimed) => {}
+        (Some(claimed), Some(computed)) if computed.matches_claimed(claimed) => {}
         (Some(claimed), _) => {
             let name = claimed.checksum.algorithm().as_str().to_ascii_lowercase();
             return Err(S3Error::new(
@@ -117,13 +119,13 @@ pub fn whole_of(
         (None, _) => {}
     }
     Ok((
-        etag_of(parts.iter().map(|(etag, ..)| etag)),
+        multipart_etag(parts.iter().map(|(etag, ..)| etag)),
         checksum.as_ref().map(row_object_checksum),
     ))
 }
 
-/// The entity tag of an object whose parts have these.
-pub fn etag_of<'a>(parts: impl ExactSizeIterator<Item = &'a Etag>) -> Etag {
+/// Computes the ETag of a multipart object from the ETags of its parts.
+pub fn multipart_etag<'a>(parts: impl ExactSizeIterator<Item = &'a Etag>) -> Etag {
     let count = u32::try_from(parts.len()).unwrap_or(u32::MAX);
     let digests: Vec<u8> = parts
         .flat_map(|(Etag::Md5(digest) | Etag::Multipart(digest, _))| *digest)

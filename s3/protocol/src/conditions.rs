@@ -1,52 +1,51 @@
-//! If-Match and its kin: read into types, and decided for reads. For writes
-//! the decision belongs to whoever makes the write atomic.
+//! Parses If-Match and the other conditional headers, and evaluates them for reads. The conditions of a write
+//! are evaluated atomically with the write itself.
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::etag::{ETag, ETagCondition};
 use crate::head::Head;
 use crate::time::UnixMs;
 
-/// Conditions of GetObject and HeadObject.
+/// The preconditions of GetObject and HeadObject.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReadConditions {
-    /// Only if the ETag is one of these.
+    /// The ETag must be one of these.
     pub if_match: Option<ETagCondition>,
-    /// Only if the ETag is none of these.
+    /// The ETag must not be one of these.
     pub if_none_match: Option<ETagCondition>,
-    /// Only if changed after this second.
+    /// The object must have been modified after this second.
     pub if_modified_since: Option<UnixMs>,
-    /// Only if not changed after this second.
+    /// The object must not have been modified after this second.
     pub if_unmodified_since: Option<UnixMs>,
-    /// The range holds only if the object is still this one.
+    /// The range applies only if the object is unchanged.
     pub if_range: Option<IfRange>,
 }
 
 /// If-Range: one ETag or one date.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IfRange {
-    /// The object must have this ETag. `None`: a weak one, which never holds.
+    /// The object must have this ETag. `None` represents a weak ETag, which never matches.
     ETag(Option<ETag>),
-    /// The object must have been changed in exactly this second.
+    /// The object must have been last modified in exactly this second.
     Date(UnixMs),
 }
 
-/// What the conditions say of an object that exists.
+/// The result of evaluating the preconditions against an existing object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadVerdict {
-    /// Answer it.
+    /// Return the object.
     Proceed,
-    /// 304, with ETag and Last-Modified, without body.
+    /// 304, with ETag and Last-Modified and no body.
     NotModified,
-    /// 412, naming the header that did not hold.
+    /// 412, naming the header whose condition failed.
     PreconditionFailed(&'static str),
 }
 
 impl ReadConditions {
-    /// Reads the conditions of a read.
+    /// Parses the preconditions of a read. Invalid dates are ignored, as RFC 9110 requires.
     ///
     /// # Errors
-    /// InvalidArgument for a broken list of ETags. Dates that cannot be read
-    /// are ignored, as RFC 9110 demands.
+    /// InvalidArgument for a malformed list of ETags.
     pub fn parse(head: &Head<'_>) -> Result<Self> {
         let date = |name: &'static str| -> Result<Option<UnixMs>> {
             Ok(head.header(name)?.and_then(UnixMs::parse_http_date))
@@ -67,26 +66,26 @@ impl ReadConditions {
         })
     }
 
-    /// Decides in the order of RFC 9110, section 13.2.2, which is S3's: an
-    /// ETag condition makes the date condition beside it void.
+    /// Evaluates the preconditions in the order of RFC 9110, section 13.2.2, as S3 does. An ETag condition
+    /// overrides the corresponding date condition.
     pub fn evaluate(&self, etag: &ETag, last_modified: UnixMs) -> ReadVerdict {
         let modified = last_modified.seconds();
         match (&self.if_match, self.if_unmodified_since) {
-            (Some(tags), _) if !tags.names(etag) => return ReadVerdict::PreconditionFailed("If-Match"),
+            (Some(tags), _) if !tags.matches(etag) => return ReadVerdict::PreconditionFailed("If-Match"),
             (None, Some(since)) if modified > since.seconds() => {
                 return ReadVerdict::PreconditionFailed("If-Unmodified-Since");
             }
             _ => {}
         }
         match (&self.if_none_match, self.if_modified_since) {
-            (Some(tags), _) if tags.names(etag) => ReadVerdict::NotModified,
+            (Some(tags), _) if tags.matches(etag) => ReadVerdict::NotModified,
             (None, Some(since)) if modified <= since.seconds() => ReadVerdict::NotModified,
             _ => ReadVerdict::Proceed,
         }
     }
 
-    /// Whether the Range header counts for this object.
-    pub fn range_holds(&self, etag: &ETag, last_modified: UnixMs) -> bool {
+    /// Returns whether the Range header applies to this object.
+    pub fn range_applies(&self, etag: &ETag, last_modified: UnixMs) -> bool {
         match &self.if_range {
             None => true,
             Some(IfRange::ETag(expected)) => expected.as_ref() == Some(etag),
@@ -95,23 +94,23 @@ impl ReadConditions {
     }
 }
 
-/// The condition of a write: PutObject, CompleteMultipartUpload, DeleteObject.
+/// The precondition of PutObject, CompleteMultipartUpload or DeleteObject.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum WriteCondition {
-    /// None.
+    /// Unconditional.
     #[default]
     Always,
-    /// What is there now decides.
+    /// Conditional on the current object.
     If {
-        /// If-Match: there must be an object, and its ETag must be one of these.
+        /// If-Match: an object must exist, and its ETag must be one of these.
         matches: Option<ETagCondition>,
-        /// If-None-Match: there must be no object whose ETag is one of these; `*`: none at all.
+        /// If-None-Match: no object with one of these ETags may exist. With `*`, no object may exist at all.
         matches_none: Option<ETagCondition>,
     },
 }
 
 impl WriteCondition {
-    /// If-Match alone.
+    /// Creates a condition with only If-Match.
     pub fn if_match(tags: ETagCondition) -> Self {
         Self::If {
             matches: Some(tags),
@@ -119,7 +118,7 @@ impl WriteCondition {
         }
     }
 
-    /// If-None-Match `*` alone.
+    /// Creates a condition with only `If-None-Match: *`.
     pub fn if_absent() -> Self {
         Self::If {
             matches: None,
@@ -127,12 +126,12 @@ impl WriteCondition {
         }
     }
 
-    /// Reads the conditions of a write, as far as S3 has them there.
+    /// Parses the preconditions that S3 supports for writes.
     ///
     /// # Errors
-    /// NotImplemented for If-Unmodified-Since, InvalidArgument for a broken list.
+    /// NotImplemented for If-Unmodified-Since, InvalidArgument for a malformed list of ETags.
     pub fn parse(head: &Head<'_>) -> Result<Self> {
-        refuse_date(head)?;
+        reject_date_condition(head)?;
         match (
             etags(head, "if-match", false)?,
             etags(head, "if-none-match", true)?,
@@ -145,7 +144,7 @@ impl WriteCondition {
         }
     }
 
-    /// Reads the condition of a delete, which is If-Match only.
+    /// Parses the precondition of a delete, which supports only If-Match.
     ///
     /// # Errors
     /// As [`WriteCondition::parse`], and NotImplemented for If-None-Match.
@@ -154,12 +153,12 @@ impl WriteCondition {
             Self::If {
                 matches_none: Some(_),
                 ..
-            } => Err(S3Error::header_not_offered("If-None-Match")),
+            } => Err(S3Error::unsupported_header("If-None-Match")),
             condition => Ok(condition),
         }
     }
 
-    /// Whether the condition holds for a version of this ETag, or for none.
+    /// Evaluates the condition against the current version's ETag, or against `None` if there is no object.
     pub fn holds(&self, etag: Option<&ETag>) -> bool {
         let Self::If {
             matches,
@@ -168,13 +167,14 @@ impl WriteCondition {
         else {
             return true;
         };
-        let names = |tags: &ETagCondition| etag.is_some_and(|etag| tags.names(etag));
-        matches.as_ref().is_none_or(names) && !matches_none.as_ref().is_some_and(names)
+        let is_listed = |tags: &ETagCondition| etag.is_some_and(|etag| tags.matches(etag));
+        matches.as_ref().is_none_or(is_listed) && !matches_none.as_ref().is_some_and(is_listed)
     }
 
-    /// What to answer when a write's condition does not hold: S3 says NoSuchKey for an If-Match on
-    /// nothing, else PreconditionFailed. Where both were sent, it names the likelier one: If-Match, unless that is `*`.
-    pub fn refusal(&self, exists: bool) -> S3Error {
+    /// Returns the error for a failed condition. As in S3, this is NoSuchKey for If-Match on a missing
+    /// object, and otherwise PreconditionFailed. If both headers were sent, the error names the more likely
+    /// cause: If-Match, unless its value is `*`.
+    pub fn failure_error(&self, exists: bool) -> S3Error {
         match self {
             Self::If { matches: Some(_), .. } if !exists => ErrorCode::NoSuchKey.into(),
             Self::If {
@@ -190,26 +190,26 @@ impl WriteCondition {
     }
 }
 
-/// The condition of a delete: all of it must hold.
+/// The preconditions of a delete, all of which must hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteCondition {
-    /// If-Match, which wants an object to be there. What is not there meets the others.
+    /// If-Match, which requires the object to exist. A missing object satisfies the other conditions.
     pub tags: WriteCondition,
     /// `x-amz-if-match-size`
     pub bytes: Option<u64>,
-    /// `x-amz-if-match-last-modified-time`: the second counts.
+    /// `x-amz-if-match-last-modified-time`, compared to the second.
     pub modified: Option<UnixMs>,
 }
 
 impl DeleteCondition {
-    /// Reads it from the headers of DeleteObject.
+    /// Parses the headers of DeleteObject.
     ///
     /// # Errors
-    /// As [`WriteCondition::parse_delete`]; InvalidArgument for what is no size or time: a delete must not happen as if
-    /// it had not been said.
+    /// As [`WriteCondition::parse_delete`]. An invalid size or time is InvalidArgument, because ignoring it
+    /// would make the delete unconditional.
     pub fn parse(head: &Head<'_>) -> Result<Self> {
-        let said = |name| Ok::<_, S3Error>(head.amz(name)?.filter(|text| !text.is_empty()));
-        let (bytes, modified) = (said(IF_MATCH_SIZE)?, said(IF_MATCH_TIME)?);
+        let header = |name| Ok::<_, S3Error>(head.amz(name)?.filter(|text| !text.is_empty()));
+        let (bytes, modified) = (header(IF_MATCH_SIZE)?, header(IF_MATCH_TIME)?);
         Ok(Self {
             tags: WriteCondition::parse_delete(head)?,
             bytes: bytes.map(|text| parse_size(IF_MATCH_SIZE, text)).transpose()?,
@@ -217,7 +217,8 @@ impl DeleteCondition {
         })
     }
 
-    /// Whether it holds for an object of this ETag, size and Last-Modified, or for none.
+    /// Evaluates the conditions against an object's ETag, size and Last-Modified, or against `None` if there
+    /// is no object.
     pub fn holds(&self, object: Option<(&ETag, u64, UnixMs)>) -> bool {
         self.tags.holds(object.map(|(etag, ..)| etag))
             && object.is_none_or(|(_, bytes, modified)| {
@@ -228,7 +229,7 @@ impl DeleteCondition {
             })
     }
 
-    /// The header that is named when it does not hold: the first there is.
+    /// Returns the header to name in the error: the first one that the request contains.
     pub fn name(&self) -> &'static str {
         match self {
             Self {
@@ -242,11 +243,11 @@ impl DeleteCondition {
         }
     }
 
-    /// What to answer when it does not hold.
-    pub fn refusal(&self, exists: bool) -> S3Error {
+    /// Returns the error for a failed condition.
+    pub fn failure_error(&self, exists: bool) -> S3Error {
         match exists {
             true => S3Error::precondition(self.name()),
-            false => self.tags.refusal(false),
+            false => self.tags.failure_error(false),
         }
     }
 }
@@ -254,46 +255,40 @@ impl DeleteCondition {
 const IF_MATCH_SIZE: &str = "x-amz-if-match-size";
 const IF_MATCH_TIME: &str = "x-amz-if-match-last-modified-time";
 
-/// Reads the size that an object is expected to have.
-///
-/// # Errors
-/// InvalidArgument, naming where it stood.
+/// Parses an expected object size. Fails with InvalidArgument for the argument `name`.
 pub(crate) fn parse_size(name: &'static str, text: &str) -> Result<u64> {
     let digits = text.bytes().all(|b| b.is_ascii_digit());
     text.parse()
         .ok()
         .filter(|_| digits)
-        .ok_or_else(|| S3Error::argument(name, text, "The size is not a number of bytes"))
+        .ok_or_else(|| S3Error::argument(name, text, "The size must be a number of bytes"))
 }
 
-/// Reads the Last-Modified that an object is expected to have.
-///
-/// # Errors
-/// InvalidArgument, naming where it stood.
+/// Parses an expected Last-Modified time. Fails with InvalidArgument for the argument `name`.
 pub(crate) fn parse_time(name: &'static str, text: &str) -> Result<UnixMs> {
     UnixMs::parse_http_date(text)
-        .ok_or_else(|| S3Error::argument(name, text, "The time is not one as of Last-Modified"))
+        .ok_or_else(|| S3Error::argument(name, text, "The time must be an HTTP date, as in Last-Modified"))
 }
 
-/// If-Modified-Since says something for reads only (RFC 9110, section 13.1.3); a write under If-Unmodified-Since
-/// must not happen as if the header were not there.
-fn refuse_date(head: &Head<'_>) -> Result<()> {
+/// Rejects If-Unmodified-Since on a write, because ignoring it would make the write unconditional.
+/// If-Modified-Since applies only to reads (RFC 9110, section 13.1.3).
+fn reject_date_condition(head: &Head<'_>) -> Result<()> {
     let name = "if-unmodified-since";
     match head.header(name)? {
-        Some(text) if !text.trim().is_empty() => Err(S3Error::header_not_offered(name)),
+        Some(text) if !text.trim().is_empty() => Err(S3Error::unsupported_header(name)),
         _ => Ok(()),
     }
 }
 
-/// Refuses all conditions, for operations that have none.
-pub fn refuse_all(head: &Head<'_>) -> Result<()> {
-    refuse_date(head)?;
+/// Rejects all conditional headers, for operations that do not support them.
+pub fn reject_all(head: &Head<'_>) -> Result<()> {
+    reject_date_condition(head)?;
     for name in ["if-match", "if-none-match"] {
         if head
             .list_header(name)?
             .is_some_and(|text| !text.trim().is_empty())
         {
-            return Err(S3Error::header_not_offered(name));
+            return Err(S3Error::unsupported_header(name));
         }
     }
     Ok(())
@@ -307,8 +302,8 @@ fn etags(head: &Head<'_>, name: &'static str, keep_weak: bool) -> Result<Option<
         .transpose()
 }
 
-/// Conditions on a source, from the headers of these names.
-pub(crate) fn conditions_named(
+/// Parses the preconditions on a source object from the headers with these names.
+pub(crate) fn parse_source_conditions(
     head: &Head<'_>,
     [if_match, if_none_match, if_modified_since, if_unmodified_since]: [&'static str; 4],
 ) -> Result<ReadConditions> {
@@ -323,7 +318,7 @@ pub(crate) fn conditions_named(
         };
         let date = UnixMs::parse_http_date(text);
         date.map(Some)
-            .ok_or_else(|| S3Error::argument(name, text, "The date is not in the form of HTTP."))
+            .ok_or_else(|| S3Error::argument(name, text, "The date is not a valid HTTP date."))
     };
     Ok(ReadConditions {
         if_match: etags(if_match, false)?,
@@ -344,7 +339,7 @@ mod tests {
 
     const SAME: &str = "Wed, 21 Oct 2015 07:28:00 GMT";
 
-    /// Of an object with ETag `a`, changed at 07:28:00.5.
+    /// Evaluates against an object with the ETag `a`, last modified at 07:28:00.5.
     fn check_read(headers: &[(&str, &str)], expected: ReadVerdict) {
         let parts = parts("GET", "/b/k", headers);
         let endpoint = Endpoint::default();
@@ -354,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_are_decided_in_the_order_of_the_rfc() {
+    fn read_conditions_are_evaluated_in_rfc_order() {
         use ReadVerdict::{NotModified, PreconditionFailed, Proceed};
         check_read(&[], Proceed);
         check_read(&[("if-match", ""), ("if-none-match", "")], Proceed);
@@ -375,14 +370,14 @@ mod tests {
             &[("if-unmodified-since", BEFORE)],
             PreconditionFailed("If-Unmodified-Since"),
         );
-        // The two pairs of S3's reference.
+        // The two combinations that S3's API reference describes.
         check_read(&[("if-match", "a"), ("if-unmodified-since", BEFORE)], Proceed);
         check_read(
             &[("if-none-match", "a"), ("if-modified-since", BEFORE)],
             NotModified,
         );
         check_read(&[("if-none-match", "b"), ("if-modified-since", SAME)], Proceed);
-        // 412 comes before 304.
+        // 412 takes precedence over 304.
         check_read(
             &[("if-match", "b"), ("if-none-match", "a")],
             PreconditionFailed("If-Match"),
@@ -401,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_have_the_conditions_that_s3_has() {
+    fn writes_support_the_same_conditions_as_s3() {
         let tag = |text| ETagCondition::OneOf(vec![ETag::parse(text)]);
         let a = || WriteCondition::if_match(tag("a"));
         let both = |matches: ETagCondition, matches_none: ETagCondition| WriteCondition::If {
@@ -415,12 +410,12 @@ mod tests {
             &[("if-match", "*")],
             Ok(WriteCondition::if_match(ETagCondition::Any)),
         );
-        let unlike = |text| WriteCondition::If {
+        let none_match = |text| WriteCondition::If {
             matches: None,
             matches_none: Some(tag(text)),
         };
-        check_write(&[("if-none-match", "\"a\"")], Ok(unlike("a")));
-        check_write(&[("if-none-match", "W/\"a\"")], Ok(unlike("a")));
+        check_write(&[("if-none-match", "\"a\"")], Ok(none_match("a")));
+        check_write(&[("if-none-match", "W/\"a\"")], Ok(none_match("a")));
         check_write(
             &[("if-match", "\"a\""), ("if-none-match", "\"b\"")],
             Ok(both(tag("a"), tag("b"))),
@@ -435,21 +430,24 @@ mod tests {
         );
         check_write(&[("if-modified-since", SAME)], Ok(WriteCondition::Always));
         check_write(&[("if-unmodified-since", SAME)], Err(ErrorCode::NotImplemented));
-        assert_eq!(a().refusal(false).code(), ErrorCode::NoSuchKey);
-        let named = |condition: WriteCondition| condition.refusal(true);
-        assert_eq!(named(a()), S3Error::precondition("If-Match"));
-        assert_eq!(named(both(tag("a"), tag("b"))), S3Error::precondition("If-Match"));
+        assert_eq!(a().failure_error(false).code(), ErrorCode::NoSuchKey);
+        let error_for = |condition: WriteCondition| condition.failure_error(true);
+        assert_eq!(error_for(a()), S3Error::precondition("If-Match"));
+        assert_eq!(
+            error_for(both(tag("a"), tag("b"))),
+            S3Error::precondition("If-Match")
+        );
         let contradiction = both(ETagCondition::Any, ETagCondition::Any);
-        assert_eq!(named(contradiction), S3Error::precondition("If-None-Match"));
+        assert_eq!(error_for(contradiction), S3Error::precondition("If-None-Match"));
     }
 
     #[test]
-    fn if_range_compares_strongly() {
+    fn if_range_uses_strong_comparison() {
         let check = |text: &str, expected: bool| {
             let parts = parts("GET", "/b/k", &[("if-range", text)]);
             let endpoint = Endpoint::default();
             let conditions = ReadConditions::parse(&Head::parse(&parts, &endpoint).unwrap()).unwrap();
-            let got = conditions.range_holds(&ETag::parse("a"), UnixMs(1_445_412_480_500));
+            let got = conditions.range_applies(&ETag::parse("a"), UnixMs(1_445_412_480_500));
             assert_eq!(got, expected, "{text}");
         };
         check("\"a\"", true);

@@ -1,5 +1,5 @@
-//! Configurations that a bucket stores by id: the requests that name them, and validation of the kinds that are only stored
-//! (metrics, analytics and Intelligent-Tiering).
+//! Bucket configurations that are stored by ID: the requests that address them, and validation of the kinds
+//! that are stored but have no effect (metrics, analytics and Intelligent-Tiering).
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::head::Head;
@@ -7,21 +7,20 @@ use crate::requests::bucket;
 use crate::xml::Element;
 use ullage_model::namespace::reports::ID_BYTES_MAX;
 
-/// Archive tiers with the fewest days before each, and the most before any (S3's API reference, "Tiering").
+/// The archive tiers with their minimum number of days, and the maximum for all tiers (S3 API reference,
+/// "Tiering").
 const TIERS: [(&str, u32); 2] = [("ARCHIVE_ACCESS", 90), ("DEEP_ARCHIVE_ACCESS", 180)];
 const TIER_DAYS_MAX: u32 = 730;
 
-/// A request that names one configuration.
+/// A request that addresses one configuration.
 #[derive(Debug)]
-pub struct Named {
-    /// The bucket's name.
+pub struct ConfigurationRequest {
     pub bucket: String,
-    /// The configuration's id, not yet validated.
+    /// Not yet validated.
     pub id: String,
 }
 
-impl Named {
-    /// Parses the request's head.
+impl ConfigurationRequest {
     pub fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             bucket: bucket(head)?,
@@ -29,29 +28,28 @@ impl Named {
         })
     }
 
-    /// Ids become parts of keys.
+    /// Validates the ID, which becomes part of object keys.
     pub fn check_id(&self) -> Result<()> {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
         if (1..=ID_BYTES_MAX).contains(&self.id.len()) && self.id.bytes().all(is_plain) {
             return Ok(());
         }
-        let message =
-            format!("An id has 1 to {ID_BYTES_MAX} letters, digits, periods, dashes and underscores.");
+        let message = format!(
+            "The ID must consist of 1 to {ID_BYTES_MAX} letters, digits, periods, dashes and underscores."
+        );
         Err(S3Error::argument("id", &self.id, message))
     }
 }
 
 /// A request for a page of configurations.
 #[derive(Debug)]
-pub struct Listing {
-    /// The bucket's name.
+pub struct ListConfigurationsRequest {
     pub bucket: String,
-    /// The id that the page begins with.
+    /// The ID that the page starts with.
     pub token: Option<String>,
 }
 
-impl Listing {
-    /// Parses the request's head.
+impl ListConfigurationsRequest {
     pub fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             bucket: bucket(head)?,
@@ -81,7 +79,7 @@ pub fn check_analytics(root: &Element) -> Result<()> {
         .children
         .is_empty()
     {
-        let message = "DataExport is not implemented: storage classes are not analysed. An inventory lists each object's class.";
+        let message = "DataExport is not implemented: Ullage does not analyse storage classes. Use an inventory report to list each object's storage class.";
         return Err(S3Error::new(ErrorCode::NotImplemented, message));
     }
     Ok(())
@@ -96,29 +94,30 @@ pub fn check_tiering(root: &Element) -> Result<()> {
     root.required("Status")?
         .one_of(&[("Enabled", ()), ("Disabled", ())])?;
     if !(1..=TIERS.len()).contains(&root.all("Tiering").count()) {
-        return Err(root.malformed("needs one Tiering or two"));
+        return Err(root.malformed("must have one or two Tiering elements"));
     }
     for tiering in root.all("Tiering") {
-        let least = tiering
+        let min_days = tiering
             .only(&["AccessTier", "Days"])?
             .required("AccessTier")?
             .one_of(&TIERS)?;
         let days: u32 = tiering.required("Days")?.value()?;
-        if !(least..=TIER_DAYS_MAX).contains(&days) {
-            let message = format!("This access tier takes {least} to {TIER_DAYS_MAX} days.");
+        if !(min_days..=TIER_DAYS_MAX).contains(&days) {
+            let message =
+                format!("Days must be between {min_days} and {TIER_DAYS_MAX} for this access tier.");
             return Err(S3Error::argument("Days", &days.to_string(), message));
         }
     }
     Ok(())
 }
 
-/// A filter has one of the `known` predicates, or several in an `And`.
+/// A filter has one of the `known` predicates, or several inside an `And`.
 fn check_filter(root: &Element, known: &[&str]) -> Result<()> {
     let Some(filter) = root.child("Filter")? else {
         return Ok(());
     };
     if filter.children.len() > 1 {
-        return Err(filter.malformed("needs an And around several predicates"));
+        return Err(filter.malformed("must wrap multiple predicates in an And element"));
     }
     let predicates = filter.child("And")?.unwrap_or(filter).only(known)?;
     predicates.text_of("Prefix")?;

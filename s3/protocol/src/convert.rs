@@ -1,5 +1,5 @@
-//! Between the words of S3 and the rows of the namespace: entity tags, checksums, headers, conditions, names
-//! of uploads. Pure; decides nothing.
+//! Converts between S3 protocol types and namespace rows: ETags, checksums, headers, conditions and upload
+//! IDs. These are pure conversions that make no decisions.
 
 use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumType, ObjectChecksum};
 use crate::conditions::{DeleteCondition, WriteCondition};
@@ -13,24 +13,24 @@ use ullage_model::checksum as stored;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::UploadId;
 use ullage_model::ids::UploadRef;
-use ullage_model::namespace::request::{Conditions, EtagMatch, ObjectLook};
+use ullage_model::namespace::request::{Conditions, EtagMatch, ExpectedAttributes};
 use ullage_model::namespace::rows;
 
-/// The class of objects whose writers name none.
+/// The storage class of objects whose request specifies none.
 pub const DEFAULT_CLASS: &str = "STANDARD";
 
-/// An entity tag as S3 writes it.
+/// Converts a stored ETag to the protocol type.
 pub fn etag(etag: &stored::Etag) -> ETag {
     ETag::parse(&etag.to_string())
 }
 
-/// A time as S3 writes it.
+/// Converts a stored time to the protocol type.
 #[inline]
 pub fn time(time: WallTime) -> UnixMs {
     UnixMs(time.0)
 }
 
-/// The algorithm as rows name it.
+/// Converts a checksum algorithm to the stored type.
 pub fn row_algorithm(algorithm: ChecksumAlgorithm) -> stored::ChecksumAlgorithm {
     match algorithm {
         ChecksumAlgorithm::Crc32 => stored::ChecksumAlgorithm::Crc32,
@@ -46,7 +46,7 @@ pub fn row_algorithm(algorithm: ChecksumAlgorithm) -> stored::ChecksumAlgorithm 
     }
 }
 
-/// The algorithm as S3 names it.
+/// Converts a stored checksum algorithm to the protocol type.
 pub fn algorithm(algorithm: stored::ChecksumAlgorithm) -> ChecksumAlgorithm {
     match algorithm {
         stored::ChecksumAlgorithm::Crc32 => ChecksumAlgorithm::Crc32,
@@ -62,7 +62,7 @@ pub fn algorithm(algorithm: stored::ChecksumAlgorithm) -> ChecksumAlgorithm {
     }
 }
 
-/// The type as rows name it.
+/// Converts a checksum type to the stored type.
 pub fn row_kind(kind: ChecksumType) -> stored::ChecksumKind {
     match kind {
         ChecksumType::FullObject => stored::ChecksumKind::FullObject,
@@ -70,7 +70,7 @@ pub fn row_kind(kind: ChecksumType) -> stored::ChecksumKind {
     }
 }
 
-/// The type as S3 names it.
+/// Converts a stored checksum type to the protocol type.
 pub fn kind(kind: stored::ChecksumKind) -> ChecksumType {
     match kind {
         stored::ChecksumKind::FullObject => ChecksumType::FullObject,
@@ -78,13 +78,13 @@ pub fn kind(kind: stored::ChecksumKind) -> ChecksumType {
     }
 }
 
-/// The checksum of all bytes of a body, as rows keep it.
+/// Converts a full-object checksum to the stored type.
 #[inline]
 pub fn row_checksum(checksum: &Checksum) -> stored::Checksum {
     row_object_checksum(&ObjectChecksum::full(*checksum))
 }
 
-/// An object's checksum, as rows keep it.
+/// Converts an object's checksum to the stored type.
 pub fn row_object_checksum(checksum: &ObjectChecksum) -> stored::Checksum {
     stored::Checksum {
         algorithm: row_algorithm(checksum.checksum.algorithm()),
@@ -94,7 +94,7 @@ pub fn row_object_checksum(checksum: &ObjectChecksum) -> stored::Checksum {
     }
 }
 
-/// A kept checksum as S3 writes it; `None` if its value is not as long as its algorithm says.
+/// Converts a stored checksum to the protocol type. Returns `None` if its length is wrong for its algorithm.
 pub fn object_checksum(row: &stored::Checksum) -> Option<ObjectChecksum> {
     Some(ObjectChecksum {
         checksum: Checksum::from_bytes(algorithm(row.algorithm), &row.value)?,
@@ -105,14 +105,14 @@ pub fn object_checksum(row: &stored::Checksum) -> Option<ObjectChecksum> {
     })
 }
 
-/// A kept checksum of bytes, not of other checksums; `None` for one of those.
+/// Converts a stored full-object checksum. Returns `None` for a composite checksum.
 pub fn checksum(row: &stored::Checksum) -> Option<Checksum> {
     object_checksum(row)
         .filter(|object| object.composite_parts.is_none())
         .map(|object| object.checksum)
 }
 
-/// Headers, metadata and tags as rows keep them.
+/// Converts headers, user metadata and tags to the stored type.
 pub fn row_metadata(headers: ObjectHeaders, tags: Tags) -> rows::Metadata {
     let system = [
         ("content-type", headers.content_type),
@@ -134,7 +134,8 @@ pub fn row_metadata(headers: ObjectHeaders, tags: Tags) -> rows::Metadata {
     }
 }
 
-/// Headers and metadata as S3 writes them. Names that this version does not know are passed over.
+/// Converts stored metadata to response headers. Header names that this release does not recognise are
+/// ignored.
 pub fn object_headers(metadata: rows::Metadata) -> ObjectHeaders {
     let mut headers = ObjectHeaders {
         metadata: metadata.user.into_iter().collect(),
@@ -155,7 +156,7 @@ pub fn object_headers(metadata: rows::Metadata) -> ObjectHeaders {
     headers
 }
 
-/// A write's condition, to be decided with the write.
+/// Converts a write's precondition, so that it can be evaluated atomically with the write.
 pub fn conditions(condition: &WriteCondition) -> Conditions {
     match condition {
         WriteCondition::Always => Conditions::default(),
@@ -169,14 +170,14 @@ pub fn conditions(condition: &WriteCondition) -> Conditions {
     }
 }
 
-/// A delete's condition, to be decided with the delete.
+/// Converts a delete's preconditions, so that they can be evaluated atomically with the delete.
 pub fn delete_conditions(condition: &DeleteCondition) -> Conditions {
     let tags = conditions(&condition.tags);
     if condition.bytes.is_none() && condition.modified.is_none() {
         return tags;
     }
     Conditions {
-        if_match: Some(EtagMatch::Like(Box::new(ObjectLook {
+        if_match: Some(EtagMatch::Like(Box::new(ExpectedAttributes {
             exists: tags.if_match.is_some(),
             etags: match tags.if_match {
                 Some(EtagMatch::OneOf(etags)) => Some(etags),
@@ -198,15 +199,12 @@ fn etag_match(condition: &ETagCondition) -> EtagMatch {
     }
 }
 
-/// The upload's name on the wire. Its random half cannot be guessed.
+/// Returns the upload ID that clients see. Its random half makes it unguessable.
 pub fn upload_id(upload: UploadRef) -> String {
     format!("{:016x}{:016x}", upload.upload.0, upload.random)
 }
 
-/// The inverse of [`upload_id`].
-///
-/// # Errors
-/// NoSuchUpload for every other text.
+/// The inverse of [`upload_id`]. Fails with NoSuchUpload for any other text.
 pub fn parse_upload_id(text: &str) -> Result<UploadRef> {
     let parse = || {
         let valid = text.len() == 32
@@ -227,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn upload_ids_survive_the_round_trip_and_nothing_else_is_one() {
+    fn upload_ids_round_trip_and_invalid_ones_are_rejected() {
         let upload = UploadRef {
             upload: UploadId(0x0001_0000_0000_002a),
             random: u64::MAX - 5,
@@ -243,13 +241,13 @@ mod tests {
             &format!("{text}0"),
             "00000000000000000000000000000é0",
         ] {
-            let refused = parse_upload_id(wrong).map_err(|error| error.code());
-            assert_eq!(refused, Err(ErrorCode::NoSuchUpload), "{wrong}");
+            let rejected = parse_upload_id(wrong).map_err(|error| error.code());
+            assert_eq!(rejected, Err(ErrorCode::NoSuchUpload), "{wrong}");
         }
     }
 
     #[test]
-    fn headers_survive_the_round_trip() {
+    fn headers_round_trip() {
         let headers = ObjectHeaders {
             content_type: Some("text/plain".into()),
             expires: Some("never".into()),
@@ -261,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn checksums_survive_the_round_trip() {
+    fn checksums_round_trip() {
         for algorithm in ChecksumAlgorithm::ALL {
             for composite_parts in [None, Some(3)] {
                 let checksum = ObjectChecksum {

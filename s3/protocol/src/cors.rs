@@ -1,5 +1,6 @@
-//! Rules of cross-origin requests: their document, which rule a request falls under, and the headers that
-//! follow from it. (Amazon S3 user guide, "Using cross-origin resource sharing", and Fetch, section 3.3.)
+//! CORS: parses a bucket's rules, finds the rule that matches a request, and produces the response headers.
+//! See the Amazon S3 user guide, "Using cross-origin resource sharing", and section 3.3 of the Fetch
+//! standard.
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::head::{Head, Level};
@@ -11,7 +12,6 @@ const METHODS: [&str; 5] = ["GET", "PUT", "HEAD", "POST", "DELETE"];
 const VARY: HeaderValue =
     HeaderValue::from_static("Origin, Access-Control-Request-Headers, Access-Control-Request-Method");
 
-/// One rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CorsRule {
     id: Option<String>,
@@ -22,24 +22,24 @@ pub struct CorsRule {
     max_age_seconds: Option<u32>,
 }
 
-/// The rules of a bucket, 1 to 100. The first that fits a request is the one.
+/// A bucket's 1 to 100 rules. The first rule that matches a request applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CorsRules(Vec<CorsRule>);
 
-/// Text with at most one `*`, which stands for any text.
+/// A pattern with at most one `*`, which matches any text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Pattern(String);
 
 impl Pattern {
     fn matches(&self, text: &str) -> bool {
-        self.fits(text, <[u8]>::eq)
+        self.matches_with(text, <[u8]>::eq)
     }
 
     fn matches_ignoring_case(&self, text: &str) -> bool {
-        self.fits(text, <[u8]>::eq_ignore_ascii_case)
+        self.matches_with(text, <[u8]>::eq_ignore_ascii_case)
     }
 
-    fn fits(&self, text: &str, same: impl Fn(&[u8], &[u8]) -> bool) -> bool {
+    fn matches_with(&self, text: &str, same: impl Fn(&[u8], &[u8]) -> bool) -> bool {
         let text = text.as_bytes();
         let Some((start, end)) = self.0.split_once('*') else {
             return same(text, self.0.as_bytes());
@@ -53,10 +53,10 @@ impl Pattern {
 }
 
 impl CorsRules {
-    /// Reads a `CORSConfiguration` document.
+    /// Parses a `CORSConfiguration` document.
     ///
     /// # Errors
-    /// MalformedXML; InvalidRequest for methods and wildcards that S3 does not allow.
+    /// MalformedXML, or InvalidRequest for methods and wildcards that S3 does not allow.
     pub fn parse(document: &[u8]) -> Result<Self> {
         let mut xml = XmlReader::open(document, "CORSConfiguration")?;
         let mut rules = Vec::new();
@@ -80,7 +80,7 @@ impl CorsRules {
         Ok(Self(rules))
     }
 
-    /// The document, in the order of the API reference.
+    /// Serializes the rules, with elements in the order of the API reference.
     pub fn to_xml(&self) -> String {
         let mut xml = XmlWriter::new();
         xml.root("CORSConfiguration");
@@ -91,9 +91,9 @@ impl CorsRules {
         xml.finish()
     }
 
-    /// What a request that was answered, well or not, is to say of these rules besides. As in S3, what a preflight
-    /// would ask counts where the request itself says it. `Vary` is said to pages that may not read it, too: what is
-    /// cached for one of them is not what another is to get.
+    /// Adds the CORS headers to a response, whether it is a success or an error. As in S3,
+    /// `Access-Control-Request-*` headers are honoured even though the request is not a preflight. `Vary` is
+    /// sent even if no rule matches, so that a response cached for one origin is not served to another.
     pub fn add_to(&self, request: &CrossOrigin<'_>, method: &str, headers: &mut HeaderMap) {
         headers.append(header::VARY, VARY);
         if let Some((rule, origin)) = self.find(request, request.method.unwrap_or(method)) {
@@ -108,9 +108,9 @@ impl CorsRules {
         self.0.iter().find_map(|rule| {
             let mut origins = rule.allowed_origins.iter();
             let pattern = origins.find(|allowed| allowed.matches(request.origin))?;
-            let fits = rule.allowed_methods.contains(&method)
+            let is_match = rule.allowed_methods.contains(&method)
                 && request.headers.iter().all(|name| rule.allows_header(name));
-            fits.then_some((rule, pattern))
+            is_match.then_some((rule, pattern))
         })
     }
 }
@@ -126,7 +126,7 @@ impl CorsRule {
                 }
                 "AllowedHeader" => rule.allowed_headers.push(pattern("AllowedHeader", &text)?),
                 "AllowedMethod" => rule.allowed_methods.push(method(&text)?),
-                // S3 takes an empty one, which is nobody's.
+                // S3 accepts an empty origin, which matches nothing.
                 "AllowedOrigin" if text.is_empty() => rule.allowed_origins.push(Pattern(text)),
                 "AllowedOrigin" => rule.allowed_origins.push(pattern("AllowedOrigin", &text)?),
                 "ExposeHeader" => rule.expose_headers.push(exposed(text)?),
@@ -192,7 +192,7 @@ impl CorsRule {
     }
 }
 
-/// Values made here can always stand in a header: rules were checked when they were read.
+/// The values are always valid in a header, because the rules were validated when they were parsed.
 fn set(headers: &mut HeaderMap, name: HeaderName, value: &str) {
     if let Ok(value) = HeaderValue::from_str(value) {
         headers.insert(name, value);
@@ -234,7 +234,7 @@ fn exposed(text: String) -> Result<String> {
     }
 }
 
-/// A request that names the origin of the page that sends it.
+/// A request with an `Origin` header.
 #[derive(Clone, Debug)]
 pub struct CrossOrigin<'a> {
     origin: &'a str,
@@ -246,15 +246,18 @@ pub struct CrossOrigin<'a> {
 }
 
 impl<'a> CrossOrigin<'a> {
-    /// Of a request with one `Origin`.
-    pub fn of(headers: &'a HeaderMap) -> Option<Self> {
+    /// Returns `None` unless the request has exactly one non-empty `Origin` header.
+    pub fn from_headers(headers: &'a HeaderMap) -> Option<Self> {
         let mut values = headers.get_all(header::ORIGIN).iter();
         let value = values.next().filter(|_| values.next().is_none())?;
         let origin = value.to_str().ok().filter(|origin| !origin.is_empty())?;
         let text = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
-        let asked = text(header::ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or("");
-        let names = asked.split(',').map(str::trim).filter(|name| !name.is_empty());
-        // One more than a request may have is enough to refuse them all.
+        let requested = text(header::ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or("");
+        let names = requested
+            .split(',')
+            .map(str::trim)
+            .filter(|name| !name.is_empty());
+        // One name more than the limit is enough for the request to match no rule.
         let names = names.take(limits::HEADERS_MAX + 1);
         Some(Self {
             origin,
@@ -265,32 +268,28 @@ impl<'a> CrossOrigin<'a> {
     }
 }
 
-/// The question a browser asks before a request: may a page of this origin send it?
+/// A CORS preflight, with which a browser checks whether a page from this origin may send a request.
 #[derive(Clone, Debug)]
 pub struct Preflight<'a> {
     origin: CrossOrigin<'a>,
     level: Level,
 }
 
-/// A bucket as preflights see it.
+/// The CORS configuration of the bucket that a preflight addresses.
 #[derive(Clone, Copy, Debug)]
-pub enum Asked<'a> {
-    /// It is not there.
+pub enum BucketCors<'a> {
+    /// The bucket does not exist.
     NoBucket,
-    /// It has no rules.
+    /// The bucket has no CORS rules.
     NoRules,
-    /// It has these.
     Rules(&'a CorsRules),
 }
 
 impl<'a> Preflight<'a> {
-    /// Reads it.
-    ///
-    /// # Errors
-    /// BadRequest when it does not say who asks.
+    /// Fails with BadRequest if the request has no `Origin`.
     pub fn parse(head: &'a Head<'_>) -> Result<Self> {
-        let origin = CrossOrigin::of(head.headers()).ok_or_else(|| {
-            insufficient("Insufficient information. Origin request header needed.".to_owned())
+        let origin = CrossOrigin::from_headers(head.headers()).ok_or_else(|| {
+            bad_request("Insufficient information. Origin request header needed.".to_owned())
         })?;
         Ok(Self {
             origin,
@@ -298,23 +297,26 @@ impl<'a> Preflight<'a> {
         })
     }
 
-    /// The answer's headers.
+    /// Returns the response headers.
     ///
     /// # Errors
-    /// AccessForbidden when there are no rules, or none allows it; BadRequest when it does not say what it asks for.
-    pub fn judge(&self, asked: Asked<'_>) -> Result<HeaderMap> {
-        let rules = match asked {
-            Asked::NoBucket => return Err(self.forbidden("CORSResponse: Bucket not found", Level::Bucket)),
-            Asked::NoRules => {
+    /// AccessForbidden if there are no rules or none allows the request; BadRequest if the requested method
+    /// is missing or invalid.
+    pub fn evaluate(&self, bucket: BucketCors<'_>) -> Result<HeaderMap> {
+        let rules = match bucket {
+            BucketCors::NoBucket => {
+                return Err(self.forbidden("CORSResponse: Bucket not found", Level::Bucket));
+            }
+            BucketCors::NoRules => {
                 let message = "CORSResponse: CORS is not enabled for this bucket.";
                 return Err(self.forbidden(message, Level::Bucket));
             }
-            Asked::Rules(rules) => rules,
+            BucketCors::Rules(rules) => rules,
         };
         let method = self.origin.method.unwrap_or("null");
         if !METHODS.contains(&method) {
             let message = format!("Invalid Access-Control-Request-Method: {method}");
-            return Err(insufficient(message));
+            return Err(bad_request(message));
         }
         let (rule, pattern) = rules.find(&self.origin, method).ok_or_else(|| {
             self.forbidden(
@@ -345,7 +347,7 @@ impl<'a> Preflight<'a> {
     }
 }
 
-fn insufficient(message: String) -> S3Error {
+fn bad_request(message: String) -> S3Error {
     S3Error::new(ErrorCode::BadRequest, message)
 }
 

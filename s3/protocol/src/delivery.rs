@@ -4,16 +4,16 @@ use crate::error::{ErrorCode, S3Error};
 use http::request::Builder;
 use http::{Method, Request};
 
-/// Where files go.
+/// Where the files are delivered.
 #[derive(Debug)]
 pub struct Destination {
-    /// Who writes them, as policies name it.
+    /// The service principal that writes the files.
     pub service: &'static str,
     /// The bucket that files are stored in.
     pub bucket: String,
     /// The account that must own the bucket.
     pub account: Option<String>,
-    /// Headers of grants and of encryption.
+    /// The grant and encryption headers.
     pub headers: Vec<(&'static str, String)>,
 }
 
@@ -25,7 +25,7 @@ impl Destination {
             .any(|(name, _)| name.starts_with("x-amz-grant-"))
     }
 
-    /// The method and headers of the PutObject that stores a file.
+    /// Returns the method and headers of the PutObject that stores a file.
     pub fn request(&self) -> Builder {
         let mut request = Request::builder().method(Method::PUT);
         for (name, value) in &self.headers {
@@ -34,27 +34,28 @@ impl Destination {
         if self.has_grants() {
             return request;
         }
-        // The policies in Amazon's manual demand it.
+        // The example policies in Amazon's documentation require this ACL.
         request.header("x-amz-acl", "bucket-owner-full-control")
     }
 
-    /// An AccessDenied says `who` needs what; other errors stay.
-    pub fn explain(&self, who: &str, error: S3Error) -> S3Error {
+    /// Rewrites an AccessDenied error to explain which permission `writer` needs. Other errors are returned
+    /// unchanged.
+    pub fn explain(&self, writer: &str, error: S3Error) -> S3Error {
         if error.code() != ErrorCode::AccessDenied {
             return error;
         }
         let grants = if self.has_grants() {
-            ", with these grants"
+            ", with the specified grants"
         } else {
             ""
         };
         let owner = self
             .account
             .as_ref()
-            .map(|account| format!(", and the account {account} must own it"));
+            .map(|account| format!(", and account {account} must own the bucket"));
         let (bucket, owner) = (&self.bucket, owner.unwrap_or_default());
         let message = format!(
-            "Access Denied: {who} must be allowed s3:PutObject in the bucket {bucket}{grants}{owner}."
+            "Access Denied: {writer} must have the s3:PutObject permission on bucket {bucket}{grants}{owner}."
         );
         S3Error::new(ErrorCode::AccessDenied, message)
     }

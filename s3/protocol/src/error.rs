@@ -1,6 +1,5 @@
-//! S3's errors: code, HTTP status, message and extra elements.
-//! Which error a situation deserves is decided
-//! where the situation is seen, not here.
+//! S3 errors: code, HTTP status, message and additional XML elements. The code that detects a problem chooses
+//! which error to return.
 
 use crate::refusal::Refusal;
 use http::StatusCode;
@@ -9,27 +8,25 @@ use std::fmt;
 
 macro_rules! error_codes {
     ($($(#[$doc:meta])* $name:ident $status:literal $message:literal;)*) => {
-        /// An error code of S3 (its reference, "List of error codes").
+        /// An S3 error code (S3 API reference, "List of error codes").
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum ErrorCode {
             $($(#[$doc])* #[doc = $message] $name,)*
         }
 
         impl ErrorCode {
-            /// All codes.
             pub const ALL: &[ErrorCode] = &[$(ErrorCode::$name),*];
 
-            /// The code as it stands in the answer.
+            /// Returns the code as it appears in a response.
             pub fn as_str(self) -> &'static str {
                 match self { $(ErrorCode::$name => stringify!($name),)* }
             }
 
-            /// HTTP status as a number.
             pub fn status_number(self) -> u16 {
                 match self { $(ErrorCode::$name => $status,)* }
             }
 
-            /// The message S3 gives when there is no better one.
+            /// Returns the message that is used when there is no more specific one.
             pub fn default_message(self) -> &'static str {
                 match self { $(ErrorCode::$name => $message,)* }
             }
@@ -37,7 +34,8 @@ macro_rules! error_codes {
     };
 }
 
-// Some messages differ from the reference: they are those that Amazon sends, which programs compare to the letter.
+// Some messages differ from the API reference. They are the ones that Amazon actually sends, which some
+// programs compare exactly.
 error_codes! {
     AccessControlListNotSupported 400 "The bucket does not allow ACLs.";
     AccessDenied 403 "Access Denied";
@@ -50,7 +48,7 @@ error_codes! {
     BucketAlreadyOwnedByYou 409 "The bucket that you tried to create already exists, and you own it.";
     BucketNotEmpty 409 "The bucket that you tried to delete is not empty.";
     ConditionalRequestConflict 409 "A conflicting operation occurred. If using PutObject you can retry the request. If using multipart upload you should initiate another CreateMultipartUpload request and re-upload each part.";
-    EncryptionTypeMismatch 400 "The existing object was created with a different encryption type. Name the same one, or none.";
+    EncryptionTypeMismatch 400 "The existing object was created with a different encryption type. Specify the same encryption type, or none.";
     EntityTooLarge 400 "Your proposed upload exceeds the maximum allowed object size.";
     EntityTooSmall 400 "Your proposed upload is smaller than the minimum allowed object size.";
     ExpiredToken 400 "The provided token has expired.";
@@ -58,9 +56,10 @@ error_codes! {
     IllegalVersioningConfigurationException 400 "The Versioning element must be specified";
     IllegalLocationConstraintException 400 "The specified location constraint is not valid for this endpoint.";
     IncompleteBody 400 "You did not provide the number of bytes specified by the Content-Length HTTP header";
-    /// The store is full: not an S3 code, but the HTTP status made for it.
-    /// SDKs do not retry a 507, which is right: room comes from deletes.
-    InsufficientStorage 507 "The store has no room left for this object, or too few vendors for its storage class. Reads and deletes go on; room comes back after deletes or with more vendors.";
+    /// The store is full. This is not an S3 code; it uses the HTTP status defined for this case. SDKs do not
+    /// retry a 507, which is appropriate because a retry does not free any space.
+    InsufficientStorage 507 "The store has insufficient space for this object, or too few vendors for its storage class. Reads \
+     and deletes still work. Delete objects or add vendors to make space available.";
     InternalError 500 "We encountered an internal error. Please try again.";
     InvalidAccessKeyId 403 "The AWS access key ID that you provided does not exist in our records.";
     InvalidArgument 400 "Invalid Argument";
@@ -79,11 +78,11 @@ error_codes! {
     InvalidRange 416 "The requested range is not satisfiable";
     InvalidRedirectLocation 400 "The website redirect location must have a prefix of 'http://' or 'https://' or '/'.";
     InvalidRequest 400 "Invalid Request";
-    InvalidRetentionPeriod 400 "The default retention period must be a positive number of days or years, 100 years at most.";
+    InvalidRetentionPeriod 400 "The default retention period must be a positive number of days or years, and at most 100 years.";
     InvalidS3DestinationBucket 400 "Invalid bucket ARN.";
     InvalidStorageClass 400 "The storage class that you specified is not valid.";
     InvalidTag 400 "The tag provided was not a valid tag. This error can occur if the tag did not pass input validation.";
-    InvalidTargetBucketForLogging 400 "The target bucket for logging does not exist, or does not take logs of this bucket.";
+    InvalidTargetBucketForLogging 400 "The target bucket for logging does not exist, or does not accept logs from this bucket.";
     InvalidToken 400 "The provided token is malformed or otherwise not valid.";
     InvalidURI 400 "The specified URI couldn't be parsed.";
     InvalidWriteOffset 400 "The write offset value that you specified does not match the current object size.";
@@ -108,8 +107,8 @@ error_codes! {
     NoSuchLifecycleConfiguration 404 "The lifecycle configuration does not exist";
     NoSuchObjectLockConfiguration 404 "The specified object does not have an ObjectLock configuration.";
     NoSuchPublicAccessBlockConfiguration 404 "The public access block configuration was not found";
-    /// Not an S3 code: see `docs/reservations.md`.
-    NoSuchReservation 404 "There is no such reservation.";
+    /// Not an S3 code: see `docs/using-s3/reservations.md`.
+    NoSuchReservation 404 "The specified reservation does not exist.";
     NoSuchTagSet 404 "The TagSet does not exist";
     NoSuchUpload 404 "The specified multipart upload does not exist. The upload ID might not be valid, or the multipart upload might have been aborted or completed.";
     NoSuchVersion 404 "The specified version does not exist.";
@@ -121,15 +120,15 @@ error_codes! {
     OperationAborted 409 "A conflicting conditional operation is currently in progress against this resource. Try again.";
     OwnershipControlsNotFoundError 404 "The bucket ownership controls were not found";
     PreconditionFailed 412 "At least one of the pre-conditions you specified did not hold";
-    /// Not an S3 code; Ceph answers the same. SDKs do not retry a 403, which is right: only deletes or an operator
-    /// help.
-    QuotaExceeded 403 "The bucket's quota is used up. Room comes back after deletes, or with a greater quota.";
+    /// Not an Amazon S3 code, but Ceph returns the same. SDKs do not retry a 403, which is appropriate
+    /// because only deletes or an operator can resolve it.
+    QuotaExceeded 403 "The bucket's quota is exceeded. Delete objects, or ask the operator to raise the quota.";
     ReplicationConfigurationNotFoundError 404 "The replication configuration was not found";
     /// Not an S3 code.
     ReservationEnded 400 "The reservation has ended.";
     /// Not an S3 code.
     ReservationLimitExceeded 403 "The reservation limit is exceeded. Return a reservation, or ask the operator to raise the limit.";
-    ReservationUsedUp 403 "The reservation is used up.";
+    ReservationUsedUp 403 "The reservation has no space left.";
     RequestHeaderSectionTooLarge 400 "The request header and query parameters used to make the request exceed the maximum allowed size.";
     RequestTimeout 400 "Your socket connection to the server was not read from or written to within the timeout period.";
     RequestTimeTooSkewed 403 "The difference between the request time and the server's time is too large.";
@@ -137,22 +136,21 @@ error_codes! {
     SignatureDoesNotMatch 403 "The request signature we calculated does not match the signature you provided. Check your key and signing method.";
     SlowDown 503 "Please reduce your request rate.";
     TooManyBuckets 400 "You have attempted to create more buckets than are allowed for your account.";
-    TooManyConfigurations 400 "The bucket has as many configurations of this kind as it can have.";
-    TooManyParts 400 "The object has as many parts as it can have. Copy its bytes to a new object, and append to that.";
+    TooManyConfigurations 400 "The bucket already has the maximum number of configurations of this type.";
+    TooManyParts 400 "The object already has the maximum number of parts. Copy its data to a new object, and append to that.";
     UnexpectedContent 400 "This request contains unsupported content.";
     UnresolvableGrantByEmailAddress 400 "The email address that you provided does not match any account on record.";
     XAmzContentSHA256Mismatch 400 "The provided 'x-amz-content-sha256' header does not match what was computed.";
 }
 
 impl ErrorCode {
-    /// HTTP status.
     #[inline]
     pub fn status(self) -> StatusCode {
         StatusCode::from_u16(self.status_number()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
 }
 
-/// One refusal or failure, ready to be answered. Cheap to make and to move.
+/// An error that can be sent as an S3 response. Cheap to create and to move.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct S3Error {
     code: ErrorCode,
@@ -163,7 +161,6 @@ pub struct S3Error {
     cause: Option<Refusal>,
 }
 
-/// What every function of this layer fails with.
 pub type Result<T> = std::result::Result<T, S3Error>;
 
 impl From<ErrorCode> for S3Error {
@@ -180,7 +177,7 @@ impl From<ErrorCode> for S3Error {
 }
 
 impl S3Error {
-    /// An error with a message of its own.
+    /// Creates an error with a custom message.
     pub fn new(code: ErrorCode, message: impl Into<Cow<'static, str>>) -> Self {
         Self {
             code,
@@ -192,15 +189,15 @@ impl S3Error {
         }
     }
 
-    /// InvalidArgument, naming the argument and its value as S3 does.
+    /// Creates an InvalidArgument error that includes the argument's name and value, as S3 does.
     pub fn argument(name: &str, value: &str, message: impl Into<Cow<'static, str>>) -> Self {
         Self::new(ErrorCode::InvalidArgument, message)
             .with("ArgumentName", name)
             .with("ArgumentValue", value)
     }
 
-    /// NotImplemented for an operation of S3 that is not offered.
-    pub fn operation_not_offered(operation: &str) -> Self {
+    /// Creates a NotImplemented error for an unsupported S3 operation.
+    pub fn unsupported_operation(operation: &str) -> Self {
         Self::new(
             ErrorCode::NotImplemented,
             format!("The operation {operation} is not implemented."),
@@ -208,8 +205,8 @@ impl S3Error {
         .with("Operation", operation)
     }
 
-    /// NotImplemented for a header that acts and is not offered.
-    pub fn header_not_offered(header: &str) -> Self {
+    /// Creates a NotImplemented error for an unsupported header that cannot safely be ignored.
+    pub fn unsupported_header(header: &str) -> Self {
         Self::new(
             ErrorCode::NotImplemented,
             format!("A header you provided implies functionality that is not implemented: {header}"),
@@ -217,8 +214,8 @@ impl S3Error {
         .with("Header", header)
     }
 
-    /// NotImplemented for a query parameter that acts and is not offered.
-    pub fn parameter_not_offered(parameter: &str) -> Self {
+    /// Creates a NotImplemented error for an unsupported query parameter that cannot safely be ignored.
+    pub fn unsupported_parameter(parameter: &str) -> Self {
         Self::new(
             ErrorCode::NotImplemented,
             format!(
@@ -228,19 +225,19 @@ impl S3Error {
         .with("Parameter", parameter)
     }
 
-    /// PreconditionFailed, naming the header that did not hold.
+    /// Creates a PreconditionFailed error that names the header whose condition failed.
     pub fn precondition(condition: &str) -> Self {
         Self::from(ErrorCode::PreconditionFailed).with("Condition", condition)
     }
 
-    /// EntityTooLarge with both sizes.
+    /// Creates an EntityTooLarge error with the proposed and the maximum size.
     pub fn too_large(proposed_bytes: u64, allowed_bytes: u64) -> Self {
         Self::from(ErrorCode::EntityTooLarge)
             .with("ProposedSize", proposed_bytes.to_string())
             .with("MaxSizeAllowed", allowed_bytes.to_string())
     }
 
-    /// MalformedXML with its usual message.
+    /// Creates a MalformedXML error with the default message.
     pub fn malformed_xml() -> Self {
         Self::from(ErrorCode::MalformedXML)
     }
@@ -252,68 +249,66 @@ impl S3Error {
         self
     }
 
-    /// Adds a header to the answer. The name must be one of HTTP, in lower case.
+    /// Adds a header to the response. The name must be a valid header name in lower case.
     #[must_use]
     pub fn with_header(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.headers.push((name, value.into()));
         self
     }
 
-    /// Answers with this name in place of the code's: for S3 Select, which has a list of codes of its own.
+    /// Overrides the code name in the response. Used for S3 Select, which has its own error codes.
     #[must_use]
-    pub fn named(mut self, name: &'static str) -> Self {
+    pub fn with_code_name(mut self, name: &'static str) -> Self {
         self.name = Some(name);
         self
     }
 
-    /// The code as it stands in the answer.
+    /// Returns the code as it appears in the response.
     #[inline]
     pub fn name(&self) -> &'static str {
         self.name.unwrap_or(self.code.as_str())
     }
 
-    /// Says why the request was refused, where the code alone does not: for metrics, not for the client.
+    /// Records why the request was rejected, if the code alone is ambiguous. This is used for metrics and is
+    /// not sent to the client.
     #[must_use]
-    pub fn because(mut self, cause: Refusal) -> Self {
+    pub fn with_cause(mut self, cause: Refusal) -> Self {
         self.cause = Some(cause);
         self
     }
 
-    /// What [`S3Error::because`] was told.
+    /// Returns the cause recorded by [`S3Error::with_cause`].
     pub(crate) fn cause(&self) -> Option<Refusal> {
         self.cause
     }
 
-    /// Headers that the answer has beside those of every error.
+    /// Returns the headers that this error adds to the standard error headers.
     #[inline]
     pub fn headers(&self) -> &[(&'static str, String)] {
         &self.headers
     }
 
-    /// The code.
     #[inline]
     pub fn code(&self) -> ErrorCode {
         self.code
     }
 
-    /// HTTP status.
     #[inline]
     pub fn status(&self) -> StatusCode {
         self.code.status()
     }
 
-    /// The message.
     #[inline]
     pub fn message(&self) -> &str {
         &self.message
     }
 
-    /// The added elements with their values, in the order in which they were added.
+    /// Returns the added elements and their values, in the order in which they were added.
     pub(crate) fn details(&self) -> &[(&'static str, String)] {
         &self.details
     }
 
-    /// An added element's value.
+    /// Returns the value of an added element.
     pub fn detail(&self, element: &str) -> Option<&str> {
         self.details
             .iter()
@@ -335,7 +330,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_code_has_a_status_that_http_knows() {
+    fn every_code_has_a_valid_http_status() {
         for code in ErrorCode::ALL {
             assert_eq!(code.status().as_u16(), code.status_number(), "{}", code.as_str());
             assert!(code.status_number() >= 304);

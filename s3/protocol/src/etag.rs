@@ -1,4 +1,4 @@
-//! ETags: made of MD5s, written in quotes, compared as opaque text.
+//! ETags, which are derived from MD5 digests, sent in quotes, and compared as opaque strings.
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::md5::{Md5Digest, md5};
@@ -8,20 +8,20 @@ use crate::md5::{Md5Digest, md5};
 pub struct ETag(String);
 
 impl ETag {
-    /// Of an object or part of one body.
+    /// Returns the ETag of a part or a single-part object.
     #[inline]
-    pub fn of_md5(digest: &Md5Digest) -> Self {
+    pub fn from_md5(digest: &Md5Digest) -> Self {
         Self(hex::encode(digest))
     }
 
-    /// Of an object of parts: the MD5 of the parts' MD5s, and their number.
-    pub fn of_parts<'a>(digests: impl IntoIterator<Item = &'a Md5Digest>) -> Self {
+    /// Returns the ETag of a multipart object: the MD5 of the parts' MD5s, followed by the number of parts.
+    pub fn from_parts<'a>(digests: impl IntoIterator<Item = &'a Md5Digest>) -> Self {
         let digests: Vec<u8> = digests.into_iter().flatten().copied().collect();
         let parts = digests.len() / size_of::<Md5Digest>();
         Self(format!("{}-{parts}", hex::encode(md5(&digests))))
     }
 
-    /// From text with or without quotes, as clients send it.
+    /// Parses an ETag from a client, with or without quotes.
     pub fn parse(text: &str) -> Self {
         let text = text.trim();
         let inner = text
@@ -31,18 +31,18 @@ impl ETag {
         Self(inner.to_owned())
     }
 
-    /// Without quotes.
+    /// Returns the ETag without quotes.
     #[inline]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// With quotes, as headers and elements carry it.
+    /// Returns the ETag in quotes, for a header or XML element.
     pub fn quoted(&self) -> String {
         format!("\"{}\"", self.0)
     }
 
-    /// The MD5, if this is the ETag of one body.
+    /// Returns the MD5, if this is the ETag of a part or a single-part object.
     pub fn md5(&self) -> Option<Md5Digest> {
         let mut digest = [0; 16];
         hex::decode_to_slice(&self.0, &mut digest).ok()?;
@@ -50,22 +50,21 @@ impl ETag {
     }
 }
 
-/// What If-Match or If-None-Match names.
+/// The value of If-Match or If-None-Match.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ETagCondition {
-    /// `*`: any object at all.
+    /// `*`: matches any object.
     Any,
-    /// One of these.
+    /// Matches any of these ETags.
     OneOf(Vec<ETag>),
 }
 
 impl ETagCondition {
-    /// Reads a list. Weak tags are compared like strong ones by
-    /// If-None-Match and never match If-Match (RFC 9110, section 13.1), so
-    /// `keep_weak` says which of the two this is.
+    /// Parses a list of ETags. If-None-Match compares weak tags like strong ones, whereas they never match in
+    /// If-Match (RFC 9110, section 13.1), so set `keep_weak` only for If-None-Match.
     ///
     /// # Errors
-    /// InvalidArgument for an empty list or a broken quote.
+    /// InvalidArgument for an empty list or mismatched quotes.
     pub fn parse(header: &'static str, text: &str, keep_weak: bool) -> Result<Self> {
         let text = text.trim();
         if text == "*" {
@@ -80,7 +79,7 @@ impl ETagCondition {
                 .map_or((false, rest), |after| (true, after));
             let (tag, after) = match after.strip_prefix('"') {
                 Some(quoted) => quoted.split_once('"').ok_or_else(bad)?,
-                // Unquoted or with the last quote alone, as some clients send it and S3 accepts it.
+                // Some clients send a tag without quotes or with only the closing quote, and S3 accepts that.
                 None => after.split_at(after.find(',').unwrap_or(after.len())),
             };
             let tag = tag.trim().trim_end_matches('"');
@@ -98,8 +97,8 @@ impl ETagCondition {
         Ok(Self::OneOf(tags))
     }
 
-    /// Whether an object with this ETag is among those named.
-    pub fn names(&self, etag: &ETag) -> bool {
+    /// Returns whether `etag` matches.
+    pub fn matches(&self, etag: &ETag) -> bool {
         match self {
             Self::Any => true,
             Self::OneOf(tags) => tags.contains(etag),
@@ -112,17 +111,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn multipart_etags_are_md5_of_md5s_with_the_number() {
+    fn multipart_etag_is_md5_of_part_md5s_with_part_count() {
         let parts = [super::super::md5::md5(b"a"), super::super::md5::md5(b"b")];
         let expected = hex::encode(super::super::md5::md5(&parts.concat()));
-        assert_eq!(ETag::of_parts(&parts).quoted(), format!("\"{expected}-2\""));
-        assert_eq!(ETag::of_md5(&parts[0]).md5(), Some(parts[0]));
-        assert_eq!(ETag::of_parts(&parts).md5(), None);
+        assert_eq!(ETag::from_parts(&parts).quoted(), format!("\"{expected}-2\""));
+        assert_eq!(ETag::from_md5(&parts[0]).md5(), Some(parts[0]));
+        assert_eq!(ETag::from_parts(&parts).md5(), None);
         assert_eq!(ETag::parse(" \"x\" "), ETag::parse("x"));
     }
 
     #[test]
-    fn lists_are_read_in_all_spellings() {
+    fn parses_quoted_unquoted_and_weak_etag_lists() {
         let check = |text: &str, weak: bool, expected: &[&str]| {
             let tags = expected.iter().map(|t| ETag((*t).to_owned())).collect();
             assert_eq!(
@@ -147,7 +146,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn reading_never_panics_and_ends(text in "[W/\",* a-c]{0,40}") {
+        fn parsing_terminates_without_panicking(text in "[W/\",* a-c]{0,40}") {
             let _ = ETagCondition::parse("if-match", &text, true);
         }
     }

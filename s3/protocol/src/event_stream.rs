@@ -1,10 +1,11 @@
-//! The messages of an event stream (Amazon S3 API reference, "Appendix: SelectObjectContent Response").
+//! Encodes the messages of an event stream (Amazon S3 API reference, "Appendix: SelectObjectContent
+//! Response").
 
 use crate::error::S3Error;
 use bytes::BufMut as _;
 use crc_fast::CrcAlgorithm;
 
-/// The type of a header's value.
+/// The type tag for a header with a string value.
 const STRING: u8 = 7;
 /// Two lengths and two checksums.
 const FRAMING_BYTES: usize = 16;
@@ -18,7 +19,7 @@ pub fn event(name: &str, content_type: Option<&str>, payload: &[u8]) -> Vec<u8> 
 
 /// Encodes the error message that ends a stream.
 pub fn failure(error: &S3Error) -> Vec<u8> {
-    // Some clients read a header's length as a signed number.
+    // Some clients parse a header's length as a signed number.
     let text = &error.message()[..error.message().floor_char_boundary(i16::MAX as usize)];
     message(
         &[

@@ -1,5 +1,5 @@
-//! HTTP sanity: the head of a request, checked and taken apart into host,
-//! bucket, key and query. Nothing here knows operations or signatures.
+//! Validates the head of an HTTP request and splits it into host, bucket, key and query. This module is
+//! independent of operations and signatures.
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::{limits, percent};
@@ -7,15 +7,15 @@ use http::header::{self, HeaderMap, HeaderName};
 use http::{Method, request};
 use std::borrow::Cow;
 
-/// Where this gateway is reached: decides path style or virtual-host style.
+/// The gateway's domains, which determine whether a request uses path style or virtual-host style.
 #[derive(Clone, Debug, Default)]
 pub struct Endpoint {
     domains: Vec<String>,
 }
 
 impl Endpoint {
-    /// An endpoint whose virtual hosts are `bucket.<domain>` for each domain;
-    /// none means path style only.
+    /// Creates an endpoint whose virtual hosts are `bucket.<domain>` for each domain. Without domains, only
+    /// path style is supported.
     pub fn new<I>(domains: I) -> Self
     where
         I: IntoIterator,
@@ -29,13 +29,13 @@ impl Endpoint {
         }
     }
 
-    /// Whether a request is for one of its virtual hosts.
+    /// Returns whether a request addresses one of the endpoint's virtual hosts.
     #[inline]
     pub fn is_host_of(&self, parts: &request::Parts) -> bool {
         !self.domains.is_empty() && host(parts).is_ok_and(|host| self.bucket_of_host(host).is_some())
     }
 
-    /// The bucket that a Host header names, `None` for path style.
+    /// Returns the bucket in a Host header, or `None` for path style.
     fn bucket_of_host(&self, host: &str) -> Option<String> {
         if self.domains.is_empty() {
             return None;
@@ -52,7 +52,7 @@ impl Endpoint {
     }
 }
 
-/// What a request is about.
+/// The kind of resource that a request addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Level {
     /// `/`
@@ -63,7 +63,7 @@ pub enum Level {
     Object,
 }
 
-/// A checked request head. Borrows from the request's parts.
+/// A validated request head, which borrows from the request's parts.
 #[derive(Debug)]
 pub struct Head<'a> {
     method: &'a Method,
@@ -79,25 +79,24 @@ pub struct Head<'a> {
 }
 
 impl<'a> Head<'a> {
-    /// Checks the head of a request and takes it apart.
+    /// Validates and parses the head of a request.
     ///
     /// # Errors
-    /// InvalidURI, KeyTooLongError, RequestHeaderSectionTooLarge, or
-    /// InvalidRequest for a head that two readers could understand
-    /// differently (Host, Content-Length, Transfer-Encoding).
+    /// InvalidURI, KeyTooLongError, RequestHeaderSectionTooLarge, or InvalidRequest if Host, Content-Length
+    /// or Transfer-Encoding is ambiguous, so that two HTTP parsers could interpret the request differently.
     #[inline]
     pub fn parse(parts: &'a request::Parts, endpoint: &Endpoint) -> Result<Self> {
         Self::with_query(parts, endpoint, parts.uri.query().unwrap_or(""))
     }
 
-    /// As [`Head::parse`], as if there were no query.
+    /// Like [`Head::parse`], but ignores the query.
     #[inline]
     pub fn parse_without_query(parts: &'a request::Parts, endpoint: &Endpoint) -> Result<Self> {
         Self::with_query(parts, endpoint, "")
     }
 
     fn with_query(parts: &'a request::Parts, endpoint: &Endpoint, raw_query: &'a str) -> Result<Self> {
-        check_header_bounds(&parts.headers)?;
+        check_header_limits(&parts.headers)?;
         let host = host(parts)?;
         let (content_length, transfer_chunked) = framing(&parts.headers)?;
         let raw_path = parts.uri.path();
@@ -121,49 +120,46 @@ impl<'a> Head<'a> {
         })
     }
 
-    /// HTTP method.
     #[inline]
     pub fn method(&self) -> &'a Method {
         self.method
     }
 
-    /// All headers.
     #[inline]
     pub fn headers(&self) -> &'a HeaderMap {
         self.headers
     }
 
-    /// Host as sent (with its port), from the Host header or `:authority`.
+    /// Returns the host as sent, including its port, from the Host header or `:authority`.
     #[inline]
     pub fn host(&self) -> &'a str {
         self.host
     }
 
-    /// Whether the bucket stands in the host's name, not in the path.
+    /// Returns whether the bucket is in the host name rather than in the path.
     #[inline]
     pub fn is_virtual_host(&self) -> bool {
         self.is_virtual_host
     }
 
-    /// The path as sent, percent-encoded: the Resource of error documents.
+    /// Returns the percent-encoded path as sent, which is the Resource in error documents.
     #[inline]
     pub fn raw_path(&self) -> &'a str {
         self.raw_path
     }
 
-    /// The bucket, decoded; not yet checked against S3's rules for names.
+    /// Returns the decoded bucket name, which has not been validated against S3's naming rules.
     #[inline]
     pub fn bucket(&self) -> Option<&str> {
         self.bucket.as_deref()
     }
 
-    /// The key, decoded once and otherwise as it came.
+    /// Returns the key, percent-decoded once and not otherwise normalised.
     #[inline]
     pub fn key(&self) -> Option<&str> {
         self.key.as_deref()
     }
 
-    /// What the request is about.
     pub fn level(&self) -> Level {
         match (&self.bucket, &self.key) {
             (None, _) => Level::Service,
@@ -172,32 +168,32 @@ impl<'a> Head<'a> {
         }
     }
 
-    /// Content-Length: bytes on the wire, aws-chunked framing included.
+    /// Returns Content-Length, which includes any aws-chunked framing.
     #[inline]
     pub fn content_length(&self) -> Option<u64> {
         self.content_length
     }
 
-    /// True if a body of unknown or non-zero length follows (HTTP/1.1; in
-    /// HTTP/2 a body without Content-Length shows only when it comes).
+    /// Returns whether the headers declare a body of unknown or non-zero length. This is reliable only for
+    /// HTTP/1.1: an HTTP/2 body without Content-Length is detected only when it arrives.
     #[inline]
     pub fn has_body(&self) -> bool {
         self.transfer_chunked || self.content_length.is_some_and(|length| length > 0)
     }
 
-    /// All query parameters in the order they came, decoded.
+    /// Returns all decoded query parameters, in request order.
     #[inline]
     pub fn query(&self) -> &[(Cow<'a, str>, Cow<'a, str>)] {
         &self.query
     }
 
-    /// True if the query has this parameter, with or without a value.
+    /// Returns whether the query has this parameter, with or without a value.
     #[inline]
     pub fn has_parameter(&self, name: &str) -> bool {
         self.query.iter().any(|(known, _)| known == name)
     }
 
-    /// A header, or the query parameter that presigners of Signature Version 2 make of it.
+    /// Returns a header, or the query parameter to which Signature Version 2 presigners move it.
     ///
     /// # Errors
     /// As [`Head::header`] and [`Head::parameter`].
@@ -208,10 +204,10 @@ impl<'a> Head<'a> {
         }
     }
 
-    /// A query parameter's value ("" if it has none).
+    /// Returns a query parameter's value, which is empty if the parameter has none.
     ///
     /// # Errors
-    /// InvalidArgument if the parameter is given more than once.
+    /// InvalidArgument if the parameter is repeated.
     pub fn parameter(&self, name: &str) -> Result<Option<&str>> {
         let mut values = self.query.iter().filter(|(known, _)| known == name);
         let value = values.next();
@@ -225,10 +221,10 @@ impl<'a> Head<'a> {
         Ok(value.map(|(_, value)| &**value))
     }
 
-    /// A header's value, trimmed.
+    /// Returns a header's trimmed value.
     ///
     /// # Errors
-    /// InvalidArgument if the header is given more than once or is not UTF-8.
+    /// InvalidArgument if the header is repeated or is not UTF-8.
     pub fn header(&self, name: impl AsHeader) -> Result<Option<&'a str>> {
         let name = name.as_header();
         let mut values = self.headers.get_all(name).iter();
@@ -244,7 +240,7 @@ impl<'a> Head<'a> {
         }
     }
 
-    /// A header that may be split over several lines (a list), joined by `,`.
+    /// Returns a list-valued header, with repeated lines joined by `,`.
     ///
     /// # Errors
     /// InvalidArgument if it is not UTF-8.
@@ -262,11 +258,11 @@ impl<'a> Head<'a> {
         Ok(joined)
     }
 
-    /// An `x-amz-…` value: the header, or the query parameter of the same
-    /// name (whatever its case) to which presigners move headers.
+    /// Returns an `x-amz-…` value from the header, or from the query parameter of the same name (ignoring
+    /// case) to which presigners move headers.
     ///
     /// # Errors
-    /// InvalidArgument if it is given more than once, in whatever places.
+    /// InvalidArgument if it occurs more than once across the headers and the query.
     pub fn amz(&self, name: &'static str) -> Result<Option<&str>> {
         let header = self.header(name)?;
         let mut values = self
@@ -281,9 +277,9 @@ impl<'a> Head<'a> {
     }
 }
 
-/// Names by which a header can be asked for.
+/// A type that can be used as a header name in lookups.
 pub trait AsHeader: Copy {
-    /// The name in lower case.
+    /// Returns the name in lower case.
     fn as_header(&self) -> &'static str;
 }
 
@@ -293,7 +289,7 @@ impl AsHeader for &'static str {
     }
 }
 
-fn check_header_bounds(headers: &HeaderMap) -> Result<()> {
+fn check_header_limits(headers: &HeaderMap) -> Result<()> {
     let bytes: usize = headers
         .iter()
         .map(|(name, value)| name.as_str().len() + value.len())
@@ -304,8 +300,8 @@ fn check_header_bounds(headers: &HeaderMap) -> Result<()> {
     Ok(())
 }
 
-/// Exactly one host: the Host header, or the target's authority (HTTP/2 and
-/// absolute form); if both are there they must agree.
+/// Returns the request's single host, from the Host header or the target's authority (HTTP/2 and absolute
+/// form). If both are present, they must match.
 fn host(parts: &request::Parts) -> Result<&str> {
     let bad = |message: &'static str| S3Error::new(ErrorCode::InvalidRequest, message);
     let mut values = parts.headers.get_all(header::HOST).iter();
@@ -329,13 +325,13 @@ fn host(parts: &request::Parts) -> Result<&str> {
         (None, None) => "",
     };
     if host.is_empty() || host.contains(['/', '@', ',', ' ']) {
-        return Err(bad("The request needs one valid Host header"));
+        return Err(bad("The request must have exactly one valid Host header"));
     }
     Ok(host)
 }
 
-/// Content-Length and whether the transfer is chunked: never both, and each
-/// in the one form that no two readers understand differently.
+/// Returns Content-Length and whether the transfer is chunked. A request must not have both, and each header
+/// is accepted only in a form that all HTTP parsers interpret identically.
 fn framing(headers: &HeaderMap) -> Result<(Option<u64>, bool)> {
     let bad = |message: &'static str| S3Error::new(ErrorCode::InvalidRequest, message);
     let mut chunked = false;
@@ -350,7 +346,9 @@ fn framing(headers: &HeaderMap) -> Result<(Option<u64>, bool)> {
         return Ok((None, chunked));
     };
     if chunked {
-        return Err(bad("Content-Length and Transfer-Encoding must not come together"));
+        return Err(bad(
+            "The request must not have both Content-Length and Transfer-Encoding",
+        ));
     }
     let digits = value.to_str().unwrap_or("");
     if values.next().is_some() || digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) {
@@ -364,8 +362,8 @@ fn framing(headers: &HeaderMap) -> Result<(Option<u64>, bool)> {
 
 type Address<'a> = (Option<Cow<'a, str>>, Option<Cow<'a, str>>);
 
-/// Bucket and key. The split is at the first `/` of the encoded path, so
-/// `%2F` never ends a bucket's name; what follows is the key, literally.
+/// Returns the bucket and key. The path is split at its first `/` before decoding, so `%2F` never ends the
+/// bucket name. The remainder is the key, without normalisation.
 fn address(raw_path: &str, bucket_of_host: Option<String>) -> Result<Address<'_>> {
     let invalid = || S3Error::from(ErrorCode::InvalidURI).with("URI", raw_path);
     let path = match raw_path {
@@ -410,7 +408,7 @@ fn parse_query(raw: &str) -> Result<Vec<(Cow<'_, str>, Cow<'_, str>)>> {
     Ok(query)
 }
 
-/// The well-known names, so that `head.header(header::RANGE)` reads well.
+/// Allows the standard constants, as in `head.header(header::RANGE)`.
 impl AsHeader for &'static HeaderName {
     fn as_header(&self) -> &'static str {
         self.as_str()
@@ -434,12 +432,12 @@ mod tests {
         assert_eq!(got, expected.map_err(|e| e.code()), "{target} {headers:?}");
     }
 
-    fn refused(code: ErrorCode) -> Result<(Option<&'static str>, Option<&'static str>)> {
+    fn rejected(code: ErrorCode) -> Result<(Option<&'static str>, Option<&'static str>)> {
         Err(code.into())
     }
 
     #[test]
-    fn keys_are_kept_literally() {
+    fn keys_are_not_normalised() {
         check("/", &[], Ok((None, None)));
         check("/b", &[], Ok((Some("b"), None)));
         check("/b/", &[], Ok((Some("b"), None)));
@@ -447,15 +445,15 @@ mod tests {
         check("/b/../a//c/./", &[], Ok((Some("b"), Some("../a//c/./"))));
         check("/b/a%2Fb+c%2520%00", &[], Ok((Some("b"), Some("a/b+c%20\0"))));
         check("/b%2Fc/k", &[], Ok((Some("b/c"), Some("k"))));
-        check("/b/%ff", &[], refused(ErrorCode::InvalidURI));
-        check("/b/%4", &[], refused(ErrorCode::InvalidURI));
+        check("/b/%ff", &[], rejected(ErrorCode::InvalidURI));
+        check("/b/%4", &[], rejected(ErrorCode::InvalidURI));
         let long = format!("/b/{}", "%E2%82%AC".repeat(341));
         check(&long, &[], Ok((Some("b"), Some("€".repeat(341).as_str()))));
-        check(&format!("{long}aa"), &[], refused(ErrorCode::KeyTooLongError));
+        check(&format!("{long}aa"), &[], rejected(ErrorCode::KeyTooLongError));
     }
 
     #[test]
-    fn hosts_choose_the_style() {
+    fn host_determines_addressing_style() {
         check(
             "/k/a",
             &[("host", "my.bucket.s3.example.com:9000")],
@@ -473,8 +471,8 @@ mod tests {
     }
 
     #[test]
-    fn heads_with_two_meanings_are_refused() {
-        let bad = || refused(ErrorCode::InvalidRequest);
+    fn rejects_ambiguous_request_heads() {
+        let bad = || rejected(ErrorCode::InvalidRequest);
         check("/b", &[("host", "a"), ("host", "a")], bad());
         check("/b", &[("host", "")], bad());
         check("/b", &[("host", "a/b")], bad());
@@ -496,22 +494,22 @@ mod tests {
     }
 
     #[test]
-    fn heads_are_bounded() {
+    fn enforces_header_and_query_limits() {
         let many: Vec<(String, String)> = (0..200).map(|n| (format!("x-{n}"), "v".into())).collect();
         let many: Vec<(&str, &str)> = many.iter().map(|(n, v)| (n.as_str(), v.as_str())).collect();
-        check("/b", &many, refused(ErrorCode::RequestHeaderSectionTooLarge));
+        check("/b", &many, rejected(ErrorCode::RequestHeaderSectionTooLarge));
         let long = "v".repeat(limits::HEADER_BYTES_MAX);
         check(
             "/b",
             &[("x-a", &long)],
-            refused(ErrorCode::RequestHeaderSectionTooLarge),
+            rejected(ErrorCode::RequestHeaderSectionTooLarge),
         );
         let target = format!("/b?{}", "a&".repeat(limits::QUERY_PARAMETERS_MAX + 1));
-        check(&target, &[], refused(ErrorCode::InvalidRequest));
+        check(&target, &[], rejected(ErrorCode::InvalidRequest));
     }
 
     #[test]
-    fn values_given_twice_are_refused_when_asked_for() {
+    fn duplicate_values_are_rejected_on_lookup() {
         let parts = parts(
             "GET",
             "/b?a=1&a=2&X-Amz-Acl=private&c",

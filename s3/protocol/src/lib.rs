@@ -1,19 +1,21 @@
-//! The S3 protocol as pure code: bytes and headers in, typed requests out; typed responses in, bytes and headers out. Nothing
-//! here has storage, a socket or a clock. The table of operations and their handlers are in the gateway.
+//! The S3 protocol as pure code: it parses headers and bytes into typed requests, and serializes typed
+//! responses. This crate uses no storage, sockets or clock. The table of operations and their handlers are in
+//! the gateway.
 //!
-//! A server calls this crate in the following order, and returns the first error it meets with [`Reply::error`]:
+//! A server calls this crate in the following order, and returns the first error that occurs with
+//! [`Reply::error`]:
 //!
-//! 1. [`Head::parse`] validates the HTTP request and resolves path or virtual-host style. The server then routes the request.
-//! 2. [`Credential::parse`] finds the claimed identity, and checks the form and time of the signature. The server looks up the
-//!    secret of [`Credential::access_key`], or returns InvalidAccessKeyId.
+//! 1. [`Head::parse`] validates the HTTP request and resolves path or virtual-host style. The server then
+//!    routes the request.
+//! 2. [`Credential::parse`] finds the claimed identity, and checks the form and time of the signature. The
+//!    server looks up the secret of [`Credential::access_key`], or returns InvalidAccessKeyId.
 //! 3. [`Credential::verify`] compares the signature, and returns an [`Authenticated`].
-//! 4. The operation's type in [`requests`] parses the head, and [`BodyPlan::new`] describes the body. The server authorizes the
-//!    request, and only then responds to `Expect: 100-continue`.
+//! 4. The operation's type in [`requests`] parses the head, and [`BodyPlan::new`] describes the body. The
+//!    server authorizes the request, and only then responds to `Expect: 100-continue`.
 //! 5. [`BodyDecoder`] removes the framing and verifies the digests. XML documents are parsed after that.
-//! 6. The operation's type in [`answer`] builds the response, and [`Reply::into_http`] finishes it.
+//! 6. The operation's type in [`responses`] builds the response, and [`Reply::into_http`] finishes it.
 
 pub mod acl;
-pub mod answer;
 pub mod archive;
 pub mod body;
 pub mod checksum;
@@ -46,6 +48,7 @@ pub mod refusal;
 pub mod replication;
 pub mod request_xml;
 pub mod requests;
+pub mod responses;
 mod sha256;
 pub mod sigv4;
 pub mod sse;
@@ -57,8 +60,8 @@ pub mod versioning;
 pub mod website;
 pub mod xml;
 
-pub use answer::{Reply, RequestIds};
-pub use body::{BodyDecoder, BodyPlan, BodyUse, WantedDigests};
+pub use body::{BodyDecoder, BodyPlan, BodyUse, RequiredDigests};
 pub use error::{ErrorCode, Result, S3Error};
 pub use head::{Endpoint, Head};
+pub use responses::{Reply, RequestIds};
 pub use sigv4::{Authenticated, Credential, Realm, SigningKeys};

@@ -1,4 +1,4 @@
-//! A bucket's logging configuration: its document, and the keys of its logs.
+//! A bucket's server access logging configuration: its XML document and the object keys of its log files.
 
 use crate::delivery::Destination;
 use crate::error::{Result, S3Error};
@@ -8,30 +8,29 @@ use crate::xml::{Element, XmlWriter};
 use std::collections::BTreeMap;
 use ullage_model::namespace::rows::BucketRow;
 
-/// Root of the document.
 pub const ROOT: &str = "BucketLoggingStatus";
-/// Who writes logs, as policies name it.
+/// The service principal that writes logs, as named in policies.
 const SERVICE: &str = "logging.s3.amazonaws.com";
 const FULL_CONTROL: &str = "x-amz-grant-full-control";
 
-/// Where requests are logged.
+/// The destination and format of a bucket's access logs.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Logging {
     target: String,
     prefix: String,
     grants: Vec<Grant>,
-    /// Simple, if none was named.
+    /// `None` means `Simple`.
     format: Option<KeyFormat>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum KeyFormat {
     Simple,
-    /// With the source of its dates: `DeliveryTime`, if none was named.
+    /// Holds the `PartitionDateSource`. `None` means `DeliveryTime`.
     Partitioned(Option<&'static str>),
 }
 
-/// What somebody may do with each log.
+/// A permission granted on every log object.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Grant {
     kind: &'static GranteeKind,
@@ -39,7 +38,7 @@ struct Grant {
     permission: &'static str,
 }
 
-/// How a kind of grantee is named: by an element, by `xsi:type`, in a header.
+/// How a grantee type is spelled as an XML element, as an `xsi:type` and in a grant header.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct GranteeKind {
     element: &'static str,
@@ -66,10 +65,10 @@ static GRANTEE_KINDS: [GranteeKind; 3] = [
 ];
 
 impl Logging {
-    /// Reads a document; `None` if it switches logging off.
+    /// Parses the document. Returns `None` if it disables logging.
     ///
     /// # Errors
-    /// MalformedXML; InvalidArgument for what cannot be a grantee.
+    /// MalformedXML; InvalidArgument for an invalid grantee.
     pub fn parse(document: &[u8]) -> Result<Option<Self>> {
         let root = Element::parse(document, ROOT)?;
         let Some(enabled) = root.only(&["LoggingEnabled"])?.child("LoggingEnabled")? else {
@@ -96,7 +95,7 @@ impl Logging {
         }))
     }
 
-    /// As it is stored and answered.
+    /// Returns the document in the form that is stored and returned to clients.
     pub fn to_document(&self) -> String {
         XmlWriter::document(ROOT, |xml| {
             xml.open("LoggingEnabled");
@@ -116,7 +115,7 @@ impl Logging {
         })
     }
 
-    /// Where the logs of `source` go: never into another account.
+    /// Returns the destination of the logs of `source`, which must be in the same account.
     pub fn destination(&self, source: &BucketRow) -> Destination {
         let mut grantees: BTreeMap<&'static str, Vec<String>> = BTreeMap::new();
         if !self.grants.is_empty() {
@@ -128,8 +127,8 @@ impl Logging {
                 "WRITE" => "x-amz-grant-write",
                 _ => FULL_CONTROL,
             };
-            let named = format!("{}=\"{}\"", grant.kind.in_header, grant.grantee);
-            grantees.entry(header).or_default().push(named);
+            let entry = format!("{}=\"{}\"", grant.kind.in_header, grant.grantee);
+            grantees.entry(header).or_default().push(entry);
         }
         Destination {
             service: SERVICE,
@@ -142,14 +141,14 @@ impl Logging {
         }
     }
 
-    /// Whether keys tell the day of the requests in a log, and not when it was written.
+    /// Returns whether log keys carry the date of the logged requests rather than the delivery time.
     pub fn is_dated_by_events(&self) -> bool {
         self.format == Some(KeyFormat::Partitioned(Some("EventTime")))
     }
 
-    /// The key of a log (S3's API reference, "SimplePrefix" and "PartitionedPrefix").
-    pub fn key(&self, source: &BucketRow, region: &str, dated: UnixMs, unique: u64) -> String {
-        let time = format!("{:.19}", dated.iso8601()).replace(['T', ':'], "-");
+    /// Returns the key of a log object. See "SimplePrefix" and "PartitionedPrefix" in the S3 API reference.
+    pub fn key(&self, source: &BucketRow, region: &str, timestamp: UnixMs, unique: u64) -> String {
+        let time = format!("{:.19}", timestamp.iso8601()).replace(['T', ':'], "-");
         let folders = match self.format {
             Some(KeyFormat::Partitioned(_)) => {
                 format!(
@@ -173,7 +172,7 @@ impl KeyFormat {
             .len()
             > 1
         {
-            return Err(element.malformed("takes one format"));
+            return Err(element.malformed("must contain only one format"));
         }
         let Some(partitioned) = element.child("PartitionedPrefix")? else {
             return Ok(Self::Simple);
@@ -181,7 +180,7 @@ impl KeyFormat {
         let source = partitioned
             .only(&["PartitionDateSource"])?
             .child("PartitionDateSource")?;
-        let source = source.map(|source| word(source, ["EventTime", "DeliveryTime"]));
+        let source = source.map(|source| parse_keyword(source, ["EventTime", "DeliveryTime"]));
         Ok(Self::Partitioned(source.transpose()?))
     }
 
@@ -203,21 +202,21 @@ impl KeyFormat {
 
 impl Grant {
     fn read(element: &Element) -> Result<Self> {
-        let named = element.only(&["Grantee", "Permission"])?.required("Grantee")?;
+        let grantee_element = element.only(&["Grantee", "Permission"])?.required("Grantee")?;
         let kind = GRANTEE_KINDS
             .iter()
-            .find(|kind| named.all(kind.element).next().is_some());
-        let kind = kind.ok_or_else(|| named.malformed("lacks ID, URI or EmailAddress"))?;
-        let grantee: String = named.required(kind.element)?.value()?;
-        // It becomes one entry of a header's list.
+            .find(|kind| grantee_element.all(kind.element).next().is_some());
+        let kind = kind.ok_or_else(|| grantee_element.malformed("is missing ID, URI or EmailAddress"))?;
+        let grantee: String = grantee_element.required(kind.element)?.value()?;
+        // The grantee becomes a quoted entry in a comma-separated header.
         if grantee.contains(['"', ',']) {
             return Err(S3Error::argument(
                 kind.element,
                 &grantee,
-                "This names no grantee.",
+                "The grantee is invalid: it must not contain double quotes or commas.",
             ));
         }
-        let permission = word(element.required("Permission")?, ["FULL_CONTROL", "READ", "WRITE"])?;
+        let permission = parse_keyword(element.required("Permission")?, ["FULL_CONTROL", "READ", "WRITE"])?;
         Ok(Self {
             kind,
             grantee,
@@ -239,6 +238,6 @@ impl Grant {
     }
 }
 
-fn word<const N: usize>(element: &Element, words: [&'static str; N]) -> Result<&'static str> {
-    element.one_of(&words.map(|word| (word, word)))
+fn parse_keyword<const N: usize>(element: &Element, keywords: [&'static str; N]) -> Result<&'static str> {
+    element.one_of(&keywords.map(|parse_keyword| (parse_keyword, parse_keyword)))
 }

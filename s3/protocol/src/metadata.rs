@@ -1,5 +1,4 @@
-//! What a writer says of an object beside its bytes: system headers and user
-//! metadata, read from a request, kept, and written to answers.
+//! An object's system headers and user metadata: parsing them from a request and writing them to a response.
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::head::Head;
@@ -12,35 +11,32 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 const META: &str = "x-amz-meta-";
-/// What S3 says of an object whose writer said nothing.
+/// The Content-Type that S3 returns for an object that was uploaded without one.
 const DEFAULT_CONTENT_TYPE: &str = "binary/octet-stream";
 
-/// System headers and user metadata of one object. The `s3/` layer's own
-/// form: how it is stored is up to the caller.
+/// The system headers and user metadata of an object, as the `s3/` layer represents them. The caller decides
+/// how they are stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObjectHeaders {
-    /// Content-Type; `None` is answered as `binary/octet-stream`.
+    /// `None` is returned to clients as `binary/octet-stream`.
     pub content_type: Option<String>,
-    /// Cache-Control.
     pub cache_control: Option<String>,
-    /// Content-Disposition.
     pub content_disposition: Option<String>,
-    /// Content-Encoding without `aws-chunked`, where that was of the transfer.
+    /// Excludes `aws-chunked` if that only described the transfer.
     pub content_encoding: Option<String>,
-    /// Content-Language.
     pub content_language: Option<String>,
-    /// Expires, as text: S3 gives back what it was given.
+    /// Kept as text, because S3 returns the value unchanged.
     pub expires: Option<String>,
-    /// User metadata: names in lower case without `x-amz-meta-`.
+    /// User metadata. Names are in lower case, without `x-amz-meta-`.
     pub metadata: BTreeMap<String, String>,
 }
 
 impl ObjectHeaders {
-    /// Reads the headers of PutObject or CreateMultipartUpload.
+    /// Parses the headers of PutObject or CreateMultipartUpload.
     ///
     /// # Errors
-    /// MetadataTooLarge; InvalidArgument for values that are not UTF-8 or
-    /// could not be sent back.
+    /// MetadataTooLarge; InvalidArgument for values that are not UTF-8 or could not be returned in a response
+    /// header.
     pub fn parse(head: &Head<'_>) -> Result<Self> {
         let mut system_bytes = 0;
         let mut system = |name: &'static str| -> Result<Option<String>> {
@@ -68,10 +64,10 @@ impl ObjectHeaders {
         Ok(headers)
     }
 
-    /// Writes them to an answer, with what the reader asked to see instead.
+    /// Writes the headers to a response, applying the client's `response-…` overrides.
     pub fn write_to(&self, headers: &mut HeaderMap, overrides: &ResponseOverrides) {
-        let mut put = |name: HeaderName, kept: &Option<String>, instead: &Option<String>| {
-            if let Some(text) = instead.as_ref().or(kept.as_ref())
+        let mut put = |name: HeaderName, stored: &Option<String>, replacement: &Option<String>| {
+            if let Some(text) = replacement.as_ref().or(stored.as_ref())
                 && let Ok(value) = HeaderValue::from_bytes(text.as_bytes())
             {
                 headers.insert(name, value);
@@ -107,10 +103,10 @@ impl ObjectHeaders {
             .entry(http::header::CONTENT_TYPE)
             .or_insert(HeaderValue::from_static(DEFAULT_CONTENT_TYPE));
         for (name, value) in &self.metadata {
-            // Both came from a request's headers, or were checked like them.
+            // The name and value came from request headers, or passed the same validation.
             if let (Ok(name), Ok(value)) = (
                 HeaderName::from_bytes(format!("{META}{name}").as_bytes()),
-                HeaderValue::from_bytes(readable(value).as_bytes()),
+                HeaderValue::from_bytes(encode_metadata_value(value).as_bytes()),
             ) {
                 headers.insert(name, value);
             }
@@ -118,28 +114,22 @@ impl ObjectHeaders {
     }
 }
 
-/// `response-…` parameters of a read.
+/// The `response-…` query parameters of a read, each of which overrides a response header.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ResponseOverrides {
-    /// Instead of Content-Type.
     pub content_type: Option<String>,
-    /// Instead of Cache-Control.
     pub cache_control: Option<String>,
-    /// Instead of Content-Disposition.
     pub content_disposition: Option<String>,
-    /// Instead of Content-Encoding.
     pub content_encoding: Option<String>,
-    /// Instead of Content-Language.
     pub content_language: Option<String>,
-    /// Instead of Expires.
     pub expires: Option<String>,
 }
 
 impl ResponseOverrides {
-    /// Reads the parameters. Anonymous callers may say none, which the server enforces.
+    /// Parses the query parameters. Anonymous callers must not use them; the server enforces that.
     ///
     /// # Errors
-    /// InvalidArgument for values that cannot stand in a header.
+    /// InvalidArgument for a value that is not a valid header value.
     pub fn parse(head: &Head<'_>) -> Result<Self> {
         let value = |name: &'static str| -> Result<Option<String>> {
             let Some(text) = head.parameter(name)? else {
@@ -159,10 +149,10 @@ impl ResponseOverrides {
     }
 }
 
-/// Metadata as S3 answers it: ASCII as it is, other text as encoded words of RFC 2047, since most clients read
-/// nothing but ASCII in headers.
-fn readable(text: &str) -> Cow<'_, str> {
-    /// A word has 75 characters at most: 12 around it, and the rest in base64.
+/// Encodes a metadata value as S3 does. ASCII is returned unchanged. Other text becomes RFC 2047 encoded
+/// words, because most clients only support ASCII in headers.
+fn encode_metadata_value(text: &str) -> Cow<'_, str> {
+    /// An encoded word has at most 75 characters: 12 for the delimiters and the rest for base64.
     const WORD_BYTES_MAX: usize = (75 - 12) / 4 * 3;
     if text.is_ascii() {
         return Cow::Borrowed(text);
@@ -188,7 +178,7 @@ fn check_value(name: &str, text: &str) -> Result<()> {
     }
 }
 
-/// A body that was not decoded keeps all its encodings, as in S3.
+/// Returns the Content-Encoding to store. As in S3, a body that was not decoded keeps all of its encodings.
 fn content_encoding(head: &Head<'_>) -> Result<Option<String>> {
     let Some(list) = head.list_header("content-encoding")? else {
         return Ok(None);
@@ -202,7 +192,7 @@ fn content_encoding(head: &Head<'_>) -> Result<Option<String>> {
     })
 }
 
-/// The list without `aws-chunked`, and else as it was sent; `None` if nothing is left.
+/// Removes `aws-chunked` from the list and leaves the rest unchanged. Returns `None` if nothing remains.
 fn without_chunked(list: &str) -> Option<String> {
     let rest: Vec<&str> = list
         .split(',')
@@ -213,8 +203,8 @@ fn without_chunked(list: &str) -> Option<String> {
     (!rest.is_empty()).then(|| rest.to_owned())
 }
 
-/// `x-amz-meta-…` from headers, and from the query to which presigners move
-/// them. A name given several times has its values joined by `,`, as in S3.
+/// Collects `x-amz-meta-…` values from the headers and from the query, where presigners move them. As in S3,
+/// the values of a repeated name are joined with `,`.
 fn user_metadata(head: &Head<'_>) -> Result<BTreeMap<String, String>> {
     let mut metadata = BTreeMap::<String, String>::new();
     let mut add = |name: &str, value: &str| match metadata.get_mut(name) {
@@ -241,7 +231,7 @@ fn user_metadata(head: &Head<'_>) -> Result<BTreeMap<String, String>> {
                 return Err(S3Error::argument(
                     META,
                     name,
-                    "Metadata names must be header names",
+                    "Metadata names must be valid HTTP header names",
                 ));
             }
             add(short, value.trim());
@@ -259,7 +249,7 @@ fn user_metadata(head: &Head<'_>) -> Result<BTreeMap<String, String>> {
     Ok(metadata)
 }
 
-/// Headers of an answer: names in lower case, and values.
+/// Response headers, as lower-case names and their values.
 pub type Headers = Vec<(&'static str, String)>;
 
 #[cfg(test)]
@@ -275,8 +265,8 @@ mod tests {
     }
 
     #[test]
-    fn headers_come_back_as_they_went_in() {
-        let kept = parse(
+    fn headers_round_trip() {
+        let parsed = parse(
             "/b/k?X-Amz-Meta-Q=1",
             &[
                 ("content-type", "text/plain; charset=utf-8"),
@@ -289,7 +279,7 @@ mod tests {
         )
         .unwrap();
         let mut headers = HeaderMap::new();
-        kept.write_to(&mut headers, &ResponseOverrides::default());
+        parsed.write_to(&mut headers, &ResponseOverrides::default());
         let got: BTreeMap<&str, &[u8]> = headers.iter().map(|(n, v)| (n.as_str(), v.as_bytes())).collect();
         let expected: BTreeMap<&str, &[u8]> = [
             ("content-type", b"text/plain; charset=utf-8".as_slice()),
@@ -304,9 +294,9 @@ mod tests {
     }
 
     #[test]
-    fn only_metadata_outside_ascii_is_encoded() {
+    fn encodes_only_non_ascii_metadata() {
         let long = "käse ".repeat(40);
-        let kept = parse(
+        let parsed = parse(
             "/b/k",
             &[
                 ("content-disposition", "attachment; filename=\"ü\""),
@@ -317,12 +307,12 @@ mod tests {
         )
         .unwrap();
         let mut headers = HeaderMap::new();
-        kept.write_to(&mut headers, &ResponseOverrides::default());
+        parsed.write_to(&mut headers, &ResponseOverrides::default());
         let text = |name: &str| std::str::from_utf8(headers[name].as_bytes()).unwrap();
         assert_eq!(text("content-disposition"), "attachment; filename=\"ü\"");
         assert_eq!(text("x-amz-meta-encoded"), "=?UTF-8?Q?=C3=BC?=");
         assert_eq!(text("x-amz-meta-plain"), "a = b?\tc");
-        // Words of at most 75 characters, each of which can be read by itself.
+        // Each encoded word has at most 75 characters and can be decoded independently.
         let words = text("x-amz-meta-long").split(' ').map(|word| {
             assert!(word.len() <= 75, "{word}");
             let encoded = word
@@ -334,11 +324,11 @@ mod tests {
     }
 
     #[test]
-    fn aws_chunked_is_never_kept() {
+    fn strips_aws_chunked_from_content_encoding() {
         for list in ["aws-chunked", "AWS-Chunked", "aws-chunked,", " , aws-chunked"] {
             assert_eq!(without_chunked(list), None, "{list}");
         }
-        for (list, kept) in [
+        for (list, expected) in [
             ("gzip", "gzip"),
             ("deflate, gzip", "deflate, gzip"),
             ("deflate ,\tgzip", "deflate ,\tgzip"),
@@ -348,12 +338,12 @@ mod tests {
             ("gzip, AWS-Chunked, br", "gzip, br"),
             ("gzip , aws-chunked", "gzip"),
         ] {
-            assert_eq!(without_chunked(list).as_deref(), Some(kept), "{list}");
+            assert_eq!(without_chunked(list).as_deref(), Some(expected), "{list}");
         }
     }
 
     #[test]
-    fn metadata_is_bounded_at_two_kibibytes() {
+    fn limits_metadata_to_2_kib() {
         let fits = "v".repeat(limits::METADATA_BYTES_MAX - 1);
         assert!(parse("/b/k", &[("x-amz-meta-n", &fits)]).is_ok());
         let error = parse("/b/k", &[("x-amz-meta-nn", &fits)]).unwrap_err();
@@ -363,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn overrides_win_and_cannot_split_headers() {
+    fn overrides_take_precedence_and_cannot_inject_headers() {
         let parts = parts(
             "GET",
             "/b/k?response-content-type=text/html&response-expires=x%0d%0ay",

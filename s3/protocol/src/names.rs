@@ -1,15 +1,15 @@
-//! S3's rules for the names of general purpose buckets.
+//! S3's naming rules for general purpose buckets.
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::limits;
 
-const PREFIXES_TAKEN: [&str; 3] = ["xn--", "sthree-", "amzn-s3-demo-"];
-const SUFFIXES_TAKEN: [&str; 5] = ["-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3"];
+const RESERVED_PREFIXES: [&str; 3] = ["xn--", "sthree-", "amzn-s3-demo-"];
+const RESERVED_SUFFIXES: [&str; 5] = ["-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3"];
 
-/// Checks a bucket's name.
+/// Validates a bucket name.
 ///
 /// # Errors
-/// InvalidBucketName, naming the bucket.
+/// InvalidBucketName, with the name as a detail.
 pub fn check_bucket_name(name: &str) -> Result<()> {
     if is_bucket_name(name) {
         Ok(())
@@ -18,11 +18,11 @@ pub fn check_bucket_name(name: &str) -> Result<()> {
     }
 }
 
-/// Checks what else S3 wants of a new bucket's name, beside [`check_bucket_name`]. Release 0.1.0 did not: buckets that it
-/// made stay reachable, so that only their making is refused.
+/// Applies S3's rules for new bucket names that go beyond [`check_bucket_name`]. Release 0.1.0 did not
+/// enforce them, and its buckets must remain accessible, so they are only enforced at creation.
 ///
 /// # Errors
-/// InvalidBucketName, naming the bucket.
+/// InvalidBucketName, with the name as a detail.
 pub fn check_new_bucket_name(name: &str) -> Result<()> {
     if name.contains(".-") || name.contains("-.") {
         Err(invalid(name))
@@ -47,11 +47,11 @@ fn is_bucket_name(name: &str) -> bool {
         && !name.contains("..")
         && name.parse::<std::net::Ipv4Addr>().is_err()
         && !looks_like_ipv4(name)
-        && !PREFIXES_TAKEN.iter().any(|prefix| name.starts_with(prefix))
-        && !SUFFIXES_TAKEN.iter().any(|suffix| name.ends_with(suffix))
+        && !RESERVED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+        && !RESERVED_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
 }
 
-/// Four groups of digits, also those no address has (`999.1.1.1`).
+/// Returns whether the name is four groups of digits, even if it is not a valid address (`999.1.1.1`).
 fn looks_like_ipv4(name: &str) -> bool {
     name.split('.').count() == 4
         && name
@@ -59,10 +59,10 @@ fn looks_like_ipv4(name: &str) -> bool {
             .all(|group| group.bytes().all(|b| b.is_ascii_digit()))
 }
 
-/// A part number: 1 to 10,000.
+/// Parses a part number, which must be between 1 and 10,000.
 ///
 /// # Errors
-/// InvalidArgument with S3's message.
+/// InvalidArgument, with the same message as S3.
 pub fn parse_part_number(text: &str) -> Result<u32> {
     let number = text
         .parse()
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn good_names() {
+    fn accepts_valid_names() {
         for name in [
             "abc",
             "my.bucket-1",
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_only_old_buckets_have() {
+    fn dot_next_to_hyphen_is_rejected_only_for_new_buckets() {
         for name in ["foo-.bar", "foo.-bar"] {
             assert!(check_bucket_name(name).is_ok(), "{name}");
             assert!(check_new_bucket_name(name).is_err(), "{name}");
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_names() {
+    fn rejects_invalid_names() {
         for name in [
             "",
             "ab",

@@ -1,4 +1,4 @@
-//! Object lock: its headers, its XML documents and its errors.
+//! The headers, XML documents and errors of object lock.
 
 use crate::convert::time;
 use crate::error::{ErrorCode, Result, S3Error};
@@ -10,51 +10,50 @@ use ullage_model::namespace::lock::{BucketLock, Period, Retention};
 use ullage_model::rejection::LockProblem;
 use ullage_model::retention::Mode;
 
-/// The longest default retention, as in S3.
+/// The maximum default retention period, as in Amazon S3.
 const DEFAULT_YEARS_MAX: u32 = 100;
 
-/// The header with a retention's mode.
+/// The header for the retention mode.
 pub const MODE: &str = "x-amz-object-lock-mode";
-/// The header with the date at which a retention ends.
+/// The header for the date on which retention ends.
 pub const UNTIL: &str = "x-amz-object-lock-retain-until-date";
-/// The header with the status of a legal hold.
+/// The header for the legal hold status.
 pub const LEGAL_HOLD: &str = "x-amz-object-lock-legal-hold";
 const CONFIGURATION: &str = "ObjectLockConfiguration";
 
 const MODES: &[(&str, Mode)] = &[
-    (mode_word(Mode::Governance), Mode::Governance),
-    (mode_word(Mode::Compliance), Mode::Compliance),
+    (retention_mode_name(Mode::Governance), Mode::Governance),
+    (retention_mode_name(Mode::Compliance), Mode::Compliance),
 ];
-/// The statuses of a legal hold, and whether each means that it is on.
-pub const HOLDS: &[(&str, bool)] = &[(hold_word(true), true), (hold_word(false), false)];
+/// The legal hold statuses, each with whether it means that the hold is on.
+pub const HOLDS: &[(&str, bool)] = &[(legal_hold_name(true), true), (legal_hold_name(false), false)];
 
 const PROTECTED: &str = "Access Denied because object protected by object lock";
 
-/// What S3 calls a mode.
-pub const fn mode_word(mode: Mode) -> &'static str {
+/// Returns S3's name for a retention mode.
+pub const fn retention_mode_name(mode: Mode) -> &'static str {
     match mode {
         Mode::Governance => "GOVERNANCE",
         Mode::Compliance => "COMPLIANCE",
     }
 }
 
-/// What S3 calls the state of a legal hold.
-pub const fn hold_word(is_on: bool) -> &'static str {
+/// Returns S3's name for a legal hold status.
+pub const fn legal_hold_name(is_on: bool) -> &'static str {
     if is_on { "ON" } else { "OFF" }
 }
 
-/// The lock that a new object is asked to have.
+/// The object lock settings requested for a new object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct AskedLock {
-    /// The requested retention.
+pub struct RequestedLock {
     pub retention: Option<Retention>,
     /// `None` if the request has no legal hold header.
     pub legal_hold: Option<bool>,
 }
 
-impl AskedLock {
+impl RequestedLock {
     pub(crate) fn read(head: &Head<'_>) -> Result<Self> {
-        let mode = header_word(head, MODE, MODES, "The mode must be GOVERNANCE or COMPLIANCE")?;
+        let mode = parse_enum_header(head, MODE, MODES, "The mode must be GOVERNANCE or COMPLIANCE")?;
         let retention = match (mode, head.amz(UNTIL)?.filter(|text| !text.is_empty())) {
             (None, None) => None,
             (Some(mode), Some(text)) => {
@@ -79,7 +78,7 @@ impl AskedLock {
         };
         Ok(Self {
             retention,
-            legal_hold: header_word(
+            legal_hold: parse_enum_header(
                 head,
                 LEGAL_HOLD,
                 HOLDS,
@@ -88,28 +87,28 @@ impl AskedLock {
         })
     }
 
-    /// Whether it protects the object at all.
+    /// Returns whether the settings include a retention or an active legal hold.
     pub fn locks(&self) -> bool {
         self.retention.is_some() || self.legal_hold == Some(true)
     }
 }
 
-fn header_word<T: Copy>(
+fn parse_enum_header<T: Copy>(
     head: &Head<'_>,
     name: &'static str,
-    words: &[(&str, T)],
-    wrong: &'static str,
+    choices: &[(&str, T)],
+    message: &'static str,
 ) -> Result<Option<T>> {
     let Some(text) = head.amz(name)?.filter(|text| !text.is_empty()) else {
         return Ok(None);
     };
-    match words.iter().find(|(word, _)| word.eq_ignore_ascii_case(text)) {
-        Some((_, meant)) => Ok(Some(*meant)),
-        None => Err(S3Error::argument(name, text, wrong)),
+    match choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(text)) {
+        Some((_, value)) => Ok(Some(*value)),
+        None => Err(S3Error::argument(name, text, message)),
     }
 }
 
-/// Writes a bucket's object lock configuration.
+/// Serializes a bucket's object lock configuration.
 pub fn configuration_document(lock: BucketLock) -> String {
     XmlWriter::document(CONFIGURATION, |xml| {
         xml.text("ObjectLockEnabled", "Enabled");
@@ -118,7 +117,7 @@ pub fn configuration_document(lock: BucketLock) -> String {
         };
         xml.open("Rule");
         xml.open("DefaultRetention");
-        xml.text("Mode", mode_word(mode));
+        xml.text("Mode", retention_mode_name(mode));
         match period {
             Period::Days(days) => xml.number("Days", days.into()),
             Period::Years(years) => xml.number("Years", years.into()),
@@ -142,31 +141,32 @@ pub fn parse_configuration(document: &[u8]) -> Result<BucketLock> {
     })
 }
 
-/// Reads a `Retention` element. An empty one asks for the retention to be removed, and gives `None`.
+/// Parses a `Retention` element. Returns `None` for an empty element, which requests removal of the
+/// retention.
 pub fn read_retention(root: &Element) -> Result<Option<Retention>> {
-    refuse_event_hold(root)?;
+    reject_event_hold(root)?;
     root.only(&["Mode", "RetainUntilDate"])?;
     if root.children.is_empty() {
         return Ok(None);
     }
     let date = root.required("RetainUntilDate")?;
     let until = UnixMs::parse_iso8601(date.as_str()?)
-        .ok_or_else(|| date.malformed("must be a time like 2030-01-31T00:00:00Z"))?;
+        .ok_or_else(|| date.malformed("must be a timestamp such as 2030-01-31T00:00:00Z"))?;
     let mode = root.required("Mode")?.one_of(MODES)?;
     Ok(Some(Retention::new(mode, WallTime(until.0))))
 }
 
 fn default_retention(rule: &Element) -> Result<(Mode, Period)> {
     let default = rule.only(&["DefaultRetention"])?.required("DefaultRetention")?;
-    refuse_event_hold(default)?;
+    reject_event_hold(default)?;
     let mode = default
         .only(&["Mode", "Days", "Years"])?
         .required("Mode")?
         .one_of(MODES)?;
-    let within = |number: i64, most: u32| {
+    let within = |number: i64, max: u32| {
         u32::try_from(number)
             .ok()
-            .filter(|number| (1..=most).contains(number))
+            .filter(|number| (1..=max).contains(number))
             .ok_or(ErrorCode::InvalidRetentionPeriod)
     };
     let period = match (default.value_of("Days")?, default.value_of("Years")?) {
@@ -177,7 +177,7 @@ fn default_retention(rule: &Element) -> Result<(Mode, Period)> {
     Ok((mode, period))
 }
 
-fn refuse_event_hold(retention: &Element) -> Result<()> {
+fn reject_event_hold(retention: &Element) -> Result<()> {
     if retention
         .children
         .iter()
@@ -185,13 +185,14 @@ fn refuse_event_hold(retention: &Element) -> Result<()> {
     {
         return Err(S3Error::new(
             ErrorCode::NotImplemented,
-            "Event holds are not implemented: use a retention with a date, or a legal hold.",
+            "Event holds are not implemented. Use a retention with a retain-until date, or a legal hold.",
         ));
     }
     Ok(())
 }
 
-/// For a key of DeleteObjects, where only Amazon's exact message tells a program that a lock is the cause.
+/// Strips the explanation from an object lock error for a key in DeleteObjects. There, clients can only
+/// recognize the cause by Amazon's exact message.
 pub fn without_reason(error: S3Error) -> S3Error {
     if error.message().starts_with(PROTECTED) {
         return S3Error::new(ErrorCode::AccessDenied, format!("{PROTECTED}."));
@@ -201,7 +202,7 @@ pub fn without_reason(error: S3Error) -> S3Error {
 
 impl From<&LockProblem> for S3Error {
     fn from(problem: &LockProblem) -> Self {
-        let protected = |why: &str| Self::new(ErrorCode::AccessDenied, format!("{PROTECTED}: {why}."));
+        let protected = |reason: &str| Self::new(ErrorCode::AccessDenied, format!("{PROTECTED}: {reason}."));
         match *problem {
             LockProblem::NotEnabled => Self::new(
                 ErrorCode::InvalidRequest,
@@ -213,13 +214,15 @@ impl From<&LockProblem> for S3Error {
             ),
             LockProblem::LegalHold => protected("it is under a legal hold"),
             LockProblem::Retained { mode, until, left_ms } => {
-                let way_out = match mode {
-                    Mode::Governance => "ending it early takes s3:BypassGovernanceRetention and its header",
-                    Mode::Compliance => "nobody can end it early",
+                let remedy = match mode {
+                    Mode::Governance => {
+                        "ending the retention early requires the s3:BypassGovernanceRetention permission and the bypass header"
+                    }
+                    Mode::Compliance => "the retention cannot be ended early",
                 };
                 protected(&format!(
-                    "it is retained in {} mode until {} ({} s more of the store's running time); {way_out}",
-                    mode_word(mode),
+                    "it is retained in {} mode until {} (another {} s of cluster uptime); {remedy}",
+                    retention_mode_name(mode),
                     time(until).iso8601(),
                     left_ms.div_ceil(1000)
                 ))

@@ -1,30 +1,31 @@
-//! The owners that responses show. An account owns a resource, but each user of the first account has a canonical id of its own.
+//! The owners shown in responses. Resources are owned by accounts, but each user of the first account has a
+//! separate canonical ID.
 
-use crate::answer::Owner;
 use crate::error::{ErrorCode, Result};
+use crate::responses::Owner;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
 use ullage_model::namespace::rows::{ANONYMOUS_USER, BucketRow, Metadata, ROOT_USER, VersionRow};
 
-/// Name of the root user, which no other may have.
+/// The reserved name of the root user.
 pub const ROOT_NAME: &str = "root";
-/// Name of callers without credentials, which no other may have.
+/// The reserved name of unauthenticated callers.
 pub const ANONYMOUS_NAME: &str = "anonymous";
 
-/// Whose canonical id stands for a user.
-pub fn shown_as(user: UserId) -> UserId {
+/// Returns the user whose canonical ID represents `user`.
+pub fn canonical_user(user: UserId) -> UserId {
     match AccountId::of(user) {
-        AccountId::FIRST | AccountId::NOBODY => user,
+        AccountId::FIRST | AccountId::ANONYMOUS => user,
         account => account.root(),
     }
 }
 
-/// Whose canonical id stands for the owner of a version.
+/// Returns the user whose canonical ID represents the owner of a version.
 pub fn of_version(bucket: &BucketRow, version: &VersionRow) -> UserId {
     of_object(bucket, version.creator, &version.metadata)
 }
 
-/// The same of an object that `creator` has stored, or is uploading.
+/// Like [`of_version`], for an object that `creator` has stored or is still uploading.
 pub fn of_object(bucket: &BucketRow, creator: UserId, metadata: &Metadata) -> UserId {
     match (
         bucket.other_owner(metadata),
@@ -32,15 +33,15 @@ pub fn of_object(bucket: &BucketRow, creator: UserId, metadata: &Metadata) -> Us
         AccountId::of(creator),
     ) {
         (Some(account), ..) => account.root(),
-        (None, AccountId::FIRST, AccountId::FIRST | AccountId::NOBODY) => creator,
-        (None, ..) => shown_as(bucket.creator),
+        (None, AccountId::FIRST, AccountId::FIRST | AccountId::ANONYMOUS) => creator,
+        (None, ..) => canonical_user(bucket.creator),
     }
 }
 
-/// What S3 calls an owner, without looking up the name of its account.
+/// Returns the S3 `Owner` for a user, without looking up the account's name.
 pub fn owner(user: UserId) -> Owner {
     Owner {
-        id: format!("{:064x}", shown_as(user).0),
+        id: format!("{:064x}", canonical_user(user).0),
         display_name: match (user, AccountId::of(user)) {
             (ROOT_USER, _) => ROOT_NAME.to_owned(),
             (ANONYMOUS_USER, _) => ANONYMOUS_NAME.to_owned(),
@@ -50,16 +51,17 @@ pub fn owner(user: UserId) -> Owner {
     }
 }
 
-/// The inverse of [`owner`]'s id, whether there is such a user or not.
+/// Converts a canonical ID produced by [`owner`] back to a user ID. Does not check that the user exists.
 pub fn parse_canonical_id(id: &str) -> Option<UserId> {
     let user = UserId(u64::from_str_radix(id, 16).ok()?);
     (owner(user).id == id).then_some(user)
 }
 
-/// Refuses with AccessDenied if the client expects another owner of the bucket, by account number or canonical id.
+/// Returns AccessDenied if the client's expected bucket owner, given as an account number or a canonical ID,
+/// does not match.
 pub fn check_owner(expected: Option<&str>, bucket: &BucketRow) -> Result<()> {
     let is_owner =
-        |named: &str| AccountId::parse(named) == Some(bucket.account()) || named == owner(bucket.creator).id;
+        |id: &str| AccountId::parse(id) == Some(bucket.account()) || id == owner(bucket.creator).id;
     if expected.is_none_or(is_owner) {
         Ok(())
     } else {

@@ -1,21 +1,21 @@
-//! Percent-encoding as S3 and its signatures use it. Paths are decoded once
-//! and `+` is itself there; in a query `+` is a space.
+//! Percent-encoding as used by S3 and its signatures. Paths are decoded once, and `+` in a path is literal.
+//! In a query, `+` is a space.
 
 use std::borrow::Cow;
 
 const HEX: &[u8; 16] = b"0123456789ABCDEF";
 
-/// What [`encode_into`] leaves as it is, beside letters, digits and `-._~`.
+/// Whether [`encode_into`] encodes `/`. Letters, digits and `-._~` are never encoded.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Slash {
-    /// `/` stays: the path of a canonical request, keys in listings.
+    /// Leaves `/` unchanged. Used for the path of a canonical request and for keys in listings.
     Keep,
-    /// `/` becomes `%2F`: names and values of a canonical query.
+    /// Encodes `/` as `%2F`. Used for the names and values of a canonical query.
     Encode,
 }
 
-/// Appends `bytes` with every byte but the unreserved ones as `%XX` (upper
-/// case), the UriEncode of the SigV4 description.
+/// Appends `bytes`, encoding all but unreserved characters as upper-case `%XX`. This is `UriEncode` from the
+/// SigV4 specification.
 pub fn encode_into(out: &mut String, bytes: &[u8], slash: Slash) {
     for &byte in bytes {
         let plain = byte.is_ascii_alphanumeric()
@@ -31,20 +31,20 @@ pub fn encode_into(out: &mut String, bytes: &[u8], slash: Slash) {
     }
 }
 
-/// [`encode_into`] for one string.
+/// Like [`encode_into`], but returns a new string.
 pub fn encode(text: &str, slash: Slash) -> String {
     let mut out = String::with_capacity(text.len() + text.len() / 2);
     encode_into(&mut out, text.as_bytes(), slash);
     out
 }
 
-/// Decodes a part of a path. `None` if an escape is broken or the result is
-/// not UTF-8. Borrows when nothing is escaped.
+/// Decodes part of a path. Returns `None` if an escape is malformed or the result is not UTF-8. Borrows the
+/// input if it has no escapes.
 pub fn decode_path(text: &str) -> Option<Cow<'_, str>> {
     decode(text, false)
 }
 
-/// Decodes a name or value of a query: as [`decode_path`], with `+` a space.
+/// Decodes a query name or value. Like [`decode_path`], but `+` becomes a space.
 pub fn decode_query(text: &str) -> Option<Cow<'_, str>> {
     decode(text, true)
 }
@@ -79,28 +79,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_decoded_once_and_plus_is_itself() {
+    fn paths_are_decoded_once_and_keep_plus() {
         assert_eq!(decode_path("a%2Fb+c%2525").as_deref(), Some("a/b+c%25"));
         assert_eq!(decode_path("%01%7F%E2%82%AC").as_deref(), Some("\u{1}\u{7f}€"));
         assert_eq!(decode_query("a+b%2Bc").as_deref(), Some("a b+c"));
     }
 
     #[test]
-    fn broken_escapes_and_broken_utf8_are_refused() {
+    fn rejects_malformed_escapes_and_invalid_utf8() {
         for text in ["%", "%4", "%zz", "%ff", "%c3%28", "a%"] {
             assert_eq!(decode_path(text), None, "{text}");
         }
     }
 
     #[test]
-    fn encoding_follows_the_signature_rules() {
+    fn encoding_follows_sigv4_rules() {
         assert_eq!(encode("a b/c~*é", Slash::Keep), "a%20b/c~%2A%C3%A9");
         assert_eq!(encode("a/b", Slash::Encode), "a%2Fb");
     }
 
     proptest::proptest! {
         #[test]
-        fn decoding_undoes_encoding(text in "\\PC{0,40}") {
+        fn encoding_round_trips(text in "\\PC{0,40}") {
             let encoded = encode(&text, Slash::Encode);
             let decoded = decode_path(&encoded);
             proptest::prop_assert_eq!(decoded.as_deref(), Some(text.as_str()));

@@ -1,4 +1,4 @@
-//! The S3 errors for invalid policies, and for the metadata service's typed rejections.
+//! Converts policy errors and the metadata service's typed rejections to S3 errors.
 
 use crate::error::{ErrorCode, S3Error};
 use ullage_model::namespace::edit::RENAMES_MAX;
@@ -52,7 +52,7 @@ impl From<&OutboxProblem> for S3Error {
             OutboxProblem::QueueFull(target) => Self::new(
                 ErrorCode::SlowDown,
                 format!(
-                    "Nothing was changed: too many events wait for the target {target}. Try again later, or tell the operator."
+                    "The event queue of target {target} is full, so nothing was changed. Try again later or contact the operator."
                 ),
             ),
             OutboxProblem::NeedsVersioning => Self::new(
@@ -61,7 +61,7 @@ impl From<&OutboxProblem> for S3Error {
             ),
             OutboxProblem::IsReplicated => Self::new(
                 ErrorCode::InvalidBucketState,
-                "The bucket has a replication configuration. To change its versioning state, first delete that.",
+                "The bucket has a replication configuration. Delete it before changing the versioning state.",
             ),
             other => Self::new(ErrorCode::InvalidRequest, other.to_string()),
         }
@@ -71,12 +71,10 @@ impl From<&OutboxProblem> for S3Error {
 impl From<&EncryptionProblem> for S3Error {
     fn from(problem: &EncryptionProblem) -> Self {
         match problem {
-            EncryptionProblem::NoSuchKey(_) => {
-                Self::new(ErrorCode::InvalidRequest, problem.to_string()).named("KMS.NotFoundException")
-            }
-            EncryptionProblem::KeyDisabled(_) => {
-                Self::new(ErrorCode::InvalidRequest, problem.to_string()).named("KMS.DisabledException")
-            }
+            EncryptionProblem::NoSuchKey(_) => Self::new(ErrorCode::InvalidRequest, problem.to_string())
+                .with_code_name("KMS.NotFoundException"),
+            EncryptionProblem::KeyDisabled(_) => Self::new(ErrorCode::InvalidRequest, problem.to_string())
+                .with_code_name("KMS.DisabledException"),
             EncryptionProblem::CustomerKeyNeeded => Self::new(
                 ErrorCode::InvalidRequest,
                 "The object was stored using a form of Server Side Encryption. The correct parameters must be provided to \
@@ -94,12 +92,12 @@ impl From<&EditProblem> for S3Error {
         match problem {
             EditProblem::Versioned => Self::new(
                 ErrorCode::NotImplemented,
-                "Renaming and appending are not implemented where versioning is or was enabled. Copy and delete the object, or store it again.",
+                "Renaming and appending are not supported in buckets that have ever had versioning enabled. Copy and delete the object, or upload it again.",
             ),
             EditProblem::TooManyObjects => Self::new(
                 ErrorCode::InvalidRequest,
                 format!(
-                    "At most {RENAMES_MAX} objects are renamed at once. Nothing was renamed: name longer prefixes."
+                    "A request can rename at most {RENAMES_MAX} objects. Nothing was renamed; use a more specific prefix."
                 ),
             ),
             EditProblem::WrongOffset => ErrorCode::InvalidWriteOffset.into(),

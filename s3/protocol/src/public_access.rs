@@ -7,10 +7,7 @@ use ullage_model::namespace::rows::PublicAccessBlock;
 
 const ROOT: &str = "PublicAccessBlockConfiguration";
 
-/// Reads the document; what it does not say is off.
-///
-/// # Errors
-/// MalformedXML.
+/// Parses the document. Omitted settings default to false.
 pub fn parse_block(document: &[u8]) -> Result<PublicAccessBlock> {
     let mut xml = XmlReader::open(document, ROOT)?;
     let (mut read, mut seen) = (PublicAccessBlock::default(), [false; 4]);
@@ -21,8 +18,8 @@ pub fn parse_block(document: &[u8]) -> Result<PublicAccessBlock> {
         let at = at.ok_or_else(S3Error::malformed_xml)?;
         let text = xml.text(XML_TEXT_BYTES_MAX)?;
         *settings[at].1 = match text.trim() {
-            truth if truth.eq_ignore_ascii_case("true") => true,
-            truth if truth.eq_ignore_ascii_case("false") => false,
+            value if value.eq_ignore_ascii_case("true") => true,
+            value if value.eq_ignore_ascii_case("false") => false,
             _ => return Err(S3Error::malformed_xml()),
         };
     }
@@ -30,7 +27,6 @@ pub fn parse_block(document: &[u8]) -> Result<PublicAccessBlock> {
     Ok(read)
 }
 
-/// The document.
 pub fn block_document(mut block: PublicAccessBlock) -> String {
     let mut xml = XmlWriter::new();
     xml.root(ROOT);
@@ -41,7 +37,7 @@ pub fn block_document(mut block: PublicAccessBlock) -> String {
     xml.finish()
 }
 
-/// Its settings with their names, in the reference's order.
+/// Returns the settings with their element names, in the order of the API reference.
 fn settings(block: &mut PublicAccessBlock) -> [(&'static str, &mut bool); 4] {
     [
         ("BlockPublicAcls", &mut block.block_public_acls),
@@ -62,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_survive_the_round_trip_and_are_off_unless_said() {
+    fn settings_round_trip_and_default_to_false() {
         for bits in 0..16 {
             let block = PublicAccessBlock {
                 block_public_acls: bits & 1 != 0,
@@ -77,12 +73,13 @@ mod tests {
             ignore_public_acls: true,
             ..PublicAccessBlock::default()
         };
-        let said = "<BlockPublicPolicy>false</BlockPublicPolicy><IgnorePublicAcls>TRUE</IgnorePublicAcls>";
-        assert_eq!(parse(said), Ok(ignored));
+        let children =
+            "<BlockPublicPolicy>false</BlockPublicPolicy><IgnorePublicAcls>TRUE</IgnorePublicAcls>";
+        assert_eq!(parse(children), Ok(ignored));
     }
 
     #[test]
-    fn other_documents_are_refused() {
+    fn rejects_malformed_documents() {
         for bad in [
             "<Other>true</Other>",
             "<BlockPublicAcls>yes</BlockPublicAcls>",
@@ -90,14 +87,14 @@ mod tests {
             "<BlockPublicAcls>true</BlockPublicAcls><BlockPublicAcls>true</BlockPublicAcls>",
             "true",
         ] {
-            let refused = parse(bad).map_err(|error| error.code());
-            assert_eq!(refused, Err(ErrorCode::MalformedXML), "{bad}");
+            let result = parse(bad).map_err(|error| error.code());
+            assert_eq!(result, Err(ErrorCode::MalformedXML), "{bad}");
         }
     }
 
     proptest! {
         #[test]
-        fn strange_documents_never_panic(text in "(<(/?(PublicAccessBlockConfiguration|BlockPublicAcls|true))>|.){0,30}") {
+        fn arbitrary_documents_do_not_panic(text in "(<(/?(PublicAccessBlockConfiguration|BlockPublicAcls|true))>|.){0,30}") {
             let _ = parse_block(text.as_bytes());
         }
     }

@@ -1,11 +1,11 @@
-//! The Range header: parsed without and resolved with the object's length.
+//! The Range header. It is parsed first, and resolved once the object's length is known.
 
 use crate::error::{ErrorCode, S3Error};
 
-/// One range of bytes as it was asked for.
+/// A single byte range as requested by the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RangeRequest {
-    /// `a-b`, both included.
+    /// `a-b`, inclusive at both ends.
     Between(u64, u64),
     /// `a-`
     From(u64),
@@ -16,15 +16,14 @@ pub enum RangeRequest {
 /// Bytes `start .. start + length` of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ByteRange {
-    /// First byte.
     pub start: u64,
-    /// Bytes, at least 1.
+    /// In bytes. At least 1.
     pub length: u64,
 }
 
 impl RangeRequest {
-    /// Reads a Range header. `None` means the whole object: for other units,
-    /// several ranges and what is not a range, as S3 does.
+    /// Parses a Range header. Returns `None`, meaning the whole object, for other units, multiple ranges and
+    /// invalid syntax, as S3 does.
     pub fn parse(header: &str) -> Option<Self> {
         let (unit, range) = header.trim().split_once('=')?;
         if !unit.trim().eq_ignore_ascii_case("bytes") || range.contains(',') {
@@ -41,11 +40,11 @@ impl RangeRequest {
         }
     }
 
-    /// The bytes of an object of this length.
+    /// Resolves the range against an object of `object_bytes` bytes.
     ///
     /// # Errors
-    /// InvalidRange if there are none; the answer then carries
-    /// `Content-Range: bytes */length`.
+    /// InvalidRange if the range selects no bytes. The response then includes `Content-Range: bytes
+    /// */length`.
     pub fn resolve(self, object_bytes: u64) -> Result<ByteRange, S3Error> {
         let (start, end) = match self {
             Self::Between(first, last) => (first, last.saturating_add(1).min(object_bytes)),
@@ -72,14 +71,14 @@ impl std::fmt::Display for RangeRequest {
 }
 
 impl ByteRange {
-    /// As Content-Range carries it.
+    /// Formats the range as a Content-Range value.
     pub fn content_range(&self, object_bytes: u64) -> String {
         let last = self.start.saturating_add(self.length).saturating_sub(1);
         format!("bytes {}-{last}/{object_bytes}", self.start)
     }
 }
 
-/// Decimal digits only; what is too large for a u64 is beyond any object.
+/// Parses decimal digits. Saturates on overflow, because such an offset is past the end of any object.
 pub(crate) fn number(text: &str) -> Option<u64> {
     if text.is_empty() || !text.bytes().all(|b| b.is_ascii_digit()) {
         return None;
@@ -92,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn forms_of_the_header() {
+    fn parses_range_header_forms() {
         use RangeRequest::{Between, From, Last};
         for (text, expected) in [
             ("bytes=0-0", Some(Between(0, 0))),
@@ -119,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_cut_to_the_object() {
+    fn ranges_are_clamped_to_object_size() {
         check(RangeRequest::Between(0, 9), 10, Some((0, 10)));
         check(RangeRequest::Between(9, 99), 10, Some((9, 1)));
         check(RangeRequest::Between(10, 10), 10, None);
@@ -140,7 +139,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn every_range_lies_within_the_object(text in "bytes=[0-9]{0,20}-[0-9]{0,20}", bytes: u64) {
+        fn resolved_range_is_always_within_object(text in "bytes=[0-9]{0,20}-[0-9]{0,20}", bytes: u64) {
             if let Some(Ok(range)) = RangeRequest::parse(&text).map(|r| r.resolve(bytes)) {
                 proptest::prop_assert!(range.length > 0);
                 proptest::prop_assert!(range.start.checked_add(range.length).is_some_and(|end| end <= bytes));

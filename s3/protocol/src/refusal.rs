@@ -1,21 +1,22 @@
-//! Why requests are refused, in the few words that metrics have for it: one status of HTTP has many causes, and each wants
-//! something else done.
+//! The reasons for rejecting a request, as reported in metric labels. One HTTP status can have many causes,
+//! each of which calls for a different action.
 
 use crate::error::{ErrorCode, S3Error};
 
 macro_rules! refusals {
     ($($(#[$doc:meta])* $name:ident $label:literal;)*) => {
-        /// Why a request was refused. What only its sender can mend, such as a key that is not there, is none.
+        /// The reason a request was rejected. Errors that only the client can fix, such as a missing key,
+        /// have no such reason.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Refusal {
             $($(#[$doc])* $name,)*
         }
 
         impl Refusal {
-            /// All of them, in order.
+            /// All variants, in declaration order.
             pub const ALL: &[Refusal] = &[$(Refusal::$name),*];
 
-            /// The label of metrics.
+            /// Returns the metric label value.
             #[must_use]
             pub fn label(self) -> &'static str {
                 match self { $(Refusal::$name => $label,)* }
@@ -25,28 +26,28 @@ macro_rules! refusals {
 }
 
 refusals! {
-    /// The signature is wrong, or of a key that nobody knows.
+    /// The signature is wrong, or the access key is unknown.
     Signature "signature";
-    /// The client's clock is too far from this gateway's.
+    /// The client's clock differs too much from this gateway's.
     Clock "clock";
-    /// Whoever asked may not.
+    /// The caller is not authorized.
     Denied "denied";
-    /// A bucket's quota is used up.
+    /// A bucket's quota is exhausted.
     Quota "quota";
-    /// Too much is in flight at this gateway.
+    /// This gateway has too much data in flight.
     Memory "memory";
-    /// The cluster has no room.
+    /// The cluster is out of space.
     NoRoom "no_room";
-    /// Too few vendors are there, or took their copies.
+    /// Too few vendors are online, or too few accepted their copies.
     Vendors "vendors";
-    /// The metadata service is away or overloaded.
+    /// The metadata service is unavailable or overloaded.
     Metad "metad";
     /// This gateway is starting or stopping.
     NotReady "not_ready";
 }
 
 impl Refusal {
-    /// What an error stands for whose origin says nothing else ([`S3Error::because`]).
+    /// Returns the default reason for an error code, used if none was set with [`S3Error::with_cause`].
     fn of(code: ErrorCode) -> Option<Self> {
         match code {
             ErrorCode::SignatureDoesNotMatch
@@ -66,7 +67,7 @@ impl Refusal {
 }
 
 impl S3Error {
-    /// Why the request was refused, if it is one of the reasons that are counted.
+    /// Returns why the request was rejected, if the reason is one that metrics count.
     #[must_use]
     pub fn refusal(&self) -> Option<Refusal> {
         self.cause().or_else(|| Refusal::of(self.code()))
@@ -80,19 +81,22 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn what_its_origin_says_wins_over_the_code() {
+    fn explicit_reason_overrides_error_code_default() {
         let error = S3Error::from(ErrorCode::ServiceUnavailable);
         assert_eq!(error.refusal(), Some(Refusal::Metad));
-        assert_eq!(error.because(Refusal::Vendors).refusal(), Some(Refusal::Vendors));
+        assert_eq!(
+            error.with_cause(Refusal::Vendors).refusal(),
+            Some(Refusal::Vendors)
+        );
         assert_eq!(S3Error::from(ErrorCode::NoSuchKey).refusal(), None);
     }
 
     #[test]
-    fn every_answer_that_asks_to_come_again_has_a_reason() {
-        let later = ErrorCode::ALL
+    fn every_503_and_507_error_has_a_reason() {
+        let retryable = ErrorCode::ALL
             .iter()
             .filter(|code| matches!(code.status_number(), 503 | 507));
-        assert!(later.into_iter().all(|code| Refusal::of(*code).is_some()));
+        assert!(retryable.into_iter().all(|code| Refusal::of(*code).is_some()));
         let labels: BTreeSet<&str> = Refusal::ALL.iter().map(|refusal| refusal.label()).collect();
         assert_eq!(labels.len(), Refusal::ALL.len());
     }

@@ -1,8 +1,8 @@
-//! A bucket's replication configuration, and the replication status of versions.
+//! A bucket's replication configuration and the replication status of object versions.
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::metadata::Headers;
-use crate::notification::{AFFIX_BYTES_MAX, Targets, identify};
+use crate::notification::{AFFIX_BYTES_MAX, Targets, ensure_rule_id};
 use crate::xml::Element;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -11,11 +11,12 @@ use ullage_model::namespace::outbox::{REPLICATION_RULES_MAX, ReplicationRule};
 use ullage_model::namespace::rows::Extras;
 use ullage_model::namespace::rows::ReplicaState;
 
-/// In answers, how a version's replication stands. In requests, with [`REPLICA`], that they come from a replication.
+/// In responses, this header reports a version's replication status. In requests, the value [`REPLICA`] marks
+/// replication traffic.
 pub const STATUS: &str = "x-amz-replication-status";
-/// The replication status of an object that replication stored.
+/// The replication status of an object that was created by replication.
 pub const REPLICA: &str = "REPLICA";
-/// Of a storage class or a KMS key at the destination: a key's ARN has some 80.
+/// Maximum length of a storage class or KMS key name at the destination. A key ARN has about 80 bytes.
 const NAME_BYTES_MAX: usize = 256;
 
 /// Adds the replication status header, if the version has a status.
@@ -23,7 +24,7 @@ pub fn describe(extras: &Extras, headers: &mut Headers) {
     headers.extend(status(extras).map(|status| (STATUS, status.to_owned())));
 }
 
-/// How a version's replication stands, in S3's word.
+/// Returns a version's replication status as S3 spells it.
 pub(crate) fn status(extras: &Extras) -> Option<&'static str> {
     let replication = extras.replication.as_ref()?;
     let states = || replication.replicas.iter().map(|it| it.state);
@@ -39,18 +40,19 @@ pub(crate) fn status(extras: &Extras) -> Option<&'static str> {
     Some(status)
 }
 
-/// Parses a replication configuration and checks its outline. [`replication_rules`] reads its rules.
+/// Parses a replication configuration and validates its top-level structure. Use [`replication_rules`] to
+/// parse the rules.
 pub fn parse_replication(document: &[u8]) -> Result<Element> {
     let root = Element::parse(document, "ReplicationConfiguration")?;
     root.only(&["Role", "Rule"])?.text_of("Role")?;
     if !(1..=REPLICATION_RULES_MAX).contains(&root.all("Rule").count()) {
-        return Err(root.malformed(format_args!("must have from 1 to {REPLICATION_RULES_MAX} rules")));
+        return Err(root.malformed(format_args!("must have 1 to {REPLICATION_RULES_MAX} rules")));
     }
     Ok(root)
 }
 
-/// Reads and validates the rules, and returns them in order of precedence. A rule without an id gets one from `random`, which is
-/// also written into `root`.
+/// Parses and validates the rules, and returns them in order of precedence. A rule without an ID is assigned
+/// one from `random`, which is also written into `root`.
 pub fn replication_rules(
     root: &mut Element,
     targets: &Targets,
@@ -58,7 +60,7 @@ pub fn replication_rules(
 ) -> Result<Vec<ReplicationRule>> {
     let (mut ids, mut rules) = (BTreeSet::new(), Vec::new());
     for element in root.children.iter_mut().filter(|it| it.name == "Rule") {
-        let id = identify(random, element, "ID")?;
+        let id = ensure_rule_id(random, element, "ID")?;
         if let Some(id) = ids.replace(id) {
             return Err(S3Error::argument("ID", &id, "Rule Id must be unique"));
         }
@@ -67,7 +69,7 @@ pub fn replication_rules(
     ordered(rules)
 }
 
-/// A rule's priority; none in the first schema, which has `Prefix` in place of `Filter`.
+/// Returns a rule's priority, or `None` for the V1 schema, which uses `Prefix` instead of `Filter`.
 fn priority(rule: &Element) -> Result<Option<u32>> {
     let priority = rule.value_of::<u32>("Priority")?;
     match (
@@ -87,7 +89,7 @@ fn priority(rule: &Element) -> Result<Option<u32>> {
     }
 }
 
-/// Highest priority first, if it is clear which rule counts.
+/// Sorts the rules by descending priority. Fails if their precedence is ambiguous.
 fn ordered(mut rules: Vec<(Option<u32>, ReplicationRule)>) -> Result<Vec<ReplicationRule>> {
     rules.sort_by(|one, other| (Reverse(one.0), &one.1.prefix).cmp(&(Reverse(other.0), &other.1.prefix)));
     for (one, next) in rules.iter().zip(rules.iter().skip(1)) {
@@ -95,7 +97,7 @@ fn ordered(mut rules: Vec<(Option<u32>, ReplicationRule)>) -> Result<Vec<Replica
             (Some(one), Some(next)) if one == next => {
                 return Err(invalid(format!("Found duplicate priority {one}")));
             }
-            (Some(_), None) => return Err(invalid("Either all rules have a Filter, or none has.")),
+            (Some(_), None) => return Err(invalid("Either all rules or no rules must have a Filter.")),
             (None, None) if next.1.prefix.starts_with(&one.1.prefix) => {
                 return Err(invalid(format!(
                     "Found overlapping prefixes '{}' and '{}'",
@@ -129,16 +131,22 @@ fn rule(rule: &Element, targets: &Targets) -> Result<ReplicationRule> {
         "ReplicationTime",
         "Metrics",
     ])?;
-    refuse(
+    reject_if_enabled(
         rule,
         "ExistingObjectReplication",
-        "the operator sends existing objects with `ullage admin replication resync`",
+        "an operator can replicate existing objects with `ullage admin replication resync`",
     )?;
-    refuse(destination, "ReplicationTime", "no time is promised")?;
+    reject_if_enabled(
+        destination,
+        "ReplicationTime",
+        "there is no guaranteed replication time",
+    )?;
     let conditions = conditions(rule)?;
     let prefix = conditions.text_of("Prefix")?.unwrap_or_default();
     if prefix.len() > AFFIX_BYTES_MAX {
-        return Err(invalid(format!("A prefix has at most {AFFIX_BYTES_MAX} bytes.")));
+        return Err(invalid(format!(
+            "A prefix must not be longer than {AFFIX_BYTES_MAX} bytes."
+        )));
     }
     let tags = tags(conditions)?;
     let delete_markers = rule
@@ -160,13 +168,13 @@ fn rule(rule: &Element, targets: &Targets) -> Result<ReplicationRule> {
     })
 }
 
-/// The element that holds a rule's `Prefix` and `Tag`s.
+/// Returns the element that contains a rule's `Prefix` and `Tag` elements.
 fn conditions(rule: &Element) -> Result<&Element> {
     let Some(filter) = rule.child("Filter")? else {
         return Ok(rule);
     };
     if filter.only(&["Prefix", "Tag", "And"])?.children.len() > 1 {
-        return Err(filter.malformed("must put several conditions into And"));
+        return Err(filter.malformed("has multiple conditions, which must be wrapped in And"));
     }
     filter
         .child("And")?
@@ -189,10 +197,10 @@ fn kms_key(rule: &Element, destination: &Element) -> Result<Option<String>> {
     let mut is_selected = false;
     if let Some(criteria) = rule.child("SourceSelectionCriteria")? {
         criteria.only(&["SseKmsEncryptedObjects", "ReplicaModifications"])?;
-        refuse(
+        reject_if_enabled(
             criteria,
             "ReplicaModifications",
-            "changes of replicas stay where they are made",
+            "changes to replicas are not replicated back",
         )?;
         is_selected = criteria
             .child("SseKmsEncryptedObjects")?
@@ -216,17 +224,17 @@ fn target(destination: &Element, targets: &Targets) -> Result<TargetId> {
     };
     targets.get(name).copied().ok_or_else(|| {
         invalid(format!(
-            "Destination bucket must exist: the bucket's account has no target {name:.64}. The store's operator makes one with \
-             `ullage admin target add`."
+            "Destination bucket must exist: the bucket's account has no target named {name:.64}. An operator can create it with `ullage admin target add`."
         ))
     })
 }
 
-/// The text of a child that only the destination can judge, if it can stand in a header.
+/// Returns the text of a child element that only the destination can validate, after checking that it is safe
+/// to send in a header.
 fn name_in(parent: &Element, child: &'static str) -> Result<Option<String>> {
     match parent.value_of::<String>(child)? {
         Some(name) if name.len() > NAME_BYTES_MAX || !name.bytes().all(|byte| byte.is_ascii_graphic()) => {
-            Err(parent.malformed(format_args!("has no valid {child}")))
+            Err(parent.malformed(format_args!("has an invalid {child}")))
         }
         name => Ok(name.filter(|name| !name.is_empty())),
     }
@@ -238,12 +246,12 @@ fn is_enabled(element: &Element) -> Result<bool> {
         .one_of(&[("Enabled", true), ("Disabled", false)])
 }
 
-/// Refuses a feature that is enabled.
-fn refuse(parent: &Element, feature: &'static str, instead: &str) -> Result<()> {
+/// Returns NotImplemented if an unsupported feature is enabled.
+fn reject_if_enabled(parent: &Element, feature: &'static str, hint: &str) -> Result<()> {
     if parent.child(feature)?.map_or(Ok(false), is_enabled)? {
         return Err(S3Error::new(
             ErrorCode::NotImplemented,
-            format!("{feature} is not offered: {instead}."),
+            format!("{feature} is not supported: {hint}."),
         ));
     }
     Ok(())

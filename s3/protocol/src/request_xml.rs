@@ -1,5 +1,5 @@
-//! The documents that clients send: strict in structure, bounded in number.
-//! Call these only with bodies that have been verified.
+//! Parsers for XML request bodies. They validate structure strictly and limit the number of elements. Call
+//! them only on bodies that have been verified.
 
 use crate::checksum::{Checksum, ChecksumAlgorithm};
 use crate::conditions::{DeleteCondition, WriteCondition, parse_size, parse_time};
@@ -13,14 +13,12 @@ use crate::xml::XmlReader;
 /// The body of CreateBucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CreateBucketBody {
-    /// The region asked for.
     pub location_constraint: Option<String>,
-    /// Its tags.
     pub tags: Option<Tags>,
 }
 
 impl CreateBucketBody {
-    /// Reads the document; an empty body asks for nothing.
+    /// Parses the document. An empty body yields the defaults.
     ///
     /// # Errors
     /// MalformedXML; InvalidTag; NotImplemented for directory buckets.
@@ -51,28 +49,30 @@ impl CreateBucketBody {
         Ok(body)
     }
 
-    /// Checks that the bucket is to be made in this gateway's region. No
-    /// constraint means here.
+    /// Checks that the requested location is this gateway's region. A missing constraint defaults to that
+    /// region.
     ///
     /// # Errors
-    /// IllegalLocationConstraintException for a name like `eu-west-1`, InvalidLocationConstraint for any other.
+    /// IllegalLocationConstraintException for another region in the style of `eu-west-1`;
+    /// InvalidLocationConstraint for any other name.
     pub fn check_region(&self, region: &str) -> Result<()> {
         match self.location_constraint.as_deref() {
             None | Some("") => Ok(()),
-            Some(asked) if asked == region => Ok(()),
-            Some(asked)
-                if asked.split('-').count() > 2 && asked.ends_with(|last: char| last.is_ascii_digit()) =>
+            Some(requested) if requested == region => Ok(()),
+            Some(requested)
+                if requested.split('-').count() > 2
+                    && requested.ends_with(|last: char| last.is_ascii_digit()) =>
             {
                 let message = format!(
-                    "The {asked} location constraint is incompatible for the region specific endpoint this request was sent to."
+                    "The {requested} location constraint is incompatible for the region specific endpoint this request was sent to."
                 );
                 Err(
                     S3Error::new(ErrorCode::IllegalLocationConstraintException, message)
-                        .with("LocationConstraint", asked),
+                        .with("LocationConstraint", requested),
                 )
             }
-            Some(asked) => {
-                Err(S3Error::from(ErrorCode::InvalidLocationConstraint).with("LocationConstraint", asked))
+            Some(requested) => {
+                Err(S3Error::from(ErrorCode::InvalidLocationConstraint).with("LocationConstraint", requested))
             }
         }
     }
@@ -81,28 +81,27 @@ impl CreateBucketBody {
 /// The body of DeleteObjects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteObjectsBody {
-    /// What to delete, in the order given: 1 to 1000.
+    /// Between 1 and 1000 objects, in request order.
     pub objects: Vec<ObjectToDelete>,
-    /// Only errors are to be answered.
+    /// Whether the response should list only errors.
     pub quiet: bool,
 }
 
-/// One object of DeleteObjects.
+/// One entry of a DeleteObjects request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectToDelete {
-    /// The key.
     pub key: String,
-    /// The version to be removed for good.
+    /// The version to delete permanently.
     pub version_id: Option<String>,
-    /// What it must be like.
+    /// The conditions that the object must meet to be deleted.
     pub condition: DeleteCondition,
 }
 
 impl DeleteObjectsBody {
-    /// Reads the document.
+    /// Parses the document.
     ///
     /// # Errors
-    /// MalformedXML; InvalidArgument for conditions that cannot be read.
+    /// MalformedXML; InvalidArgument for a malformed condition.
     pub fn parse(document: &[u8]) -> Result<Self> {
         let mut xml = XmlReader::open(document, "Delete")?;
         let mut body = Self::default();
@@ -166,27 +165,27 @@ fn object_to_delete(xml: &mut XmlReader<'_>) -> Result<ObjectToDelete> {
 /// The body of CompleteMultipartUpload.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CompleteBody {
-    /// The parts, in ascending order: 1 to 10,000.
+    /// Between 1 and 10,000 parts, in ascending order.
     pub parts: Vec<CompletedPart>,
 }
 
 /// One part of CompleteMultipartUpload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompletedPart {
-    /// 1 to 10,000.
+    /// Between 1 and 10,000.
     pub part_number: u32,
-    /// As UploadPart answered it.
+    /// The ETag returned by UploadPart.
     pub etag: ETag,
-    /// As UploadPart answered it, if the client sends it back.
+    /// The checksum returned by UploadPart, if the client includes it.
     pub checksum: Option<Checksum>,
 }
 
 impl CompleteBody {
-    /// Reads the document.
+    /// Parses the document.
     ///
     /// # Errors
-    /// MalformedXML, InvalidPartOrder, InvalidArgument for part numbers,
-    /// InvalidRequest for checksums that are none.
+    /// MalformedXML; InvalidPartOrder; InvalidArgument for an invalid part number; InvalidRequest for a
+    /// malformed checksum.
     pub fn parse(document: &[u8]) -> Result<Self> {
         let mut xml = XmlReader::open(document, "CompleteMultipartUpload")?;
         let mut parts: Vec<CompletedPart> = Vec::new();
@@ -249,7 +248,7 @@ mod tests {
     use crate::time::UnixMs;
 
     #[test]
-    fn create_bucket_documents() {
+    fn parses_create_bucket_body() {
         assert_eq!(CreateBucketBody::parse(b""), Ok(CreateBucketBody::default()));
         let body = CreateBucketBody::parse(
             b"<CreateBucketConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">\
@@ -279,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn delete_documents() {
+    fn parses_delete_objects_body() {
         check_delete("<Delete><Object><Key>a</Key></Object></Delete>", Ok((1, false)));
         check_delete(
             "<Delete><Quiet>true</Quiet><Object><Key>a</Key><ETag>x</ETag></Object></Delete>",
@@ -297,23 +296,23 @@ mod tests {
         }
         let versions = "<Delete><Object><Key>a</Key><VersionId>1</VersionId></Object></Delete>";
         check_delete(versions, Ok((1, false)));
-        let named = DeleteObjectsBody::parse(versions.as_bytes()).unwrap();
-        assert_eq!(named.objects[0].version_id.as_deref(), Some("1"));
-        let looks = "<Delete><Object><Key>a</Key><Size>5</Size><LastModifiedTime>Wed, 21 Oct 2015 07:28:00 GMT\
+        let parsed = DeleteObjectsBody::parse(versions.as_bytes()).unwrap();
+        assert_eq!(parsed.objects[0].version_id.as_deref(), Some("1"));
+        let conditional = "<Delete><Object><Key>a</Key><Size>5</Size><LastModifiedTime>Wed, 21 Oct 2015 07:28:00 GMT\
                      </LastModifiedTime></Object></Delete>";
         let expected = DeleteCondition {
             bytes: Some(5),
             modified: Some(UnixMs(1_445_412_480_000)),
             ..DeleteCondition::default()
         };
-        let read = DeleteObjectsBody::parse(looks.as_bytes()).unwrap();
+        let read = DeleteObjectsBody::parse(conditional.as_bytes()).unwrap();
         assert_eq!(read.objects[0].condition, expected);
-        for wrong in ["", "-1", "+5", "5.0", "18446744073709551616"] {
-            let document = looks.replace(">5<", &format!(">{wrong}<"));
+        for invalid in ["", "-1", "+5", "5.0", "18446744073709551616"] {
+            let document = conditional.replace(">5<", &format!(">{invalid}<"));
             check_delete(&document, Err(ErrorCode::InvalidArgument));
         }
-        check_delete(&looks.replace("GMT", ""), Err(ErrorCode::InvalidArgument));
-        let twice = looks.replace("<Size>", "<Size>5</Size><Size>");
+        check_delete(&conditional.replace("GMT", ""), Err(ErrorCode::InvalidArgument));
+        let twice = conditional.replace("<Size>", "<Size>5</Size><Size>");
         check_delete(&twice, Err(ErrorCode::MalformedXML));
         let many = |n: usize| format!("<Delete>{}</Delete>", "<Object><Key>a</Key></Object>".repeat(n));
         check_delete(&many(1000), Ok((1000, false)));
@@ -336,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn complete_documents() {
+    fn parses_complete_multipart_upload_body() {
         let part = |n: u32| format!("<Part><PartNumber>{n}</PartNumber><ETag>&quot;e&quot;</ETag></Part>");
         check_complete(&(part(1) + &part(3)), Ok(2));
         check_complete(&(part(3) + &part(1)), Err(ErrorCode::InvalidPartOrder));

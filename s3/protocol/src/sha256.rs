@@ -1,8 +1,8 @@
-//! SHA-256 by aws-lc-rs, which uses the CPU's own instructions.
+//! SHA-256 using aws-lc-rs, which is hardware-accelerated.
 
 use aws_lc_rs::digest::{self, Context};
 
-/// SHA-256 of a stream of bytes.
+/// A streaming SHA-256 hasher.
 #[derive(Clone)]
 pub(crate) struct Sha256Hasher(Context);
 
@@ -26,7 +26,7 @@ impl Sha256Hasher {
     }
 }
 
-/// SHA-256 of one buffer.
+/// Returns the SHA-256 digest of `bytes`.
 pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {
     to_array(&digest::digest(&digest::SHA256, bytes))
 }

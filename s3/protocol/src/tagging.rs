@@ -1,4 +1,4 @@
-//! Tags of objects and of buckets: the header and the document that carry them, and S3's rules on them.
+//! Object and bucket tags: the header and XML document that carry them, and S3's validation rules.
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::head::Head;
@@ -7,20 +7,21 @@ use crate::{limits, percent};
 
 const HEADER: &str = "x-amz-tagging";
 
-/// Tags in the order given: keys, each once, and values.
+/// Key-value pairs with unique keys, in the order in which the client sent them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tags(pub Vec<(String, String)>);
 
 impl Tags {
-    /// Reads `x-amz-tagging` of a request that makes an object: pairs as in a query. No header, no tags.
+    /// Parses `x-amz-tagging`, which is encoded like a query string, from a request that creates an object. A
+    /// missing header means no tags.
     ///
     /// # Errors
-    /// InvalidArgument for what is no such list or names a key twice; otherwise as [`Tags::checked`].
+    /// InvalidArgument for a malformed header or a duplicate key; otherwise the same as [`Tags::checked`].
     pub(crate) fn parse_header(head: &Head<'_>) -> Result<Self> {
         let Some(text) = head.amz(HEADER)? else {
             return Ok(Self::default());
         };
-        let wrong = || {
+        let invalid_header = || {
             S3Error::argument(
                 HEADER,
                 text,
@@ -31,25 +32,25 @@ impl Tags {
         let mut tags = Vec::new();
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let key = percent::decode_query(key).ok_or_else(wrong)?;
-            let value = percent::decode_query(value).ok_or_else(wrong)?;
+            let key = percent::decode_query(key).ok_or_else(invalid_header)?;
+            let value = percent::decode_query(value).ok_or_else(invalid_header)?;
             tags.push((key.into_owned(), value.into_owned()));
         }
         if has_duplicates(&tags) {
-            return Err(wrong());
+            return Err(invalid_header());
         }
         Self::checked(tags, limits::OBJECT_TAGS_MAX)
     }
 
-    /// Reads a `Tagging` document of at most `tags_max` tags.
+    /// Parses a `Tagging` document with at most `tags_max` tags.
     ///
     /// # Errors
-    /// MalformedXML; otherwise as [`Tags::checked`].
+    /// MalformedXML; otherwise the same as [`Tags::checked`].
     pub fn parse_document(document: &[u8], tags_max: usize) -> Result<Self> {
         Self::parse_named(document, ["Tagging", "TagSet"], tags_max)
     }
 
-    /// The same of a document whose root and set have these names.
+    /// Like [`Tags::parse_document`], with the given names for the root and tag set elements.
     pub fn parse_named(document: &[u8], [root, set]: [&str; 2], tags_max: usize) -> Result<Self> {
         let mut xml = XmlReader::open(document, root)?;
         let mut tags = None;
@@ -63,7 +64,7 @@ impl Tags {
         tags.ok_or_else(S3Error::malformed_xml)
     }
 
-    /// Writes them as the element `set`.
+    /// Writes the tags as an element named `set`.
     pub fn write(&self, xml: &mut XmlWriter, set: &str) {
         xml.open(set);
         for (key, value) in &self.0 {
@@ -75,7 +76,7 @@ impl Tags {
         xml.close(set);
     }
 
-    /// Reads the `Tag` elements of the element that is open.
+    /// Reads the `Tag` children of the current element.
     pub(crate) fn read_set(xml: &mut XmlReader<'_>, tags_max: usize) -> Result<Self> {
         let mut set = Vec::new();
         while let Some(name) = xml.next_child()? {
@@ -87,13 +88,14 @@ impl Tags {
         Self::checked(set, tags_max)
     }
 
-    /// Tags that keep S3's rules: at most `tags_max`, keys and values bounded in Unicode characters and made of the
-    /// characters allowed, each key once, and none of AWS's own.
+    /// Validates tags against S3's rules. There may be at most `tags_max`. Keys and values are limited in
+    /// length (in Unicode characters) and character set. Keys must be unique and must not use the reserved
+    /// `aws:` prefix.
     ///
     /// # Errors
-    /// BadRequest for too many, else InvalidTag.
+    /// BadRequest for too many tags; InvalidTag otherwise.
     pub fn checked(tags: Vec<(String, String)>, tags_max: usize) -> Result<Self> {
-        let (whose, reserved) = match tags_max {
+        let (subject, reserved) = match tags_max {
             limits::OBJECT_TAGS_MAX => ("Object tags", "Your TagKey cannot be prefixed with aws:"),
             _ => (
                 "The number of tags",
@@ -103,7 +105,7 @@ impl Tags {
         if tags.len() > tags_max {
             return Err(S3Error::new(
                 ErrorCode::BadRequest,
-                format!("{whose} cannot be greater than {tags_max}"),
+                format!("{subject} cannot be greater than {tags_max}"),
             ));
         }
         for (key, value) in &tags {
@@ -138,11 +140,12 @@ fn has_duplicates(tags: &[(String, String)]) -> bool {
     keys.windows(2).any(|pair| pair[0] == pair[1])
 }
 
-/// Letters, digits, white space and `+ - = . _ : / @` (S3 user guide, "Categorizing your objects using tags").
-fn check(text: &str, least: usize, most: usize) -> Option<()> {
+/// Checks the length and the character set: letters, digits, white space and `+ - = . _ : / @`. See
+/// "Categorizing your objects using tags" in the S3 user guide.
+fn check(text: &str, min: usize, max: usize) -> Option<()> {
     let allowed =
         |c: char| c.is_alphanumeric() || (c.is_whitespace() && !c.is_control()) || "+-=._:/@".contains(c);
-    ((least..=most).contains(&text.chars().count()) && text.chars().all(allowed)).then_some(())
+    ((min..=max).contains(&text.chars().count()) && text.chars().all(allowed)).then_some(())
 }
 
 fn tag(xml: &mut XmlReader<'_>) -> Result<(String, String)> {
@@ -193,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_are_read_as_queries() {
+    fn header_is_parsed_as_query_string() {
         assert_eq!(header("a=1&b=2"), Ok(owned(&[("a", "1"), ("b", "2")])));
         assert_eq!(
             header("caf%C3%A9+x=%2F%3D&empty=&none"),
@@ -210,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn documents_are_strict() {
+    fn rejects_malformed_documents() {
         let pairs = [("colour", "dark red"), ("path", "/a+b=c-d._:@")];
         assert_eq!(document(&set(&pairs)), Ok(owned(&pairs)));
         assert_eq!(document("<TagSet/>"), Ok(Vec::new()));
@@ -228,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn tags_keep_s3s_rules() {
+    fn enforces_s3_tag_rules() {
         let key = |length| "\u{e4}".repeat(length);
         assert!(document(&set(&[(&key(128), &key(256))])).is_ok());
         for (name, value) in [
@@ -241,8 +244,8 @@ mod tests {
             ("aws:x", "y"),
             ("AWS:x", "y"),
         ] {
-            let refused = document(&set(&[(name, value)]));
-            assert_eq!(refused, Err(ErrorCode::InvalidTag), "{name} {value}");
+            let result = document(&set(&[(name, value)]));
+            assert_eq!(result, Err(ErrorCode::InvalidTag), "{name} {value}");
         }
         assert_eq!(
             document(&set(&[("a", "1"), ("b", "2"), ("a", "1")])),

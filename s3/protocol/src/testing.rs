@@ -1,7 +1,7 @@
-//! Requests for tests, signed by aws-sigv4's signer, whose canonicalization is independent of this crate's.
+//! Test requests signed by aws-sigv4, whose canonicalization is independent of this crate's.
 //!
-//! The gateway's unit tests use this module too. It is not behind a Cargo feature, because the gateway would then be compiled
-//! twice: with the feature for tests, and without it for the binary.
+//! The gateway's unit tests use this module too. It is not behind a Cargo feature, because the gateway would
+//! then be compiled twice: with the feature for tests, and without it for the binary.
 
 #![allow(clippy::unwrap_used)] // A malformed test request should panic.
 
@@ -27,13 +27,13 @@ const REALM: Realm<'_> = Realm {
     version_2: None,
 };
 
-/// When all requests of the tests are made.
+/// Returns the fixed timestamp of all test requests.
 pub fn now() -> UnixMs {
     UnixMs(1_445_412_480_000)
 }
 
-/// Signs a request. `host` and, if missing, an unsigned payload are added;
-/// with `presigned` the signature goes into the query.
+/// Signs a request, adding `host` and an unsigned payload header if they are missing. If `presigned` is set,
+/// the signature is placed in the query.
 pub fn signed(method: &str, target: &str, headers: &[(&str, &str)], presigned: Option<Duration>) -> Parts {
     let mut headers = headers.to_vec();
     if !headers.iter().any(|(name, _)| *name == "host") {
@@ -54,9 +54,9 @@ pub fn signed(method: &str, target: &str, headers: &[(&str, &str)], presigned: O
     let mut settings = SigningSettings::default();
     settings.percent_encoding_mode = PercentEncodingMode::Single;
     settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
-    if let Some(life) = presigned {
+    if let Some(ttl) = presigned {
         settings.signature_location = SignatureLocation::QueryParams;
-        settings.expires_in = Some(life);
+        settings.expires_in = Some(ttl);
     } else {
         settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
     }
@@ -94,7 +94,7 @@ pub fn signed(method: &str, target: &str, headers: &[(&str, &str)], presigned: O
     builder.body(()).unwrap().into_parts().0
 }
 
-/// The parts of a request made of a method, a target and headers.
+/// Builds an unsigned request from a method, a target and headers.
 pub fn parts(method: &str, target: &str, headers: &[(&str, &str)]) -> Parts {
     let mut builder = http::Request::builder().method(method).uri(target);
     if !headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("host")) {
@@ -106,10 +106,7 @@ pub fn parts(method: &str, target: &str, headers: &[(&str, &str)]) -> Parts {
     builder.body(()).unwrap().into_parts().0
 }
 
-/// Verifies a request that [`signed`] made.
-///
-/// # Errors
-/// The errors of signature verification.
+/// Verifies a request created by [`signed`].
 pub fn authenticate(head: &Head<'_>) -> Result<Authenticated> {
     let credential = Credential::parse(head, REALM, now())?;
     if credential.access_key() != ACCESS_KEY {
@@ -129,10 +126,7 @@ pub fn read_signed<R>(parts: &Parts, read: fn(&Head<'_>) -> Result<R>) -> Result
     read(&head)
 }
 
-/// Signs a request and parses it with `read`.
-///
-/// # Errors
-/// As [`read_signed`].
+/// Signs a request and parses it with `read`. Fails like [`read_signed`].
 pub fn typed<R>(
     method: &str,
     target: &str,

@@ -1,6 +1,6 @@
-//! Continuation tokens: opaque to clients, base64 of a tagged position. They
-//! hold no secret and grant nothing: whoever makes one up starts a listing
-//! elsewhere in a bucket that it may list anyhow.
+//! Continuation tokens. A token is a tagged position encoded in base64, and is opaque to clients. Tokens
+//! contain no secret and confer no access: a client that forges one only starts at a different position in a
+//! bucket that it may already list.
 
 use crate::error::{Result, S3Error};
 use crate::limits::KEY_BYTES_MAX;
@@ -17,14 +17,14 @@ pub enum Position {
 }
 
 impl Position {
-    /// The key or prefix.
+    /// Returns the key or prefix.
     pub fn text(&self) -> &str {
         match self {
             Self::AfterKey(text) | Self::AfterPrefix(text) => text,
         }
     }
 
-    /// As a token.
+    /// Encodes the position as a continuation token.
     pub fn encode(&self) -> String {
         let tag = match self {
             Self::AfterKey(_) => b'k',
@@ -37,10 +37,10 @@ impl Position {
         BASE64.encode(bytes)
     }
 
-    /// Reads a token.
+    /// Decodes a continuation token.
     ///
     /// # Errors
-    /// InvalidArgument for what [`Position::encode`] did not make.
+    /// InvalidArgument if the token was not produced by [`Position::encode`].
     pub fn decode(token: &str) -> Result<Self> {
         let bad = || {
             S3Error::argument(
@@ -69,20 +69,20 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn tokens_survive_the_round_trip(text in "\\PC{0,40}") {
+        fn tokens_round_trip(text in "\\PC{0,40}") {
             for position in [Position::AfterKey(text.clone()), Position::AfterPrefix(text)] {
                 proptest::prop_assert_eq!(Position::decode(&position.encode()), Ok(position));
             }
         }
 
         #[test]
-        fn reading_never_panics(token in "[A-Za-z0-9_=+/-]{0,30}") {
+        fn decoding_never_panics(token in "[A-Za-z0-9_=+/-]{0,30}") {
             let _ = Position::decode(&token);
         }
     }
 
     #[test]
-    fn foreign_tokens_are_refused() {
+    fn rejects_invalid_tokens() {
         for token in ["", "a", "AAAA", "!!", &"A".repeat(5000)] {
             assert!(Position::decode(token).is_err(), "{token}");
         }

@@ -1,4 +1,4 @@
-//! Versioning as a client writes it: whether a bucket keeps old versions, and which version is meant.
+//! The versioning parts of requests: a bucket's versioning status, and version IDs.
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::head::Head;
@@ -6,17 +6,17 @@ use crate::limits;
 use crate::xml::XmlReader;
 use ullage_model::ids::VersionName;
 
-/// `Status` of a bucket's versioning.
+/// The `Status` element of a bucket's versioning configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VersioningStatus {
     /// Old versions are kept.
     Enabled,
-    /// No more versions are kept; those there stay.
+    /// No further versions are kept, but existing ones remain.
     Suspended,
 }
 
 impl VersioningStatus {
-    /// As it stands in documents.
+    /// Returns the spelling used in XML documents.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Enabled => "Enabled",
@@ -24,10 +24,11 @@ impl VersioningStatus {
         }
     }
 
-    /// Reads the body of PutBucketVersioning.
+    /// Parses the body of PutBucketVersioning.
     ///
     /// # Errors
-    /// MalformedXML; IllegalVersioningConfigurationException without a status; NotImplemented for MFA delete.
+    /// MalformedXML; IllegalVersioningConfigurationException if the status is missing; NotImplemented for MFA
+    /// delete.
     pub fn parse_document(document: &[u8]) -> Result<Self> {
         let mut xml = XmlReader::open(document, "VersioningConfiguration")?;
         let (mut status, mut mfa_delete) = (None, None);
@@ -39,7 +40,7 @@ impl VersioningStatus {
                 ("MfaDelete", "Enabled") => {
                     return Err(S3Error::new(
                         ErrorCode::NotImplemented,
-                        "MFA delete is not implemented: versioning without it is.",
+                        "MFA delete is not implemented. Configure versioning without it.",
                     ));
                 }
                 ("MfaDelete", "Disabled") => mfa_delete.replace(()).is_some(),
@@ -54,10 +55,10 @@ impl VersioningStatus {
     }
 }
 
-/// `versionId`: opaque here.
+/// Returns the `versionId` parameter without interpreting it.
 ///
 /// # Errors
-/// InvalidArgument for an empty one, or one that is longer than any.
+/// InvalidArgument if it is empty or longer than any valid ID.
 pub(crate) fn version_id(head: &Head<'_>) -> Result<Option<String>> {
     let value = head.parameter("versionId")?;
     value
@@ -65,10 +66,7 @@ pub(crate) fn version_id(head: &Head<'_>) -> Result<Option<String>> {
         .transpose()
 }
 
-/// A version's id as a client may write it.
-///
-/// # Errors
-/// As [`version_id`].
+/// Checks the length of a client-supplied version ID. Fails like [`version_id`].
 pub(crate) fn check_version_id(text: &str) -> Result<&str> {
     if text.is_empty() {
         let message = "Version id cannot be the empty string";
@@ -80,22 +78,22 @@ pub(crate) fn check_version_id(text: &str) -> Result<&str> {
     Ok(text)
 }
 
-/// The refusal of what names no version, whatever there is.
+/// Returns the error for a syntactically invalid version ID.
 pub fn invalid_version_id(text: &str) -> S3Error {
     S3Error::argument("versionId", text, "Invalid version id specified")
 }
 
-/// The version that a client names, if it names one.
+/// Parses the client's version ID, if there is one.
 ///
 /// # Errors
-/// InvalidArgument for what names no version, whatever there is.
+/// InvalidArgument if it is syntactically invalid.
 pub fn version_name(text: Option<&str>) -> Result<Option<VersionName>> {
     let parse = |text| VersionName::parse(text).ok_or_else(|| invalid_version_id(text));
     text.map(parse).transpose()
 }
 
-/// A version's name as clients are told it.
-pub fn shown(name: Option<VersionName>) -> Option<String> {
+/// Formats a version ID for a response.
+pub fn format_version_id(name: Option<VersionName>) -> Option<String> {
     name.map(|name| name.to_string())
 }
 
@@ -110,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn documents_are_read_strictly() {
+    fn rejects_malformed_versioning_documents() {
         let with = |inner: &str| {
             status(&format!(
                 "<VersioningConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">{inner}\
@@ -127,28 +125,28 @@ mod tests {
             Err(ErrorCode::NotImplemented)
         );
         assert_eq!(with(""), Err(ErrorCode::IllegalVersioningConfigurationException));
-        for wrong in [
+        for invalid in [
             "<Status>Off</Status>",
             "<Status>Enabled</Status><Status>Enabled</Status>",
             "<Other/>",
         ] {
-            assert_eq!(with(wrong), Err(ErrorCode::MalformedXML), "{wrong}");
+            assert_eq!(with(invalid), Err(ErrorCode::MalformedXML), "{invalid}");
         }
         assert_eq!(status("<Other/>"), Err(ErrorCode::MalformedXML));
     }
 
     #[test]
-    fn a_version_is_named_or_not_but_never_by_nothing() {
-        let named =
+    fn version_id_is_optional_but_not_empty_or_too_long() {
+        let parse =
             |target: &str| typed("GET", target, &[], ReadObject::read).map(|request| request.version_id);
-        assert_eq!(named("/buck/k"), Ok(None));
-        assert_eq!(named("/buck/k?versionId=null"), Ok(Some("null".to_owned())));
+        assert_eq!(parse("/buck/k"), Ok(None));
+        assert_eq!(parse("/buck/k?versionId=null"), Ok(Some("null".to_owned())));
         for target in [
             "/buck/k?versionId=",
             &format!("/buck/k?versionId={}", "a".repeat(2000)),
         ] {
-            let refused = named(target).map_err(|error| error.code());
-            assert_eq!(refused, Err(ErrorCode::InvalidArgument));
+            let result = parse(target).map_err(|error| error.code());
+            assert_eq!(result, Err(ErrorCode::InvalidArgument));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a select fails with.
+//! The errors of an S3 Select query.
 
 use std::io;
 
@@ -11,7 +11,7 @@ macro_rules! codes {
         }
 
         impl Code {
-            /// The code as it stands in the answer.
+            /// Returns the code as it appears in the response.
             pub fn as_str(self) -> &'static str {
                 match self { $(Self::$name => stringify!($name),)* }
             }
@@ -20,56 +20,56 @@ macro_rules! codes {
 }
 
 codes! {
-    AmbiguousFieldName "A name without quotes matches several fields.";
-    CastFailed "A value has no counterpart in the type that is needed.";
-    CSVEscapingRecordDelimiter "A record ends inside quotes, and that was not allowed.";
-    CSVParsingError "The object is not CSV.";
-    EvaluatorInvalidArguments "An operator or function cannot work with its arguments.";
-    EvaluatorInvalidTimestampFormatPattern "The pattern of `TO_STRING` is not one.";
-    EvaluatorLikePatternInvalidEscapeSequence "The escape character stands before something that cannot be escaped.";
-    EvaluatorNegativeLimit "`LIMIT` is below zero.";
-    ExpressionTooLong "The statement is too long, or too much work for a record.";
+    AmbiguousFieldName "An unquoted name matches more than one field.";
+    CastFailed "A value cannot be converted to the required type.";
+    CSVEscapingRecordDelimiter "A quoted field contains a record delimiter, which the request does not allow.";
+    CSVParsingError "The object is not valid CSV.";
+    EvaluatorInvalidArguments "An operator or function received invalid arguments.";
+    EvaluatorInvalidTimestampFormatPattern "The `TO_STRING` pattern is invalid.";
+    EvaluatorLikePatternInvalidEscapeSequence "The escape character precedes a character that cannot be escaped.";
+    EvaluatorNegativeLimit "`LIMIT` is negative.";
+    ExpressionTooLong "The statement is too long, or exceeds the work limit for a record.";
     IncorrectSqlFunctionArgumentType "An argument has the wrong type.";
     IntegerOverflow "A number is out of its type's range.";
-    InternalError "The host failed or ended the select; it knows why.";
-    InvalidColumnIndex "A column's number is not one.";
-    InvalidCompressionFormat "The compression is unknown, or not the object's.";
-    InvalidDataSource "`FROM` names something else than `S3Object`.";
-    InvalidExpressionType "The expression is said to be something else than SQL.";
-    InvalidFileHeaderInfo "`FileHeaderInfo` is unknown.";
-    InvalidJsonType "The type of JSON is unknown.";
-    InvalidKeyPath "A path is not one.";
-    InvalidQuoteFields "`QuoteFields` is unknown.";
-    InvalidRequestParameter "An option has a value that it cannot have.";
+    InternalError "The host failed or aborted the query. The host holds the cause.";
+    InvalidColumnIndex "A column number is invalid.";
+    InvalidCompressionFormat "The compression type is unknown or does not match the object.";
+    InvalidDataSource "`FROM` specifies something other than `S3Object`.";
+    InvalidExpressionType "The expression type is not SQL.";
+    InvalidFileHeaderInfo "The `FileHeaderInfo` value is unknown.";
+    InvalidJsonType "The JSON type is unknown.";
+    InvalidKeyPath "A path is invalid.";
+    InvalidQuoteFields "The `QuoteFields` value is unknown.";
+    InvalidRequestParameter "An option has an invalid value.";
     InvalidTextEncoding "The object is not UTF-8.";
-    JSONParsingError "The object is not JSON.";
-    LexerInvalidChar "The statement has a character that SQL has not.";
-    LexerInvalidLiteral "A string, number or timestamp in the statement is not one.";
-    LikeInvalidInputs "`LIKE` is given something else than text.";
-    MissingHeaders "A name is not among the CSV object's headers.";
-    MissingRequiredParameter "The request lacks an element.";
-    ObjectSerializationConflict "The request names several formats.";
+    JSONParsingError "The object is not valid JSON.";
+    LexerInvalidChar "The statement contains a character that is not valid in SQL.";
+    LexerInvalidLiteral "A string, number or timestamp literal is invalid.";
+    LikeInvalidInputs "An operand of `LIKE` is not text.";
+    MissingHeaders "A column name is not among the CSV object's headers.";
+    MissingRequiredParameter "The request is missing a required element.";
+    ObjectSerializationConflict "The request specifies more than one format.";
     OverMaxParquetBlockSize "A Parquet footer or its pages need too much memory.";
     OverMaxRecordSize "A record is too large.";
-    ParquetParsingError "The object is not Parquet.";
-    ParquetUnsupportedCompressionCodec "Pages are compressed by something else than Snappy or GZIP.";
-    ParseAsteriskIsNotAloneInSelectList "`*` stands beside other columns.";
-    ParseEmptySelect "Nothing is selected.";
-    ParseExpectedDatePart "A part of a date is missing.";
+    ParquetParsingError "The object is not valid Parquet.";
+    ParquetUnsupportedCompressionCodec "Pages use a codec other than Snappy, GZIP or Zstandard.";
+    ParseAsteriskIsNotAloneInSelectList "`*` is combined with other columns.";
+    ParseEmptySelect "The select list is empty.";
+    ParseExpectedDatePart "A date part is missing.";
     ParseExpectedExpression "An expression is missing.";
-    ParseExpectedTypeName "A type is missing.";
+    ParseExpectedTypeName "A type name is missing.";
     ParseSelectMissingFrom "`FROM` is missing.";
-    ParseUnexpectedToken "Something stands where it cannot.";
-    TruncatedInput "The compressed object is damaged or ends early.";
-    UnsupportedFunction "There is no such function.";
-    UnsupportedParquetType "A column has a type or an encoding that is not read.";
-    UnsupportedScanRangeInput "The object's records cannot be found from its middle.";
-    UnsupportedSqlOperation "The statement has a clause that S3 Select has not.";
+    ParseUnexpectedToken "The statement contains an unexpected token.";
+    TruncatedInput "The compressed object is corrupt or truncated.";
+    UnsupportedFunction "The function does not exist.";
+    UnsupportedParquetType "A column has an unsupported type or encoding.";
+    UnsupportedScanRangeInput "The object's format does not support scan ranges.";
+    UnsupportedSqlOperation "The statement has a clause that S3 Select does not support.";
     UnsupportedSqlStructure "The statement is nested too deeply, or has an aggregate in the wrong place.";
 }
 
 impl Code {
-    /// An error of this code.
+    /// Creates an error with this code.
     pub fn error(self, message: impl Into<String>) -> Error {
         Error {
             code: self,
@@ -78,21 +78,20 @@ impl Code {
     }
 }
 
-/// Why a select ended before its end.
+/// The reason a query failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
-    /// For programs.
+    /// The machine-readable code.
     pub code: Code,
-    /// For people. It quotes no more than the beginning of a name or a value.
+    /// The human-readable message. Names and values in it are truncated.
     pub message: String,
 }
 
-/// What every function of a select fails with.
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
-    /// Says which record of those that were scanned it is about, from 1.
+    /// Prefixes the message with the record's 1-based number among the scanned records.
     pub(super) fn in_record(self, number: u64) -> Self {
         self.code.error(format!("Record {number}: {}", self.message))
     }
@@ -105,7 +104,8 @@ impl From<Error> for io::Error {
 }
 
 impl From<io::Error> for Error {
-    /// The host's readers and ours fail with an [`Error`] inside. All others decompress.
+    /// The readers of the host and of this crate wrap an [`Error`]. Any other I/O error comes from a
+    /// decompressor.
     fn from(error: io::Error) -> Self {
         error.downcast::<Self>().unwrap_or_else(|error| {
             Code::TruncatedInput.error(format!("The object cannot be decompressed: {error}."))

@@ -1,7 +1,9 @@
-//! S3 Select, as pure code over [`std::io`]: one SQL statement over the records of one object, a record at a time.
+//! S3 Select, as pure code on top of [`std::io`]. It runs one SQL statement over the records of one object,
+//! one record at a time.
 //!
-//! `sql` parses, `input` makes records of bytes, `evaluate` computes with `value`s, `output` writes. Nothing here knows
-//! the gateway, a clock or a thread: those are the [`Host`]'s. Neither the statement nor the object is trusted; see [`limits`].
+//! `sql` parses the statement, `input` decodes bytes into records, `evaluate` computes with the types in
+//! `value`, and `output` writes the result. This crate knows nothing about the gateway, clocks or threads; it
+//! relies on the [`Host`] for those. Both the statement and the object are untrusted; see [`limits`].
 
 mod error;
 mod evaluate;
@@ -17,7 +19,7 @@ mod value;
 
 pub use error::{Code, Error, Result};
 
-use evaluate::{Evaluator, Total};
+use evaluate::{Accumulator, Evaluator};
 use input::{Record, Scan};
 use options::{Format, Request};
 use output::Writer;
@@ -26,35 +28,37 @@ use std::io::Read;
 use std::ops::{ControlFlow, Range};
 use value::Value;
 
-/// What a select needs of whoever runs it. Every method may block; an error of any ends the select.
+/// The services that a query needs from its caller. Any method may block, and any error aborts the query.
 pub trait Host {
-    /// The length of the object in bytes.
+    /// Returns the length of the object.
     fn object_bytes(&self) -> u64;
 
-    /// Exactly these bytes of the object, within its length.
+    /// Returns a reader for exactly this range, which is within the object.
     fn read(&self, range: Range<u64>) -> Box<dyn Read + '_>;
 
-    /// Counts bytes after decompression. Called for every record too, so that the host can end the select at any time.
+    /// Reports progress in decompressed bytes. Also called for every record, so that the host can abort the
+    /// query at any time.
     fn advance(&self, processed_bytes: usize) -> Result<()>;
 
-    /// Asks for more bytes of memory for a Parquet file's footer and pages, until the select ends.
+    /// Reserves additional memory for a Parquet file's footer and pages, until the query ends.
     fn reserve(&self, bytes: usize) -> Result<()>;
 
-    /// Takes whole records of the result.
+    /// Receives a batch of complete result records.
     fn send(&self, records: Vec<u8>) -> Result<()>;
 }
 
-/// Runs a select to its end. `now_ms`, in milliseconds since 1970, is what `UTCNOW()` answers.
+/// Runs a query to completion. `UTCNOW()` returns `now_ms`, in milliseconds since the Unix epoch.
 ///
 /// # Errors
-/// What is wrong with the statement or the object, or what the host failed with. Records may have been sent before.
+/// Fails if the statement or the object is invalid, or if the host fails. Some records may already have been
+/// sent.
 pub fn run(request: &Request, now_ms: u64, host: &dyn Host) -> Result<()> {
     let statement = sql::parse(&request.expression)?;
     let is_csv = matches!(request.format, Format::Csv(_));
     let mut select = Select {
         statement: &statement,
         evaluator: Evaluator::new(now_ms, is_csv),
-        totals: statement.aggregates.iter().map(Total::new).collect(),
+        totals: statement.aggregates.iter().map(Accumulator::new).collect(),
         writer: Writer::new(&request.output, host),
     };
     let mut left = statement.limit.unwrap_or(u64::MAX);
@@ -70,7 +74,7 @@ pub fn run(request: &Request, now_ms: u64, host: &dyn Host) -> Result<()> {
     scan.records(&mut |record| {
         host.advance(0)?;
         number += 1;
-        let written = select.take(record).map_err(|error| error.in_record(number))?;
+        let written = select.process(record).map_err(|error| error.in_record(number))?;
         left -= u64::from(written);
         Ok(if left == 0 {
             ControlFlow::Break(())
@@ -84,13 +88,13 @@ pub fn run(request: &Request, now_ms: u64, host: &dyn Host) -> Result<()> {
 struct Select<'a> {
     statement: &'a Statement,
     evaluator: Evaluator,
-    totals: Vec<Total<'a>>,
+    totals: Vec<Accumulator<'a>>,
     writer: Writer<'a>,
 }
 
 impl Select<'_> {
-    /// Whether a record of the result was written for this one.
-    fn take(&mut self, record: Record<'_>) -> Result<bool> {
+    /// Processes one input record. Returns whether it produced an output record.
+    fn process(&mut self, record: Record<'_>) -> Result<bool> {
         self.evaluator.begin_record();
         if let Some(condition) = &self.statement.condition
             && self.evaluator.truth(condition, record)? != Some(true)

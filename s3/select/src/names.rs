@@ -69,7 +69,8 @@ impl FieldFinder {
         Self::scan(fields, name)
     }
 
-    /// Does the same without an index, for an object that does not live as long as the record.
+    /// Like [`FieldFinder::find`] but without an index, for an object that does not live as long as the
+    /// record.
     pub(super) fn scan(fields: &[Field], name: &Name) -> Result<(Option<usize>, usize)> {
         let found = name.find(fields.iter().map(|field| &*field.0).enumerate())?;
         Ok((found, fields.len()))

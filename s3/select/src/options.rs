@@ -1,101 +1,91 @@
-//! What a select is asked to do.
+//! The parameters of an S3 Select query.
 
-/// One select.
+/// An S3 Select query.
 #[derive(Clone, Debug)]
 pub struct Request {
     /// The SQL statement.
     pub expression: String,
-    /// What the object is.
     pub format: Format,
-    /// How all of it is compressed. None for Parquet.
+    /// The compression of the whole object. Always `None` for Parquet.
     pub compression: Option<Compression>,
-    /// Only records that begin here. Not with compression or with record delimiters in quotes, and in JSON only for lines.
+    /// Scan only the records that start in this range. Not supported with compression, with quoted record
+    /// delimiters, or for JSON other than JSON Lines.
     pub range: Option<ScanRange>,
-    /// How the result is written.
     pub output: Output,
 }
 
-/// What an object is.
 #[derive(Clone, Debug)]
 pub enum Format {
-    /// Delimited text.
     Csv(CsvInput),
-    /// JSON values, each in a line.
+    /// One JSON value per line.
     JsonLines,
-    /// JSON values, each in any number of lines.
+    /// JSON values that may span multiple lines.
     JsonDocument,
-    /// Apache Parquet.
     Parquet,
 }
 
-/// How a whole object is compressed. Several streams may follow each other.
+/// The compression of a whole object. Concatenated streams are supported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compression {
     /// RFC 1952.
     Gzip,
-    /// As by `bzip2`.
     Bzip2,
 }
 
-/// Bytes of an object, counted from 0.
+/// A range of 0-based byte offsets in an object.
 #[derive(Clone, Copy, Debug)]
 pub enum ScanRange {
-    /// From the first to the second, both included.
+    /// The first and last byte, inclusive.
     Between(u64, u64),
-    /// So many at the end.
+    /// This many bytes at the end of the object.
     Last(u64),
 }
 
-/// The characters that give CSV its form.
+/// The delimiter and quote characters of a CSV format.
 #[derive(Clone, Debug)]
 pub struct CsvDialect {
-    /// Between fields; not empty.
+    /// Must not be empty.
     pub field_delimiter: String,
-    /// After records; not empty.
+    /// Must not be empty.
     pub record_delimiter: String,
-    /// Around fields.
     pub quote: Option<char>,
-    /// Inside quotes, before a character that is meant as it stands. Without one, quotes are doubled.
+    /// Inside quotes, makes the next character literal. Without an escape character, quotes are doubled.
     pub escape: Option<char>,
 }
 
-/// How CSV is read.
+/// The options for reading CSV.
 #[derive(Clone, Debug)]
 pub struct CsvInput {
-    /// Its characters.
     pub dialect: CsvDialect,
-    /// What its first record is.
     pub header: Header,
-    /// Lines that begin with this are skipped.
+    /// Lines that start with this character are skipped.
     pub comment: Option<char>,
-    /// Whether a record delimiter may stand inside quotes.
+    /// Whether quoted fields may contain the record delimiter.
     pub quoted_record_delimiter: bool,
 }
 
-/// What the first record of CSV is.
+/// How the first CSV record is treated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Header {
-    /// Data.
+    /// It is ordinary data.
     None,
-    /// To be skipped.
+    /// It is skipped.
     Ignore,
-    /// The names of the columns.
+    /// It contains the column names.
     Use,
 }
 
-/// How the result is written.
+/// The output format.
 #[derive(Clone, Debug)]
 pub enum Output {
-    /// As delimited text.
     Csv {
-        /// Its characters.
         dialect: CsvDialect,
-        /// Whether fields that need no quotes get them too.
+        /// Whether to quote all fields rather than only those that need it.
         always_quote: bool,
     },
-    /// As a JSON object for each record.
+    /// One JSON object per record.
     Json {
-        /// After each.
+        /// Written after each record.
         record_delimiter: String,
     },
 }

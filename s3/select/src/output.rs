@@ -1,4 +1,4 @@
-//! The result as CSV or JSON. A record's bound is checked as it grows.
+//! Writes the result as CSV or JSON. The record size limit is checked after each field.
 
 use super::limits::{BUFFER_BYTES, RECORD_BYTES_MAX};
 use super::options::{CsvDialect, Output};
@@ -97,7 +97,8 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// One character of a longer delimiter is enough: with what follows the field it could make a whole one.
+/// A single character of a multi-character delimiter requires quoting, because it could form a complete
+/// delimiter with the text after the field.
 fn needs_quotes(text: &str, quote: char, dialect: &CsvDialect) -> bool {
     let mut special = dialect
         .field_delimiter

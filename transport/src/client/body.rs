@@ -1,8 +1,8 @@
-//! The two bodies of a call on its stream: the request's is sent as the peer takes it, the response's is given
-//! out as it comes.
+//! The two bodies of a call. The request body is sent as fast as flow control allows, and the response body
+//! is yielded as it arrives.
 
 use super::StreamBody;
-use super::pool::Hold;
+use super::pool::StreamSlot;
 use crate::activity::Activity;
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -17,27 +17,27 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::sync::oneshot;
 
-/// Sends `body` to its end, or as far as the peer wants it. An error in it resets the stream.
+/// Sends all of `body`, unless the peer resets the stream first. An error in the body resets the stream.
 pub(super) async fn send(mut body: StreamBody, stream: &mut SendStream<Bytes>, activity: &Activity) {
     loop {
         let frame = tokio::select! {
             biased;
-            // The peer has answered already, or does not want it: what the response says counts.
+            // The peer has already responded or does not want the body. The response determines the outcome.
             _ = poll_fn(|cx| stream.poll_reset(cx)) => return,
             frame = body.frame() => frame,
         };
         let data = match frame.map(|frame| frame.map(Frame::into_data)) {
             None => {
-                // Fails when the stream is closed; then nobody waits for the end.
+                // This fails only if the stream is closed, in which case the peer is not waiting for the end.
                 let _ = stream.send_data(Bytes::new(), true);
                 return;
             }
             Some(Err(error)) => {
-                tracing::debug!(%error, "a request's body broke off");
+                tracing::debug!(%error, "request body failed; resetting the stream");
                 return stream.send_reset(Reason::CANCEL);
             }
             Some(Ok(Ok(data))) => data,
-            // Trailers: no call has any.
+            // Trailers are ignored because no call uses them.
             Some(Ok(Err(_))) => continue,
         };
         let ends = body.is_end_stream();
@@ -47,7 +47,7 @@ pub(super) async fn send(mut body: StreamBody, stream: &mut SendStream<Bytes>, a
     }
 }
 
-/// Sends `data` as the peer takes it; `None` if the stream is closed.
+/// Sends `data` as flow control allows. Returns `None` if the stream is closed.
 async fn send_part(
     mut data: Bytes,
     ends: bool,
@@ -68,8 +68,8 @@ async fn send_part(
     Some(())
 }
 
-/// [`send`] in a task of its own, until whoever holds the other half of `alive` drops it: then the stream is
-/// reset, unless it has ended both ways.
+/// Runs [`send`] in a separate task until the sender of `alive` is dropped. The stream is then reset, unless
+/// it has already ended in both directions.
 pub(super) fn send_while(
     body: StreamBody,
     mut stream: SendStream<Bytes>,
@@ -82,32 +82,32 @@ pub(super) fn send_while(
             () = send(body, &mut stream, &activity) => return,
             dropped = alive => dropped,
         };
-        debug_assert!(dropped.is_err(), "nothing is ever sent");
+        debug_assert!(dropped.is_err(), "no value is ever sent on `alive`");
         stream.send_reset(Reason::CANCEL);
     });
-    // A short message needs no task, and goes out in one packet with its head.
+    // A short message needs no task, and is sent in the same packet as its headers.
     if !is_whole || sending.as_mut().now_or_never().is_none() {
         tokio::spawn(sending);
     }
 }
 
-/// The body of a response; its frames of data are never empty. Dropping it resets the stream, both ways, unless
-/// both have ended.
+/// A response body as the client receives it. Its data frames are never empty. Dropping it resets the stream
+/// in both directions, unless both have ended.
 #[derive(Debug)]
-pub struct Answer {
+pub struct IncomingBody {
     stream: RecvStream,
     ended: bool,
-    _hold: Hold,
-    /// Dropping it ends the request's body.
+    _slot: StreamSlot,
+    /// Dropping this ends the request body.
     _alive: Option<oneshot::Sender<()>>,
 }
 
-impl Answer {
-    pub(super) fn new(stream: RecvStream, hold: Hold, alive: Option<oneshot::Sender<()>>) -> Self {
+impl IncomingBody {
+    pub(super) fn new(stream: RecvStream, slot: StreamSlot, alive: Option<oneshot::Sender<()>>) -> Self {
         Self {
             ended: false,
             stream,
-            _hold: hold,
+            _slot: slot,
             _alive: alive,
         }
     }
@@ -116,13 +116,14 @@ impl Answer {
         loop {
             match ready!(self.stream.poll_data(cx)) {
                 Some(Ok(data)) => {
-                    // Given out is as good as read: the reader pulls, and holds what it wants to hold.
+                    // Data counts as consumed once it is yielded, because the reader pulls it and controls
+                    // its own buffering.
                     self.stream.flow_control().release_capacity(data.len())?;
                     if !data.is_empty() {
                         return Poll::Ready(Some(Ok(data)));
                     }
                 }
-                // A server that has answered in full needs no more of the request (RFC 9113, 8.1).
+                // A server that has sent its complete response needs no more of the request (RFC 9113, 8.1).
                 Some(Err(error)) if error.reason() == Some(Reason::NO_ERROR) => return Poll::Ready(None),
                 Some(Err(error)) => return Poll::Ready(Some(Err(error))),
                 None => {
@@ -135,7 +136,7 @@ impl Answer {
     }
 }
 
-impl Body for Answer {
+impl Body for IncomingBody {
     type Data = Bytes;
     type Error = io::Error;
 

@@ -1,5 +1,5 @@
-//! The [`Link`] of each peer that a client calls. Measurements outlive connections, because they are needed most when a
-//! new connection has to be made over a congested line.
+//! The [`Link`] of each peer that a client calls. Measurements outlive connections, because they are needed
+//! most when a new connection has to be opened over a congested link.
 
 use super::Target;
 use crate::link::Link;
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 /// How long the link of a peer without connections is remembered after it was last used.
 const TTL: Duration = Duration::from_secs(3600);
 
-/// Links by peer, with the time of their last use. All lanes to a peer share one.
+/// Links by peer, with the time of their last use. All channels to a peer share one link.
 #[derive(Debug, Default)]
 pub(super) struct Links(Mutex<BTreeMap<Target, (Arc<Link>, Instant)>>);
 
@@ -20,20 +20,19 @@ impl Links {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The link to `target`, unless the peer is new.
-    pub(super) fn known(&self, target: &Target) -> Option<Arc<Link>> {
+    /// Returns the link to `target`, or `None` for a new peer.
+    pub(super) fn get(&self, target: &Target) -> Option<Arc<Link>> {
         self.lock()
             .get(&peer_of(target))
             .map(|(link, _)| Arc::clone(link))
     }
 
-    /// Stores `link` as the link to `target`.
-    pub(super) fn remember(&self, target: &Target, link: Arc<Link>) {
+    pub(super) fn insert(&self, target: &Target, link: Arc<Link>) {
         self.lock().insert(peer_of(target), (link, Instant::now()));
     }
 
-    /// The link to `target`, which is created if the peer is new.
-    pub(super) fn of(&self, target: &Target) -> Arc<Link> {
+    /// Returns the link to `target`, creating it for a new peer.
+    pub(super) fn get_or_create(&self, target: &Target) -> Arc<Link> {
         let peer = peer_of(target);
         let (mut links, now) = (self.lock(), Instant::now());
         if !links.contains_key(&peer) {
@@ -47,7 +46,7 @@ impl Links {
 
 fn peer_of(target: &Target) -> Target {
     Target {
-        lane: 0,
+        channel: 0,
         ..target.clone()
     }
 }

@@ -1,13 +1,13 @@
-//! Connections by target: made when wanted, one attempt at a time, shared, closed when idle, forgotten when
-//! broken.
+//! The connection pool. Connections are opened on demand, with one round of attempts per target at a time.
+//! They are shared between calls, closed when idle, and removed when they break.
 
 mod reversed;
 
 use super::links::Links;
-use super::primed::Primed;
-use super::watch::{Watch, drive};
+use super::primed::PrimedStream;
+use super::watch::{ConnectionMonitor, drive};
 use super::{ClientLimits, Target};
-use crate::activity::{Activity, Observed};
+use crate::activity::{Activity, ObservedStream};
 use crate::credentials::Credentials;
 use crate::flow_control::{FRAME_BYTES, connection_window};
 use crate::identity::Identity;
@@ -33,32 +33,32 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 
-/// Streams on every connection to a target from which another connection is worth its handshake.
+/// When every connection to a target has this many streams, another connection is worth its handshake.
 const BUSY_STREAMS: u32 = 4;
-/// Connections to a target over a link that one socket cannot fill. With default kernel settings each has up to 4 MiB in
-/// flight, and 1 Gbit/s at 100 ms needs 12 MiB.
+/// The number of connections to a target over a link that one socket cannot fill. With default kernel
+/// settings each has up to 4 MiB in flight, and 1 Gbit/s at 100 ms needs 12 MiB.
 const WIDE_CONNECTIONS: usize = 8;
-/// Age from which a connection takes no more calls, so that no certificate is relied on for much longer than
-/// it is valid.
-const AGE: Duration = Duration::from_secs(12 * 3600);
-/// How often a call waits for a new connection before its caller hears that there is none.
-const CONNECTS: usize = 3;
-/// Longest header of a response, in bytes as HTTP/2 counts them.
+/// A connection older than this takes no new calls, so that a certificate is not trusted for long after it
+/// expires.
+const CONNECTION_AGE_MAX: Duration = Duration::from_secs(12 * 3600);
+/// How many times a call waits for a new connection before it fails.
+const CONNECT_ATTEMPTS_MAX: usize = 3;
+/// The maximum size of response headers, in bytes as HTTP/2 counts them.
 const HEADER_BYTES: u32 = 16 * 1024;
-/// Bytes of a request that may wait for the peer to take them, per stream.
+/// The send buffer per stream, in bytes.
 const SEND_BUFFER_BYTES: usize = 1024 * 1024;
 
-/// Streams that were cancelled here and are remembered for a while, per connection.
+/// How many locally reset streams each connection remembers for a while.
 const RESET_STREAMS: usize = 1024;
 
-/// The connections of a client.
+/// A client's connections.
 pub(super) struct Pool {
     network: Arc<dyn Network>,
     credentials: Credentials,
     pub(super) limits: ClientLimits,
-    lines: Mutex<HashMap<Target, Line>>,
+    targets: Mutex<HashMap<Target, TargetConnections>>,
     pub(super) links: Links,
-    /// A stream ended somewhere, or a reversed connection arrived.
+    /// Notified when any stream ends or a reversed connection arrives.
     freed: Notify,
     /// When the port for reversed connections was opened, if there is one.
     port_opened: OnceLock<Instant>,
@@ -66,55 +66,55 @@ pub(super) struct Pool {
 
 /// The connections to one target.
 #[derive(Default)]
-struct Line {
+struct TargetConnections {
     open: Vec<Arc<Connection>>,
-    connecting: Option<Connecting>,
+    connecting: Option<ConnectAttempt>,
 }
 
-/// One attempt to connect, which any number of calls may wait for.
-type Connecting = Shared<BoxFuture<'static, Result<(), Arc<str>>>>;
+/// A connection attempt that any number of calls can wait for.
+type ConnectAttempt = Shared<BoxFuture<'static, Result<(), Arc<str>>>>;
 
 struct Connection {
     sender: SendRequest<Bytes>,
-    /// Who this side has shown to be.
-    shown: Option<Identity>,
+    /// The identity that this side presented.
+    local_identity: Option<Identity>,
     since: Instant,
-    usage: Arc<Usage>,
+    usage: Arc<ConnectionUsage>,
     /// The highest format level that the other end supports, or 0 until its first response.
     level: AtomicU32,
     activity: Arc<Activity>,
     binding: Binding,
 }
 
-/// What a connection is used for now.
-pub(super) struct Usage {
-    now: Mutex<Now>,
-    /// A stream began.
-    began: Notify,
+/// The current usage of a connection.
+pub(super) struct ConnectionUsage {
+    state: Mutex<UsageState>,
+    /// Notified when a stream starts.
+    stream_started: Notify,
 }
 
-struct Now {
+struct UsageState {
     streams: u32,
-    /// When the last stream ended, or the connection was made.
+    /// When the last stream ended, or else when the connection was opened.
     ended_at: Instant,
-    /// No stream can be opened any more.
+    /// No further streams can be opened.
     closed: bool,
 }
 
-impl Usage {
+impl ConnectionUsage {
     fn new() -> Arc<Self> {
         Arc::new(Self {
-            now: Mutex::new(Now {
+            state: Mutex::new(UsageState {
                 streams: 0,
                 ended_at: Instant::now(),
                 closed: false,
             }),
-            began: Notify::new(),
+            stream_started: Notify::new(),
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Now> {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, UsageState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn streams(&self) -> u32 {
@@ -125,45 +125,43 @@ impl Usage {
         self.lock().ended_at
     }
 
-    /// Waits for a stream to begin.
-    pub(super) async fn begins(&self) {
-        self.began.notified().await;
+    pub(super) async fn wait_for_stream(&self) {
+        self.stream_started.notified().await;
     }
 }
 
-/// A call's place on a connection.
-pub(super) struct Hold {
+/// A stream slot that a call occupies on a connection until it is dropped.
+pub(super) struct StreamSlot {
     connection: Arc<Connection>,
     pool: Arc<Pool>,
 }
 
-impl Hold {
+impl StreamSlot {
     fn on(connection: &Arc<Connection>, pool: &Arc<Pool>) -> Self {
         connection.usage.lock().streams += 1;
-        connection.usage.began.notify_one();
+        connection.usage.stream_started.notify_one();
         Self {
             connection: connection.clone(),
             pool: pool.clone(),
         }
     }
 
-    /// Notes the greatest format level that the other end says to know.
-    pub(super) fn learn(&self, level: u32) {
+    /// Records the highest format level that the server reports.
+    pub(super) fn record_level(&self, level: u32) {
         self.connection.level.store(level, Relaxed);
     }
 
-    /// What was observed on the connection.
     pub(super) fn activity(&self) -> Arc<Activity> {
         self.connection.activity.clone()
     }
 
-    /// What the connection's two ends have in common.
+    /// Returns the connection's TLS channel binding.
     pub(super) fn binding(&self) -> &Binding {
         &self.connection.binding
     }
 
-    /// Opens a stream with the request `head`. When this fails, nothing was sent, and the connection takes no
-    /// more calls.
+    /// Opens a stream with the request `head`. On failure, nothing was sent, and the connection takes no
+    /// further calls.
     pub(super) async fn open(
         &self,
         head: Request<()>,
@@ -181,26 +179,26 @@ impl Hold {
     }
 }
 
-impl Drop for Hold {
+impl Drop for StreamSlot {
     fn drop(&mut self) {
         {
-            let mut now = self.connection.usage.lock();
-            now.streams = now.streams.saturating_sub(1);
-            now.ended_at = Instant::now();
+            let mut state = self.connection.usage.lock();
+            state.streams = state.streams.saturating_sub(1);
+            state.ended_at = Instant::now();
         }
         self.pool.freed.notify_waiters();
     }
 }
 
-impl fmt::Debug for Hold {
+impl fmt::Debug for StreamSlot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Hold").finish_non_exhaustive()
     }
 }
 
-/// Whether the other end said that it has not looked at the stream: it refused it (RFC 9113, 8.7), or went away
-/// naming an earlier one as its last (6.8).
-pub(super) fn refused_untouched(error: &h2::Error) -> bool {
+/// Whether the server guarantees that it did not process the stream: it refused the stream (RFC 9113, 8.7),
+/// or sent GOAWAY with an earlier last stream ID (6.8).
+pub(super) fn was_not_processed(error: &h2::Error) -> bool {
     error.is_remote() && (error.is_go_away() || error.reason() == Some(Reason::REFUSED_STREAM))
 }
 
@@ -214,140 +212,147 @@ impl Pool {
             network,
             credentials,
             limits,
-            lines: Mutex::default(),
+            targets: Mutex::default(),
             links: Links::default(),
             freed: Notify::new(),
             port_opened: OnceLock::new(),
         })
     }
 
-    /// A place on a connection to `target`, made if need be.
-    pub(super) async fn hold(self: &Arc<Self>, target: &Target) -> Result<Hold, String> {
+    /// Acquires a stream slot on a connection to `target`, connecting if necessary.
+    pub(super) async fn acquire_slot(self: &Arc<Self>, target: &Target) -> Result<StreamSlot, String> {
         if target.is_reversed() {
-            return self.hold_reversed(target).await;
+            return self.acquire_reversed_slot(target).await;
         }
         let mut connects = 0;
         loop {
             let freed = self.freed.notified();
             let mut freed = std::pin::pin!(freed);
-            // From here on no ended stream is missed.
+            // Register now, so that no notification of an ended stream is missed.
             freed.as_mut().enable();
-            let connecting = match self.place(target) {
-                Place::Found(hold) => return Ok(hold),
-                Place::Connecting {
+            let connecting = match self.find_slot(target) {
+                SlotLookup::Found(slot) => return Ok(slot),
+                SlotLookup::Connecting {
                     connecting,
                     has_others,
                 } => {
-                    // One that others have filled meanwhile did not close.
+                    // A connection that other calls filled in the meantime did not close, so it does not
+                    // count as a failed attempt.
                     connects += usize::from(!has_others);
                     connecting
                 }
-                Place::Full => {
+                SlotLookup::Full => {
                     freed.await;
                     continue;
                 }
             };
-            if connects > CONNECTS {
-                return Err("its connections close as soon as they are made".to_owned());
+            if connects > CONNECT_ATTEMPTS_MAX {
+                return Err("connections to it close immediately after they are opened".to_owned());
             }
             connecting.await.map_err(|reason| reason.to_string())?;
         }
     }
 
-    fn place(self: &Arc<Self>, target: &Target) -> Place {
-        let mut lines = self.lines();
-        let line = lines.entry(target.clone()).or_default();
-        // Who has become somebody else says so on new ones.
+    fn find_slot(self: &Arc<Self>, target: &Target) -> SlotLookup {
+        let mut targets = self.targets();
+        let entry = targets.entry(target.clone()).or_default();
+        // If this service's identity has changed, it must present the new one on new connections.
         let ours = self.credentials.identity();
-        line.open.retain(|connection| {
-            !connection.usage.lock().closed && connection.since.elapsed() < AGE && connection.shown == ours
+        entry.open.retain(|connection| {
+            !connection.usage.lock().closed
+                && connection.since.elapsed() < CONNECTION_AGE_MAX
+                && connection.local_identity == ours
         });
-        let least = line
+        let least_busy = entry
             .open
             .iter()
             .min_by_key(|connection| connection.usage.streams());
-        let streams = least.map(|connection| connection.usage.streams());
-        let found = least
+        let streams = least_busy.map(|connection| connection.usage.streams());
+        let found = least_busy
             .filter(|_| streams.is_some_and(|streams| streams < self.limits.streams_per_connection))
-            .map(|connection| Hold::on(connection, self));
-        let wanted = if streams > Some(0) && line.open.iter().any(|open| open.activity.is_wide()) {
-            // All at once, because each takes three round trips.
-            WIDE_CONNECTIONS.saturating_sub(line.open.len())
+            .map(|connection| StreamSlot::on(connection, self));
+        let wanted = if streams > Some(0) && entry.open.iter().any(|open| open.activity.is_wide()) {
+            // Open them all at once, because each takes three round trips.
+            WIDE_CONNECTIONS.saturating_sub(entry.open.len())
         } else {
-            // Connections that compete for a slow line get unequal shares, and the slowest then delays its transfers.
-            let is_shared = |least: &Arc<Connection>| found.is_some() && least.activity.link.is_distant();
+            // Connections that compete for a slow link get unequal shares, and the slowest then delays its
+            // transfers.
+            let is_shared =
+                |least_busy: &Arc<Connection>| found.is_some() && least_busy.activity.link.is_distant();
             let is_busy =
-                streams.is_none_or(|streams| streams >= BUSY_STREAMS) && !least.is_some_and(is_shared);
-            usize::from(is_busy && line.open.len() < self.limits.connections_per_target.max(1))
+                streams.is_none_or(|streams| streams >= BUSY_STREAMS) && !least_busy.is_some_and(is_shared);
+            usize::from(is_busy && entry.open.len() < self.limits.connections_per_target.max(1))
         };
-        if wanted > 0 && line.connecting.is_none() {
-            line.connecting = Some(self.start_connecting(target.clone(), wanted));
+        if wanted > 0 && entry.connecting.is_none() {
+            entry.connecting = Some(self.start_connecting(target.clone(), wanted));
         }
-        match (found, &line.connecting) {
-            (Some(hold), _) => Place::Found(hold),
-            (None, Some(connecting)) => Place::Connecting {
+        match (found, &entry.connecting) {
+            (Some(slot), _) => SlotLookup::Found(slot),
+            (None, Some(connecting)) => SlotLookup::Connecting {
                 connecting: connecting.clone(),
-                has_others: !line.open.is_empty(),
+                has_others: !entry.open.is_empty(),
             },
-            (None, None) => Place::Full,
+            (None, None) => SlotLookup::Full,
         }
     }
 
-    /// Makes `count` connections in a task of its own: calls that wait for it may give up without harming the others.
-    fn start_connecting(self: &Arc<Self>, target: Target, count: usize) -> Connecting {
+    /// Opens `count` connections in a separate task, so that a waiting call can be cancelled without
+    /// affecting the others.
+    fn start_connecting(self: &Arc<Self>, target: Target, count: usize) -> ConnectAttempt {
         let (done, outcome) = oneshot::channel();
         let pool = self.clone();
         tokio::spawn(async move {
             let mut attempts: FuturesUnordered<_> = (0..count).map(|_| pool.connect(&target)).collect();
             let mut outcome = Err(Arc::default());
             while let Some(connected) = attempts.next().await {
-                outcome = outcome.or(pool.enter(target.clone(), connected, attempts.is_empty()));
+                outcome = outcome.or(pool.add_connection(target.clone(), connected, attempts.is_empty()));
             }
-            // Nobody may be waiting any more.
+            // All waiting calls may have been cancelled.
             let _ = done.send(outcome);
         });
         outcome
-            .map(|outcome| outcome.unwrap_or_else(|_| Err("connecting was given up".into())))
+            .map(|outcome| outcome.unwrap_or_else(|_| Err("the connection attempt was aborted".into())))
             .boxed()
             .shared()
     }
 
-    /// Puts a new connection where calls find it. No new attempt starts before the one that `is_last` has ended.
-    fn enter(
+    /// Adds a new connection to the pool, or records the failure. No new round of attempts starts until the
+    /// attempt with `is_last` has ended.
+    fn add_connection(
         self: &Arc<Self>,
         target: Target,
-        connected: Result<Connected, String>,
+        connected: Result<NewConnection, String>,
         is_last: bool,
     ) -> Result<(), Arc<str>> {
-        let mut lines = self.lines();
-        let line = lines.entry(target.clone()).or_default();
+        let mut targets = self.targets();
+        let entry = targets.entry(target.clone()).or_default();
         if is_last {
-            line.connecting = None;
+            entry.connecting = None;
         }
         match connected {
-            Ok(Connected {
+            Ok(NewConnection {
                 sender,
                 mut connection,
-                shown,
+                local_identity,
                 activity,
                 binding,
             }) => {
                 let mut idle = self.limits.idle;
                 if target.is_reversed() {
-                    line.open.clear();
-                    idle = AGE;
+                    entry.open.clear();
+                    idle = CONNECTION_AGE_MAX;
                 }
-                let usage = Usage::new();
-                line.open.push(Arc::new(Connection {
+                let usage = ConnectionUsage::new();
+                entry.open.push(Arc::new(Connection {
                     sender,
-                    shown,
+                    local_identity,
                     since: Instant::now(),
                     usage: usage.clone(),
                     level: AtomicU32::new(0),
                     activity: activity.clone(),
                     binding,
                 }));
-                let watch = Watch {
+                let watch = ConnectionMonitor {
                     usage,
                     activity,
                     last_ping: None,
@@ -360,24 +365,24 @@ impl Pool {
             }
             Err(reason) => {
                 tracing::debug!(address = %target.address, reason, "cannot connect");
-                if is_last && line.open.is_empty() {
-                    lines.remove(&target);
+                if is_last && entry.open.is_empty() {
+                    targets.remove(&target);
                 }
                 Err(reason.into())
             }
         }
     }
 
-    async fn connect(&self, target: &Target) -> Result<Connected, String> {
-        let (link, began) = (self.links.of(target), Instant::now());
-        let within = link.connect_timeout(self.limits.connect);
-        let stream = timeout(within, self.network.connect(&target.address)).await;
+    async fn connect(&self, target: &Target) -> Result<NewConnection, String> {
+        let (link, began) = (self.links.get_or_create(target), Instant::now());
+        let time_limit = link.connect_timeout(self.limits.connect);
+        let stream = timeout(time_limit, self.network.connect(&target.address)).await;
         link.record_connect(stream.is_err());
-        let stream = stream.map_err(|_| format!("no connection within {within:?}"))?;
+        let stream = stream.map_err(|_| format!("connection timed out after {time_limit:?}"))?;
         let stream = stream.map_err(|error| error.to_string())?;
-        let within = link.handshake_timeout(self.limits.connect, began.elapsed());
-        let connected = timeout_at(began + within, self.handshake(target, stream, link)).await;
-        connected.map_err(|_| format!("no connection within {within:?}"))?
+        let time_limit = link.handshake_timeout(self.limits.connect, began.elapsed());
+        let connected = timeout_at(began + time_limit, self.handshake(target, stream, link)).await;
+        connected.map_err(|_| format!("TLS or HTTP/2 handshake timed out after {time_limit:?}"))?
     }
 
     async fn handshake(
@@ -385,29 +390,35 @@ impl Pool {
         target: &Target,
         stream: BoxStream,
         link: Arc<Link>,
-    ) -> Result<Connected, String> {
+    ) -> Result<NewConnection, String> {
         let activity = Activity::new(link);
-        let stream = Observed::new(stream, activity.clone());
+        let stream = ObservedStream::new(stream, activity.clone());
         let ours = self.credentials.current();
-        let name = tls::no_name().map_err(|error| error.to_string())?;
+        let name = tls::placeholder_server_name().map_err(|error| error.to_string())?;
         let stream = TlsConnector::from(ours.client.clone())
             .connect(name, ReadAhead::new(stream))
             .await;
         let mut stream = stream.map_err(|error| tls::handshake_failure(&error))?;
         activity.handshake_done();
-        stream.get_mut().1.set_buffer_limit(Some(tls::SEALED_BYTES));
+        stream
+            .get_mut()
+            .1
+            .set_buffer_limit(Some(tls::ENCRYPTED_BUFFER_BYTES));
         let found = tls::peer_identity(stream.get_ref().1.peer_certificates())
             .map_err(|error| error.to_string())?
-            .ok_or("it showed no certificate")?;
+            .ok_or("the server presented no certificate")?;
         if !target.expect.admits(found) {
-            return Err(format!("{found} is there, not {}", target.expect));
+            return Err(format!(
+                "the server's identity is {found}, but {} was expected",
+                target.expect
+            ));
         }
         let binding = Binding::of(stream.get_ref().1).map_err(|error| error.to_string())?;
-        // The server checks this side's certificate after TLS has finished here. Its first words tell that it
-        // takes the connection: no call is handed over to one that does not.
-        let stream = Primed::first_of(Unbuffered::new(stream, activity.clone())).await?;
+        // The server verifies the client certificate after the handshake has finished on this side. Its first
+        // bytes show that it accepted the connection, so wait for them before sending any call.
+        let stream = PrimedStream::wait_for_first_bytes(Unbuffered::new(stream, activity.clone())).await?;
         let window_bytes = activity.link.stream_window(self.limits.stream_window_bytes);
-        let made = Builder::new()
+        let handshake = Builder::new()
             .enable_push(false)
             .initial_window_size(window_bytes)
             .initial_connection_window_size(connection_window(
@@ -417,53 +428,55 @@ impl Pool {
             .max_frame_size(FRAME_BYTES)
             .max_send_buffer_size(SEND_BUFFER_BYTES)
             .max_header_list_size(HEADER_BYTES)
-            // Calls are cancelled all the time (hedged reads); what still comes for them is no offence.
+            // Calls are cancelled routinely (hedged reads), so late frames for them must not count as abuse.
             .max_concurrent_reset_streams(RESET_STREAMS)
             .max_local_error_reset_streams(None)
             .handshake(stream)
             .await;
-        let (sender, connection) = made.map_err(|error| error.to_string())?;
-        Ok(Connected {
+        let (sender, connection) = handshake.map_err(|error| error.to_string())?;
+        Ok(NewConnection {
             sender,
             connection,
-            shown: ours.identity,
+            local_identity: ours.identity,
             activity,
             binding,
         })
     }
 
-    /// The lowest format level that `target` has reported on its open connections, if it has responded on any.
+    /// Returns the lowest format level that `target` has reported on its open connections, if it has
+    /// responded on any.
     pub(super) fn level(&self, target: &Target) -> Option<u32> {
-        let lines = self.lines();
-        let open = lines.get(target).into_iter().flat_map(|line| &line.open);
+        let targets = self.targets();
+        let open = targets.get(target).into_iter().flat_map(|entry| &entry.open);
         open.map(|connection| connection.level.load(Relaxed))
             .filter(|level| *level > 0)
             .min()
     }
 
-    /// Takes a connection out of use; calls under way on it go on.
-    pub(super) fn retire(&self, target: &Target, usage: &Arc<Usage>) {
-        let mut lines = self.lines();
-        if let Some(line) = lines.get_mut(target) {
-            line.open
+    /// Removes a connection from the pool. Calls in flight on it continue.
+    pub(super) fn retire(&self, target: &Target, usage: &Arc<ConnectionUsage>) {
+        let mut targets = self.targets();
+        if let Some(entry) = targets.get_mut(target) {
+            entry
+                .open
                 .retain(|connection| !Arc::ptr_eq(&connection.usage, usage));
-            if line.open.is_empty() && line.connecting.is_none() {
-                lines.remove(target);
+            if entry.open.is_empty() && entry.connecting.is_none() {
+                targets.remove(target);
             }
         }
     }
 
-    /// Has the next call to `target` make a connection of its own. Calls under way go on.
+    /// Forces the next call to `target` to open a new connection. Calls in flight continue.
     pub(super) fn forget(&self, target: &Target) {
-        let lines = self.lines();
-        let open = lines.get(target).map_or(&[][..], |line| &line.open);
+        let targets = self.targets();
+        let open = targets.get(target).map_or(&[][..], |entry| &entry.open);
         for connection in open {
             connection.usage.lock().closed = true;
         }
     }
 
-    fn lines(&self) -> MutexGuard<'_, HashMap<Target, Line>> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+    fn targets(&self) -> MutexGuard<'_, HashMap<Target, TargetConnections>> {
+        self.targets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -472,31 +485,31 @@ impl fmt::Debug for Pool {
         f.debug_struct("Pool")
             .field("credentials", &self.credentials)
             .field("limits", &self.limits)
-            .field("targets", &self.lines().len())
+            .field("targets", &self.targets().len())
             .finish_non_exhaustive()
     }
 }
 
-/// Where a call may go.
-enum Place {
-    Found(Hold),
-    /// One is being made.
+/// The result of looking for a free stream slot.
+enum SlotLookup {
+    Found(StreamSlot),
+    /// A connection is being opened.
     Connecting {
-        connecting: Connecting,
-        /// Whether there are others, all of them full.
+        connecting: ConnectAttempt,
+        /// Whether other connections exist, all of which are full.
         has_others: bool,
     },
-    /// All connections have as many streams as they may, and no more may be made.
+    /// All connections are at their stream limit, and no more may be opened.
     Full,
 }
 
-type Wire = Primed<Unbuffered<tokio_rustls::client::TlsStream<ReadAhead<Observed<BoxStream>>>>>;
+type Wire = PrimedStream<Unbuffered<tokio_rustls::client::TlsStream<ReadAhead<ObservedStream<BoxStream>>>>>;
 
-/// A connection that was made just now.
-struct Connected {
+/// A newly established connection.
+struct NewConnection {
     sender: SendRequest<Bytes>,
     connection: h2::client::Connection<Wire>,
-    shown: Option<Identity>,
+    local_identity: Option<Identity>,
     activity: Arc<Activity>,
     binding: Binding,
 }

@@ -1,4 +1,4 @@
-//! A connection whose first bytes have been waited for.
+//! A connection whose first bytes have already been read.
 
 use bytes::{Buf, Bytes};
 use std::io::{self, IoSlice};
@@ -6,31 +6,31 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
-/// Bytes to wait for at most; the server's settings are shorter.
+/// The maximum number of bytes to read in advance. The server's SETTINGS frame is shorter.
 const FIRST_BYTES: usize = 1024;
 
-/// Gives out the bytes that were read beforehand, then the connection's own.
-pub(super) struct Primed<S> {
+/// Yields the bytes that were read in advance, then reads from the connection.
+pub(super) struct PrimedStream<S> {
     first: Bytes,
     stream: S,
 }
 
-impl<S: AsyncRead + Unpin> Primed<S> {
-    /// Waits until the other end says something.
-    pub(super) async fn first_of(mut stream: S) -> Result<Self, String> {
+impl<S: AsyncRead + Unpin> PrimedStream<S> {
+    /// Waits until the peer sends its first bytes.
+    pub(super) async fn wait_for_first_bytes(mut stream: S) -> Result<Self, String> {
         let mut first = Vec::with_capacity(FIRST_BYTES);
         match stream.read_buf(&mut first).await {
-            Ok(0) => Err("it closed the connection".to_owned()),
+            Ok(0) => Err("the server closed the connection".to_owned()),
             Ok(_) => Ok(Self {
                 first: first.into(),
                 stream,
             }),
-            Err(error) => Err(format!("it refused the connection: {error}")),
+            Err(error) => Err(format!("the server refused the connection: {error}")),
         }
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Primed<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for PrimedStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -45,7 +45,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Primed<S> {
         Poll::Ready(Ok(()))
     }
 }
-impl<S: AsyncWrite + Unpin> AsyncWrite for Primed<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for PrimedStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, from: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, from)
     }

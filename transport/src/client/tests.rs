@@ -1,8 +1,8 @@
-//! What a client makes of a server that refuses streams: a server of bare HTTP/2 plays it.
+//! Tests how the client handles reset streams, against a bare HTTP/2 server.
 #![allow(clippy::unwrap_used)]
 
 use super::{CallError, Client, ClientLimits, Target};
-use crate::authority::{Authority, ClusterSecret};
+use crate::certificate_authority::{CertificateAuthority, ClusterSecret};
 use crate::credentials::Credentials;
 use crate::identity::{Expect, Identity};
 use crate::network::TokioNetwork;
@@ -18,19 +18,19 @@ use tokio_rustls::TlsAcceptor;
 
 const LONG: Duration = Duration::from_secs(30);
 
-/// Answers stream after stream with what `script` says: a reset, or (`None`) 200.
-async fn scripted(script: fn(usize) -> Option<Reason>) -> (Client, Target, Arc<AtomicUsize>) {
-    let authority = Authority::derive(&ClusterSecret::new([7; 32])).unwrap();
+/// Starts a server that responds to each stream as `script` specifies: with a reset, or with 200 for `None`.
+async fn scripted_server(script: fn(usize) -> Option<Reason>) -> (Client, Target, Arc<AtomicUsize>) {
+    let authority = CertificateAuthority::derive(&ClusterSecret::new([7; 32])).unwrap();
     let issued = |identity| Credentials::issued_by(&authority, identity, SystemTime::now()).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let target = Target {
         address: listener.local_addr().unwrap().to_string(),
         expect: Expect::AnyMetad,
-        lane: 0,
+        channel: 0,
     };
-    let seen = Arc::new(AtomicUsize::new(0));
+    let stream_count = Arc::new(AtomicUsize::new(0));
     let (count, config) = (
-        seen.clone(),
+        stream_count.clone(),
         issued(Identity::Metad(1)).current().server.clone().unwrap(),
     );
     tokio::spawn(async move {
@@ -54,7 +54,7 @@ async fn scripted(script: fn(usize) -> Option<Reason>) -> (Client, Target, Arc<A
         issued(Identity::Gateway(1)),
         ClientLimits::default(),
     );
-    (client, target, seen)
+    (client, target, stream_count)
 }
 
 async fn call(client: &Client, target: &Target) -> Result<Bytes, CallError<Bytes>> {
@@ -64,11 +64,12 @@ async fn call(client: &Client, target: &Target) -> Result<Bytes, CallError<Bytes
 }
 
 #[tokio::test]
-async fn a_refused_stream_is_tried_again_and_never_maybe_done() {
-    let (client, target, seen) = scripted(|stream| (stream < 2).then_some(Reason::REFUSED_STREAM)).await;
+async fn refused_stream_is_retried_and_reported_as_not_sent() {
+    let (client, target, stream_count) =
+        scripted_server(|stream| (stream < 2).then_some(Reason::REFUSED_STREAM)).await;
     call(&client, &target).await.unwrap();
-    assert_eq!(seen.load(SeqCst), 3);
-    let (client, target, _) = scripted(|_| Some(Reason::REFUSED_STREAM)).await;
+    assert_eq!(stream_count.load(SeqCst), 3);
+    let (client, target, _) = scripted_server(|_| Some(Reason::REFUSED_STREAM)).await;
     let refused = call(&client, &target).await;
     assert!(matches!(refused, Err(CallError::NotSent { .. })), "{refused:?}");
     let body = Full::from("hello").map_err(|never| match never {}).boxed_unsync();
@@ -77,11 +78,11 @@ async fn a_refused_stream_is_tried_again_and_never_maybe_done() {
 }
 
 #[tokio::test]
-async fn any_other_reset_leaves_the_call_maybe_done_and_is_not_tried_again() {
+async fn other_resets_are_not_retried_and_have_unknown_outcome() {
     for script in [|_| Some(Reason::INTERNAL_ERROR), |_| Some(Reason::CANCEL)] {
-        let (client, target, seen) = scripted(script).await;
+        let (client, target, stream_count) = scripted_server(script).await;
         let broken = call(&client, &target).await;
         assert!(matches!(broken, Err(CallError::Unknown { .. })), "{broken:?}");
-        assert_eq!(seen.load(SeqCst), 1);
+        assert_eq!(stream_count.load(SeqCst), 1);
     }
 }

@@ -1,7 +1,7 @@
-//! Keeps one connection going, and ends it when it is idle or dead.
+//! Drives one connection, and closes it when it is idle or dead.
 
 use super::Target;
-use super::pool::{Pool, Usage};
+use super::pool::{ConnectionUsage, Pool};
 use crate::activity::Activity;
 use bytes::Bytes;
 use futures::future::poll_fn;
@@ -15,69 +15,69 @@ use tokio::time::{Instant, sleep_until};
 /// An idle connection to a distant peer is kept this many times as long, because a new one costs three round trips.
 const DISTANT_IDLE_FACTOR: u32 = 10;
 
-/// What a connection is watched by.
-pub(super) struct Watch {
-    pub(super) usage: Arc<Usage>,
+/// Monitors a connection for idleness and for a dead peer.
+pub(super) struct ConnectionMonitor {
+    pub(super) usage: Arc<ConnectionUsage>,
     pub(super) activity: Arc<Activity>,
     pub(super) pings: Option<PingPong>,
     pub(super) idle: Duration,
     pub(super) keep_alive: Duration,
-    /// When the last answered ping was sent, and its round trip.
+    /// When the last acknowledged ping was sent, and its round-trip time.
     pub(super) last_ping: Option<(Instant, Duration)>,
 }
 
-/// Why a watched connection ends.
-enum Verdict {
+/// The reason for closing a connection.
+enum CloseReason {
     Idle,
     Dead,
 }
 
-/// Keeps `connection` going until it breaks, dies, or is idle for long.
+/// Drives `connection` until it fails, the peer is dead, or the idle timeout expires.
 pub(super) async fn drive<T>(
     connection: Connection<T, Bytes>,
-    mut watch: Watch,
+    mut monitor: ConnectionMonitor,
     pool: Weak<Pool>,
     target: Target,
 ) where
     T: AsyncRead + AsyncWrite + Unpin,
 {
-    let usage = watch.usage.clone();
+    let usage = monitor.usage.clone();
     let mut connection = std::pin::pin!(connection);
     let address = &target.address;
-    let verdict = tokio::select! {
+    let close_reason = tokio::select! {
         ended = connection.as_mut() => {
             match ended {
-                Ok(()) => tracing::trace!(address, "a connection is closed"),
-                Err(error) => tracing::debug!(address, %error, "a connection broke"),
+                Ok(()) => tracing::trace!(address, "connection closed"),
+                Err(error) => tracing::debug!(address, %error, "connection failed"),
             }
             None
         }
-        verdict = watch.verdict() => Some(verdict),
+        close_reason = monitor.close_reason() => Some(close_reason),
     };
     if let Some(pool) = pool.upgrade() {
         pool.retire(&target, &usage);
     }
-    match verdict {
-        // Without its entry in the pool it ends by itself, after the calls that found it in the last moment;
-        // those are watched too.
-        Some(Verdict::Idle) => {
+    match close_reason {
+        // Once removed from the pool, the connection closes after any calls that picked it at the last
+        // moment. Keep monitoring it for those calls.
+        Some(CloseReason::Idle) => {
             tokio::select! {
                 _ = connection => {}
-                () = watch.death() => tracing::debug!(address, "a connection is dead"),
+                () = monitor.wait_until_dead() => tracing::debug!(address, "keep-alive timed out; closing the connection"),
             }
         }
-        // Its calls fail with it.
-        Some(Verdict::Dead) => tracing::debug!(address, "a connection is dead"),
+        // Dropping the connection fails its calls.
+        Some(CloseReason::Dead) => tracing::debug!(address, "keep-alive timed out; closing the connection"),
         None => {}
     }
 }
 
-impl Watch {
-    async fn verdict(&mut self) -> Verdict {
+impl ConnectionMonitor {
+    async fn close_reason(&mut self) -> CloseReason {
         // The first pings measure the link even if no call lasts long enough for one.
         loop {
             if self.ping().await {
-                return Verdict::Dead;
+                return CloseReason::Dead;
             }
             if !self.activity.link.needs_more_pings() {
                 break;
@@ -87,30 +87,31 @@ impl Watch {
             if self.usage.streams() == 0 {
                 let idle_at = self.idle_at();
                 tokio::select! {
-                    () = self.usage.begins() => {}
+                    () = self.usage.wait_for_stream() => {}
                     () = sleep_until(idle_at) => {
                         if self.usage.streams() == 0 && self.idle_at() <= Instant::now() {
-                            return Verdict::Idle;
+                            return CloseReason::Idle;
                         }
                     }
                 }
             } else if self.ping_round().await {
-                return Verdict::Dead;
+                return CloseReason::Dead;
             }
         }
     }
 
-    async fn death(&mut self) {
+    async fn wait_until_dead(&mut self) {
         loop {
             if self.usage.streams() == 0 {
-                self.usage.begins().await;
+                self.usage.wait_for_stream().await;
             } else if self.ping_round().await {
                 return;
             }
         }
     }
 
-    /// When the connection is closed if no call uses it. Servers ping idle connections, so a silent one is not kept warm.
+    /// Returns when the connection will be closed if no call uses it. Servers ping idle connections, so one
+    /// that receives nothing is not kept warm.
     fn idle_at(&self) -> Instant {
         let ended = self.usage.ended_at();
         if !self.activity.link.is_distant() {
@@ -141,13 +142,13 @@ impl Watch {
             pings.send_ping(Ping::opaque())?;
             poll_fn(|cx| pings.poll_pong(cx)).await
         };
-        let answered = tokio::select! {
+        let result = tokio::select! {
             biased;
-            answered = pong => answered,
-            () = self.activity.unanswered(self.keep_alive) => return true,
+            result = pong => result,
+            () = self.activity.ping_timeout(self.keep_alive) => return true,
         };
-        if answered.is_err() {
-            // The connection has failed, and ends by itself.
+        if result.is_err() {
+            // The connection has failed, and its own future will finish.
             return std::future::pending().await;
         }
         let (previous, latest) = (self.last_ping.map(|(_, took)| took), sent.elapsed());

@@ -1,5 +1,5 @@
-//! Sockets to be reached at. `[::]` is every address that the machine has, of either family, also where there is only one
-//! of them.
+//! Binds listening sockets. `[::]` means all of the machine's IPv4 and IPv6 addresses, even if it supports
+//! only one of the two families.
 
 use nix::errno::Errno;
 use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, SockaddrIn6, setsockopt, sockopt};
@@ -8,22 +8,19 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::os::fd::AsRawFd as _;
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 
-/// Connections that may wait to be accepted: as many as the kernel allows.
+/// The listen backlog: as large as the kernel allows.
 const BACKLOG: u32 = i32::MAX.unsigned_abs();
 
-/// A socket for connections to `address`. To be called within a tokio runtime.
-///
-/// # Errors
-/// When the operating system refuses.
+/// Binds a TCP listener to `address`. Must be called within a tokio runtime.
 pub fn tcp(address: SocketAddr) -> io::Result<TcpListener> {
-    of_either_family(address, |address, both| {
+    bind_dual_stack(address, |address, dual_stack| {
         let socket = if address.is_ipv4() {
             TcpSocket::new_v4()?
         } else {
             TcpSocket::new_v6()?
         };
         socket.set_reuseaddr(true)?;
-        if both {
+        if dual_stack {
             setsockopt(&socket, sockopt::Ipv6V6Only, &false)?;
         }
         socket.bind(address)?;
@@ -31,18 +28,15 @@ pub fn tcp(address: SocketAddr) -> io::Result<TcpListener> {
     })
 }
 
-/// A socket for datagrams to `address`. To be called within a tokio runtime.
-///
-/// # Errors
-/// When the operating system refuses.
+/// Binds a UDP socket to `address`. Must be called within a tokio runtime.
 pub fn udp(address: SocketAddr) -> io::Result<UdpSocket> {
-    of_either_family(address, |address, both| {
-        let socket = if both {
+    bind_dual_stack(address, |address, dual_stack| {
+        let socket = if dual_stack {
             let flags = SockFlag::SOCK_CLOEXEC;
             let socket = socket::socket(AddressFamily::Inet6, SockType::Datagram, flags, None)?;
             setsockopt(&socket, sockopt::Ipv6V6Only, &false)?;
-            let every = SocketAddrV6::new(Ipv6Addr::UNSPECIFIED, address.port(), 0, 0);
-            socket::bind(socket.as_raw_fd(), &SockaddrIn6::from(every))?;
+            let wildcard = SocketAddrV6::new(Ipv6Addr::UNSPECIFIED, address.port(), 0, 0);
+            socket::bind(socket.as_raw_fd(), &SockaddrIn6::from(wildcard))?;
             socket.into()
         } else {
             std::net::UdpSocket::bind(address)?
@@ -52,8 +46,8 @@ pub fn udp(address: SocketAddr) -> io::Result<UdpSocket> {
     })
 }
 
-/// Binds at `address`; if that is `[::]`, for both families, or for IPv4 alone where there is no IPv6.
-fn of_either_family<T>(
+/// Binds to `address`. For `[::]`, binds a dual-stack socket, or an IPv4 socket if IPv6 is unavailable.
+fn bind_dual_stack<T>(
     address: SocketAddr,
     bind: impl Fn(SocketAddr, bool) -> io::Result<T>,
 ) -> io::Result<T> {
@@ -75,30 +69,30 @@ fn lacks_ipv6(error: &io::Error) -> bool {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use super::{of_either_family, tcp, udp};
+    use super::{bind_dual_stack, tcp, udp};
     use nix::errno::Errno;
     use std::io;
     use std::net::SocketAddr;
     use tokio::net::{TcpStream, UdpSocket};
 
-    const EVERYWHERE: &str = "[::]:0";
+    const WILDCARD: &str = "[::]:0";
 
-    /// The addresses of this machine itself that `port` must be reached at.
-    fn own(port: u16) -> Vec<SocketAddr> {
+    /// Returns the loopback addresses at which `port` must be reachable.
+    fn loopback_addresses(port: u16) -> Vec<SocketAddr> {
         let both = ["127.0.0.1", "::1"].map(|address| SocketAddr::new(address.parse().unwrap(), port));
-        let there = |address: &SocketAddr| std::net::UdpSocket::bind((address.ip(), 0)).is_ok();
-        both.into_iter().filter(there).collect()
+        let is_available = |address: &SocketAddr| std::net::UdpSocket::bind((address.ip(), 0)).is_ok();
+        both.into_iter().filter(is_available).collect()
     }
 
     #[tokio::test]
-    async fn everywhere_is_each_family_that_the_machine_has() {
-        let listener = tcp(EVERYWHERE.parse().unwrap()).unwrap();
-        let datagrams = udp(EVERYWHERE.parse().unwrap()).unwrap();
-        for address in own(listener.local_addr().unwrap().port()) {
+    async fn wildcard_address_listens_on_every_available_family() {
+        let listener = tcp(WILDCARD.parse().unwrap()).unwrap();
+        let datagrams = udp(WILDCARD.parse().unwrap()).unwrap();
+        for address in loopback_addresses(listener.local_addr().unwrap().port()) {
             let (near, far) = tokio::join!(TcpStream::connect(address), listener.accept());
             assert_eq!(near.unwrap().local_addr().unwrap().port(), far.unwrap().1.port());
         }
-        for address in own(datagrams.local_addr().unwrap().port()) {
+        for address in loopback_addresses(datagrams.local_addr().unwrap().port()) {
             let near = UdpSocket::bind((address.ip(), 0)).await.unwrap();
             near.send_to(b"here", address).await.unwrap();
             let (bytes, from) = datagrams.recv_from(&mut [0; 8]).await.unwrap();
@@ -107,11 +101,11 @@ mod tests {
     }
 
     #[test]
-    fn without_ipv6_it_is_ipv4_and_other_refusals_stay() {
-        let bound_at = |address: &str, refusal: Errno| {
+    fn falls_back_to_ipv4_only_when_ipv6_is_unavailable() {
+        let bound_at = |address: &str, errno: Errno| {
             let address: SocketAddr = address.parse().unwrap();
-            of_either_family(address, |address, _| match address {
-                SocketAddr::V6(_) => Err(io::Error::from(refusal)),
+            bind_dual_stack(address, |address, _| match address {
+                SocketAddr::V6(_) => Err(io::Error::from(errno)),
                 SocketAddr::V4(_) => Ok(address.to_string()),
             })
         };

@@ -1,7 +1,8 @@
 //! TCP sockets that keep little unsent data in the kernel.
 //!
-//! By default the kernel accepts up to 4 MiB per socket, which is half a minute of a 1 Mbit/s line. `TCP_NOTSENT_LOWAT`
-//! limits the part that has not been sent yet, and leaves the bytes in flight to congestion control.
+//! By default the kernel accepts up to 4 MiB per socket, which takes half a minute on a 1 Mbit/s link.
+//! `TCP_NOTSENT_LOWAT` limits the part that has not been sent yet, and leaves the bytes in flight to
+//! congestion control.
 
 use super::BoxStream;
 use crate::drain_rate::DrainRate;
@@ -18,13 +19,15 @@ const SLOW_UNSENT_BYTES: u32 = 16 * 1024;
 /// The same for a fast connection: 8 ms at 1 Gbit/s, so that a late wake-up does not leave the link idle.
 const FAST_UNSENT_BYTES: u32 = 1024 * 1024;
 
-/// Configures a new connection to `peer`. Loopback has no line to queue for, and keeps the kernel's defaults.
+/// Configures a new connection to `peer`. Loopback has no slow link to queue for, and keeps the kernel's
+/// defaults.
 pub(super) fn configured(stream: TcpStream, peer: SocketAddr) -> io::Result<BoxStream> {
     stream.set_nodelay(true)?;
     if peer.ip().to_canonical().is_loopback() {
         return Ok(Box::new(stream));
     }
-    // Some sandboxed kernels lack the option. Connections work without it, and only waste more on a slow line.
+    // Some sandboxed kernels lack the option. Connections work without it, but are less efficient on a slow
+    // link.
     if let Err(error) = SockRef::from(&stream).set_tcp_notsent_lowat(SLOW_UNSENT_BYTES) {
         tracing::debug!(%error, "cannot set TCP_NOTSENT_LOWAT");
         return Ok(Box::new(stream));

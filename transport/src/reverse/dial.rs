@@ -1,10 +1,11 @@
-//! The vendor's side: a [`Listener`] whose connections it makes itself, one per gateway and lane.
+//! The vendor's side: a [`Listener`] that opens its connections itself, one per gateway and channel.
 //!
-//! The server that takes them pings each idle connection, which keeps the NAT mapping alive and closes the connection
-//! if the mapping or the public address has changed. A closed connection is made again after a random pause.
+//! The server that accepts them pings each idle connection, which keeps the NAT mapping alive and closes the
+//! connection if the mapping or the public address has changed. A closed connection is reopened after a
+//! random delay.
 //!
-//! A gateway that leaves the list is no longer dialled, but its connections stay open. So it does no harm that a new
-//! leader's list is incomplete for a few seconds.
+//! A gateway that is removed from the list is not dialled again, but its connections stay open. It is
+//! therefore harmless that a new leader's list is incomplete for a few seconds.
 
 use super::preamble;
 use crate::credentials::Credentials;
@@ -24,10 +25,11 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
-use ullage_protocol::outbound::LANES;
+use ullage_protocol::outbound::CONNECTIONS_PER_GATEWAY;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause before a new attempt doubles from the first value to the second. Up to half of it is taken off at random.
+/// The delay before a new attempt doubles from the first value to the second. Jitter reduces it by up to
+/// half.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// A connection that lasted this long was accepted by the gateway: no handshake may take as long.
@@ -40,11 +42,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Reported where the peer's address is not known, and as the local address.
 const NO_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
-/// What a [`Dialer`] needs.
+/// The dependencies of a [`Dialer`].
 pub struct DialerParts {
-    /// The network.
     pub network: Arc<dyn Network>,
-    /// The vendor's credentials, which name it.
+    /// The vendor's credentials, which contain its ID.
     pub credentials: Credentials,
     /// The addresses of the gateways' vendor ports.
     pub gateways: watch::Receiver<Vec<String>>,
@@ -54,7 +55,8 @@ pub struct DialerParts {
     pub open: IntGauge,
 }
 
-/// Keeps connections to the gateways until it is dropped. [`crate::server::serve`] serves on them.
+/// Maintains connections to the gateways until it is dropped. [`crate::server::serve`] serves requests on
+/// them.
 pub struct Dialer {
     connections: mpsc::Receiver<(BoxStream, SocketAddr)>,
     _task: JoinSet<()>,
@@ -64,9 +66,12 @@ impl Dialer {
     /// Starts dialling.
     #[must_use]
     pub fn start(parts: DialerParts) -> Self {
-        let (made, connections) = mpsc::channel(1);
+        let (new_connections, connections) = mpsc::channel(1);
         let mut task = JoinSet::new();
-        task.spawn(follow_gateways(Arc::new(Dialing { parts, made })));
+        task.spawn(follow_gateways(Arc::new(Dialing {
+            parts,
+            new_connections,
+        })));
         Self {
             connections,
             _task: task,
@@ -95,10 +100,10 @@ impl Listener for Dialer {
 
 struct Dialing {
     parts: DialerParts,
-    made: mpsc::Sender<(BoxStream, SocketAddr)>,
+    new_connections: mpsc::Sender<(BoxStream, SocketAddr)>,
 }
 
-/// Runs one task for each lane of each listed gateway.
+/// Runs one task for each channel of each listed gateway.
 async fn follow_gateways(dialing: Arc<Dialing>) {
     let mut gateways = dialing.parts.gateways.clone();
     let mut running = BTreeSet::new();
@@ -106,12 +111,12 @@ async fn follow_gateways(dialing: Arc<Dialing>) {
     loop {
         let listed = gateways.borrow_and_update().clone();
         for address in listed {
-            for lane in 0..LANES {
-                if running.insert((address.clone(), lane)) {
+            for channel in 0..CONNECTIONS_PER_GATEWAY {
+                if running.insert((address.clone(), channel)) {
                     let (dialing, address) = (Arc::clone(&dialing), address.clone());
                     tasks.spawn(async move {
-                        dialing.keep_connected(&address, lane).await;
-                        (address, lane)
+                        dialing.keep_connected(&address, channel).await;
+                        (address, channel)
                     });
                 }
             }
@@ -129,19 +134,19 @@ async fn follow_gateways(dialing: Arc<Dialing>) {
 
 impl Dialing {
     /// Returns when there is no connection and `address` is no longer listed.
-    async fn keep_connected(&self, address: &str, lane: u8) {
+    async fn keep_connected(&self, address: &str, channel: u8) {
         let mut pause = PAUSE_MIN;
         while self.is_listed(address) {
             let started = Instant::now();
-            let outcome = self.connect_and_wait(address, lane).await;
+            let outcome = self.connect_and_wait(address, channel).await;
             if outcome.is_ok() && started.elapsed() >= STABLE_AFTER {
                 pause = PAUSE_MIN;
             }
             let longer = (pause * 2).min(PAUSE_MAX);
-            // Once per outage and gateway: when the pause reaches its maximum.
-            if lane == 0 && pause < PAUSE_MAX && longer == PAUSE_MAX {
+            // Logged once per outage and gateway, when the delay reaches its maximum.
+            if channel == 0 && pause < PAUSE_MAX && longer == PAUSE_MAX {
                 let error = outcome.err().map(|error| error.to_string());
-                let error = error.as_deref().unwrap_or("the gateway closes the connection");
+                let error = error.as_deref().unwrap_or("the gateway closed the connection");
                 tracing::warn!(
                     address,
                     error,
@@ -159,15 +164,15 @@ impl Dialing {
         gateways.iter().any(|listed| listed == address)
     }
 
-    /// Makes one connection, and waits until it has closed or must be replaced.
-    async fn connect_and_wait(&self, address: &str, lane: u8) -> io::Result<()> {
+    /// Opens one connection, and waits until it has closed or must be replaced.
+    async fn connect_and_wait(&self, address: &str, channel: u8) -> io::Result<()> {
         let identity = self.parts.credentials.identity();
         let Some(Identity::Vendor(vendor)) = identity else {
             return Err(io::Error::other("this process has no vendor certificate"));
         };
         let connect = async {
             let mut stream = self.parts.network.connect(address).await?;
-            stream.write_all(&preamble(vendor, lane)).await?;
+            stream.write_all(&preamble(vendor, channel)).await?;
             stream.flush().await?;
             Ok::<_, io::Error>(stream)
         };
@@ -180,7 +185,7 @@ impl Dialing {
             _alive: alive,
         });
         let peer = address.parse().unwrap_or(NO_ADDRESS);
-        let sent = self.made.send((stream, peer)).await;
+        let sent = self.new_connections.send((stream, peer)).await;
         sent.map_err(|_| io::Error::other("the server has stopped"))?;
         let replace_at = Instant::now() + REPLACE_AFTER;
         let outdated = async {
@@ -190,7 +195,7 @@ impl Dialing {
         };
         tokio::select! {
             biased;
-            _ = closed => tracing::debug!(address, lane, "a connection to a gateway has closed"),
+            _ = closed => tracing::debug!(address, channel, "connection to a gateway closed"),
             () = outdated => {}
         }
         Ok(())

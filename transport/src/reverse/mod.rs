@@ -1,11 +1,12 @@
 //! Reversed connections, for vendors that cannot accept connections.
 //!
-//! The vendor connects to a gateway's vendor port and sends a preamble with its ID and a lane. Then the roles swap: the
-//! gateway is the TLS and HTTP/2 client on that socket, and the vendor serves its usual routes. The preamble is only a
-//! claim. The gateway uses the connection after the vendor's certificate has proved it.
+//! The vendor connects to a gateway's vendor port and sends a preamble with its ID and a channel number. Then
+//! the roles swap: the gateway is the TLS and HTTP/2 client on that socket, and the vendor serves its usual
+//! routes. The preamble is only a claim. The gateway uses the connection after the vendor's certificate has
+//! proved it.
 //!
-//! [`Dialer`] is the vendor's side, and [`serve_port`] the gateway's. The port also serves ordinary TLS clients, which it
-//! recognises by their first byte.
+//! [`Dialer`] is the vendor's side, and [`serve_port`] the gateway's. The port also serves ordinary TLS
+//! clients, which it recognises by their first byte.
 
 mod dial;
 mod port;
@@ -17,30 +18,31 @@ use crate::client::Target;
 use crate::identity::{Expect, Identity};
 use ullage_model::fat::rows::OUTBOUND_ONLY_ADDRESS;
 use ullage_model::ids::VendorId;
-use ullage_protocol::outbound::LANES;
+use ullage_protocol::outbound::CONNECTIONS_PER_GATEWAY;
 
 /// Starts a preamble. The last byte is its version. A TLS connection starts with 0x16 instead.
 const MAGIC: [u8; 8] = *b"ULLAGEv1";
 const PREAMBLE_BYTES: usize = 17;
 
-/// The target of calls over the connection that `vendor` has made for `lane`.
+/// Returns the target for calls over the connection that `vendor` has opened for `channel`.
 #[must_use]
-pub fn target(vendor: VendorId, lane: u8) -> Target {
+pub fn target(vendor: VendorId, channel: u8) -> Target {
     Target {
         address: OUTBOUND_ONLY_ADDRESS.to_owned(),
         expect: Expect::Exactly(Identity::Vendor(vendor)),
-        lane,
+        channel,
     }
 }
 
-/// The first bytes of a reversed connection: `ULLAGEv1`, the vendor's ID (big-endian) and the lane.
+/// Returns the first bytes of a reversed connection: `ULLAGEv1`, the vendor's ID (big-endian) and the
+/// channel.
 #[must_use]
-pub fn preamble(vendor: VendorId, lane: u8) -> Vec<u8> {
-    [&MAGIC[..], &vendor.0.to_be_bytes(), &[lane]].concat()
+pub fn preamble(vendor: VendorId, channel: u8) -> Vec<u8> {
+    [&MAGIC[..], &vendor.0.to_be_bytes(), &[channel]].concat()
 }
 
 fn parse_preamble(bytes: &[u8; PREAMBLE_BYTES]) -> Option<(VendorId, u8)> {
-    let (&lane, vendor) = bytes.strip_prefix(&MAGIC)?.split_last()?;
+    let (&channel, vendor) = bytes.strip_prefix(&MAGIC)?.split_last()?;
     let vendor = VendorId(u64::from_be_bytes(vendor.try_into().ok()?));
-    (lane < LANES).then_some((vendor, lane))
+    (channel < CONNECTIONS_PER_GATEWAY).then_some((vendor, channel))
 }

@@ -1,4 +1,5 @@
-//! The gateway's side: tells reversed connections from ordinary clients, and hands them to the connection pool.
+//! The gateway's side: distinguishes reversed connections from ordinary clients, and adds them to the
+//! connection pool.
 
 use super::{MAGIC, PREAMBLE_BYTES, parse_preamble, target};
 use crate::client::Client;
@@ -53,12 +54,12 @@ impl Adopt for Adopter {
             }
             let mut preamble = [first; PREAMBLE_BYTES];
             stream.read_exact(&mut preamble[1..]).await?;
-            let (vendor, lane) =
+            let (vendor, channel) =
                 parse_preamble(&preamble).ok_or_else(|| io::Error::other("invalid preamble"))?;
             if !(self.admits)(vendor) {
                 return Err(io::Error::other(format!("{vendor} is revoked")));
             }
-            let adopted = self.client.adopt(target(vendor, lane), stream).await;
+            let adopted = self.client.adopt(target(vendor, channel), stream).await;
             adopted.map(|()| None).map_err(io::Error::other)
         })
     }

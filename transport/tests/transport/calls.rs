@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 use ullage_model::codec::{DecodeError, Versioned, decode, encode};
 use ullage_protocol::routes;
-use ullage_transport::api::{Api, answer, message_of};
+use ullage_transport::api::{Api, read_message, unary_response};
 use ullage_transport::client::{CallError, Client, ClientLimits};
 use ullage_transport::identity::{Callers, Expect};
 use ullage_transport::server::ServerLimits;
@@ -214,8 +214,8 @@ async fn first_request_to_an_older_release_is_repeated_at_its_level() {
     let route = support::route("/level-2", Callers::METAD);
     let api = Api::new(()).stream(route, |(), _, request| {
         Box::pin(async move {
-            let mut response = match message_of::<Note1>(request.into_body(), 1024).await {
-                Ok(note) => answer(Ok::<Note1, Echo>(note), 1),
+            let mut response = match read_message::<Note1>(request.into_body(), 1024).await {
+                Ok(note) => unary_response(Ok::<Note1, Echo>(note), 1),
                 Err(refused) => *refused,
             };
             response.headers_mut().insert(routes::FORMAT_LEVEL, 2.into());
@@ -235,7 +235,7 @@ async fn an_answer_over_the_bound_is_not_taken() {
     let cluster = Cluster::new(1);
     let server = cluster.serve(metad(7), echo_api(&Seen::default())).await;
     let limits = ClientLimits {
-        answer_bytes: 16,
+        response_bytes: 16,
         ..ClientLimits::default()
     };
     let client = Client::new(

@@ -153,7 +153,7 @@ async fn lanes_share_no_connection() {
     let (client, network) = counted(&cluster, ClientLimits::default());
     for lane in 0..3 {
         let mut target = server.target(Expect::AnyMetad);
-        target.lane = lane;
+        target.channel = lane;
         echo(&client, &target, "hello").await.unwrap();
         echo(&client, &target, "again").await.unwrap();
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_rustls::TlsConnector;
-use ullage_transport::public_tls::{Look, PemFiles, PublicTls};
+use ullage_transport::public_tls::{PemFiles, PublicTls, ReloadOutcome};
 
 const NAME: &str = "s3.test";
 
@@ -107,17 +107,17 @@ async fn a_replaced_certificate_is_used_as_soon_as_its_key_is_there() {
     let (first, second) = (made(2100), made(2101));
     let (directory, tls) = opened(&first);
     assert!(serves(&tls, &first).await && !serves(&tls, &second).await);
-    assert_eq!(tls.look(), Look::Same);
+    assert_eq!(tls.reload(), ReloadOutcome::Unchanged);
     let expires = tls.expires();
     // One file comes after the other: nobody is told of what stands between them.
     put(&files(directory.path()).certificate, &second.certificate);
-    assert_eq!(tls.look(), Look::Same);
+    assert_eq!(tls.reload(), ReloadOutcome::Unchanged);
     assert!(serves(&tls, &first).await);
     put(&files(directory.path()).key, &second.key);
-    assert_eq!(tls.look(), Look::Replaced);
+    assert_eq!(tls.reload(), ReloadOutcome::Replaced);
     assert!(serves(&tls, &second).await && !serves(&tls, &first).await);
     assert!(tls.expires() > expires);
-    assert_eq!(tls.look(), Look::Same);
+    assert_eq!(tls.reload(), ReloadOutcome::Unchanged);
 }
 
 #[tokio::test]
@@ -137,7 +137,7 @@ async fn a_volume_whose_links_are_swapped_counts_as_replaced() {
     let tls = PublicTls::open(files(volume.path())).unwrap();
     symlink("..2", at("..data_tmp")).unwrap();
     fs::rename(at("..data_tmp"), at("..data")).unwrap();
-    assert_eq!(tls.look(), Look::Replaced);
+    assert_eq!(tls.reload(), ReloadOutcome::Replaced);
     assert!(serves(&tls, &second).await);
 }
 
@@ -159,14 +159,22 @@ async fn what_cannot_be_used_is_told_once_and_the_old_one_stays() {
     ];
     for (reason, damage) in cases {
         damage();
-        assert_eq!(tls.look(), Look::Same, "{reason}: it may be half of a change");
-        match tls.look() {
-            Look::Refused(said) => assert!(said.contains(reason), "{said}"),
+        assert_eq!(
+            tls.reload(),
+            ReloadOutcome::Unchanged,
+            "{reason}: it may be half of a change"
+        );
+        match tls.reload() {
+            ReloadOutcome::Rejected(said) => assert!(said.contains(reason), "{said}"),
             look => panic!("{reason}: {look:?}"),
         }
-        assert_eq!(tls.look(), Look::Same, "{reason}: it was said");
+        assert_eq!(tls.reload(), ReloadOutcome::Unchanged, "{reason}: it was said");
         assert!(serves(&tls, &first).await, "{reason}");
         put_both(directory.path(), &first);
-        assert_eq!(tls.look(), Look::Replaced, "{reason}: and all is well again");
+        assert_eq!(
+            tls.reload(),
+            ReloadOutcome::Replaced,
+            "{reason}: and all is well again"
+        );
     }
 }

@@ -264,7 +264,7 @@ async fn messages_and_the_bytes_after_them_come_out_as_they_went_in() {
     assert_eq!(reader.message(PART).await.unwrap().unwrap(), "header");
     assert_eq!(reader.message(PART).await.unwrap().unwrap(), "");
     assert_eq!(reader.message(PART).await.unwrap().unwrap(), part(0));
-    assert_eq!(reader.exactly(4).await.unwrap(), "tail");
+    assert_eq!(reader.read_exact(4).await.unwrap(), "tail");
     assert!(reader.data().await.unwrap().is_none());
     server.stop().await;
 }

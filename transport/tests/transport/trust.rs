@@ -9,7 +9,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use ullage_transport::api::Api;
 use ullage_transport::client::{CallError, Client, ClientLimits};
-use ullage_transport::credentials::{Credentials, LIFE, TlsKey};
+use ullage_transport::credentials::{CERTIFICATE_LIFETIME, Credentials, TlsKey};
 use ullage_transport::identity::{Callers, Expect};
 use ullage_transport::join_key::Binding;
 use ullage_transport::server::ServerLimits;
@@ -57,7 +57,7 @@ async fn a_vendor_with_an_enrolled_certificate_is_known_and_one_of_another_autho
         .authority
         .issue(vendor(5), &key.spki(), SystemTime::now())
         .unwrap();
-    forged.authority.clone_from(&chain.authority);
+    forged.ca.clone_from(&chain.ca);
     assert!(Credentials::enrolled(key, &forged, pinned).is_err());
     server.stop().await;
 }
@@ -97,7 +97,7 @@ async fn both_ends_of_a_connection_know_its_binding_and_no_other_has_it() {
     let target = server.target(Expect::AnyMetad);
     let mut seen = Vec::new();
     for _ in 0..2 {
-        let client = support::client(Credentials::trusting_nobody().unwrap());
+        let client = support::client(Credentials::without_server_verification().unwrap());
         for _ in 0..2 {
             let mut made_for = None;
             let request = |binding: &Binding| {
@@ -257,7 +257,7 @@ async fn validity_is_judged_by_the_wall_clock_that_is_given() {
     };
     let target = server.target(Expect::AnyMetad);
     echo(&at(Duration::ZERO), &target, "hello").await.unwrap();
-    not_sent(echo(&at(LIFE), &target, "hello").await);
+    not_sent(echo(&at(CERTIFICATE_LIFETIME), &target, "hello").await);
     server.stop().await;
 }
 
@@ -276,7 +276,7 @@ async fn renewal_goes_on_under_calls_and_new_connections_use_it() {
     );
     for lane in 0..10 {
         let mut target = server.target(Expect::AnyMetad);
-        target.lane = lane;
+        target.channel = lane;
         let calls = (0..20).map(|_| echo(&client, &target, "hello"));
         let (answers, ()) = tokio::join!(futures::future::join_all(calls), async {
             serving.replace(&cluster.credentials(metad(7)));

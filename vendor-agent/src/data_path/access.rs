@@ -1,33 +1,33 @@
 //! Decides whether a request may be served: the vendor must be ready, and the request's access token valid.
 
-use super::grants::{GrantContext, Grants};
+use super::access_tokens::{TokenContext, TokenValidator};
 use crate::membership::Membership;
 use std::sync::Arc;
 use tokio::sync::Notify;
 use ullage_model::ids::SessionId;
-use ullage_protocol::chunk::{ChunkRefusal, Grant, GrantAction};
+use ullage_protocol::chunk::{AccessToken, ChunkRejection, TokenAction};
 
 pub(crate) struct Access {
-    pub(crate) grants: Grants,
+    pub(crate) tokens: TokenValidator,
     pub(super) membership: Arc<Membership>,
     pub(super) report: Arc<Notify>,
 }
 
 impl Access {
-    /// Returns the context in which to check `grant`, after waiting briefly if its issuer is not known yet.
+    /// Returns the context in which to check `token`, after waiting briefly if its issuer is not known yet.
     pub(super) async fn context(
         &self,
-        grant: Option<&Grant>,
+        token: Option<&AccessToken>,
         session: SessionId,
-    ) -> Result<GrantContext, ChunkRefusal> {
-        if let Some(grant) = grant.filter(|_| self.membership.is_ready()) {
-            self.grants.wait_for_issuer(&grant.issuer, &self.report).await;
+    ) -> Result<TokenContext, ChunkRejection> {
+        if let Some(token) = token.filter(|_| self.membership.is_ready()) {
+            self.tokens.wait_for_issuer(&token.issuer, &self.report).await;
         }
         if !self.membership.is_ready() {
-            return Err(ChunkRefusal::NotReady);
+            return Err(ChunkRejection::NotReady);
         }
         let (cluster, vendor) = self.membership.identity()?;
-        Ok(GrantContext {
+        Ok(TokenContext {
             cluster,
             vendor,
             epoch: self.membership.epoch(),
@@ -36,15 +36,15 @@ impl Access {
         })
     }
 
-    /// Checks that `grant` allows `session` to read.
+    /// Checks that `token` allows `session` to read.
     pub(super) async fn check_read(
         &self,
-        grant: &Grant,
+        token: &AccessToken,
         session: SessionId,
-    ) -> Result<GrantContext, ChunkRefusal> {
-        let context = self.context(Some(grant), session).await?;
-        if self.grants.check(grant, &context)?.action != GrantAction::Read {
-            return Err(ChunkRefusal::Grant("it allows no reading".to_owned()));
+    ) -> Result<TokenContext, ChunkRejection> {
+        let context = self.context(Some(token), session).await?;
+        if self.tokens.check(token, &context)?.action != TokenAction::Read {
+            return Err(ChunkRejection::Grant("it does not allow reads".to_owned()));
         }
         Ok(context)
     }

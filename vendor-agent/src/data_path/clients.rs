@@ -4,12 +4,12 @@ use crate::sync::{Shared, lock};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Clients count as here for so long after a chunk or a read of theirs.
-const CLIENTS_STAY: Duration = Duration::from_millis(200);
-/// While clients are here, a copy that was sent is followed by a rest of so many times as long.
-const REST: u32 = 3;
-/// Longest such rest.
-const REST_MAX: Duration = Duration::from_secs(2);
+/// Clients are considered active for this long after their last read or write.
+const CLIENT_ACTIVITY_WINDOW: Duration = Duration::from_millis(200);
+/// While clients are active, background work on a copy is followed by a pause this many times as long.
+const PAUSE_FACTOR: u32 = 3;
+/// The maximum length of that pause.
+const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// When a client last read or wrote.
 #[derive(Default)]
@@ -25,20 +25,20 @@ impl ClientActivity {
         *lock(&self.last) = Some(Instant::now());
     }
 
-    /// Sets whether copies must leave at full speed.
+    /// Sets whether copies must be offloaded at full speed.
     pub(crate) fn set_urgent(&self, urgent: bool) {
         *lock(&self.urgent) = urgent;
     }
 
     /// Whether background work must yield now.
     pub(crate) fn has_priority(&self) -> bool {
-        !*lock(&self.urgent) && lock(&self.last).is_some_and(|last| last.elapsed() < CLIENTS_STAY)
+        !*lock(&self.urgent) && lock(&self.last).is_some_and(|last| last.elapsed() < CLIENT_ACTIVITY_WINDOW)
     }
 
-    /// Pauses after work on a copy that started at `begun`, if clients have priority.
-    pub(crate) async fn yield_after(&self, begun: Instant) {
+    /// Pauses after work on a copy that began at `started`, if clients have priority.
+    pub(crate) async fn yield_after(&self, started: Instant) {
         if self.has_priority() {
-            sleep((begun.elapsed() * REST).min(REST_MAX)).await;
+            sleep((started.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX)).await;
         }
     }
 }

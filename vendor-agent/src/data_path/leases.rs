@@ -1,5 +1,5 @@
-//! Leases at this vendor: which are closed, how much of each is used, which copies are in flight. Persisting
-//! a close and judging copies happen elsewhere.
+//! Tracks the leases at this vendor: which are closed, how much space each has used, and which copies are in
+//! flight. Persisting a closure and evaluating copies are done elsewhere.
 
 use crate::storage::device::record::ClosedState;
 use crate::sync::{Shared, lock};
@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::Notify;
 use ullage_model::ids::{CopyId, LeaseId};
-use ullage_protocol::chunk::ChunkRefusal;
+use ullage_protocol::chunk::ChunkRejection;
 
 #[derive(Default)]
 struct LeaseUse {
-    room: u64,
+    space: u64,
     in_flight: u64,
 }
 
@@ -22,24 +22,23 @@ struct Inner {
     in_flight: BTreeSet<CopyId>,
 }
 
-/// The leases of one agent.
 #[derive(Default)]
 pub struct Leases {
     inner: Shared<Inner>,
     idle: Notify,
 }
 
-/// A copy being received: its name and its room are taken until this is dropped.
+/// A copy that is being received. Its ID and its space are reserved until this is dropped.
 pub struct Admission {
     leases: Arc<Leases>,
     copy: CopyId,
-    room: u64,
+    space: u64,
     stored: bool,
 }
 
 impl Admission {
-    /// The copy is stored: its room stays used.
-    pub fn stored(&mut self) {
+    /// Marks the copy as stored, so that its space remains in use.
+    pub fn mark_stored(&mut self) {
         self.stored = true;
     }
 }
@@ -52,7 +51,7 @@ impl Drop for Admission {
         if let Some(used) = inner.uses.get_mut(&self.copy.lease) {
             used.in_flight -= 1;
             if !self.stored {
-                used.room -= self.room;
+                used.space -= self.space;
             }
             if used.in_flight == 0 && closed {
                 inner.uses.remove(&self.copy.lease);
@@ -63,7 +62,7 @@ impl Drop for Admission {
 }
 
 impl Leases {
-    /// Leases with what the devices recorded as closed.
+    /// Starts with the closed leases that are recorded on the devices.
     #[must_use]
     pub fn new(closed: ClosedState) -> Self {
         Self {
@@ -75,46 +74,48 @@ impl Leases {
         }
     }
 
-    /// Whether the room used under `lease` is known.
+    /// Whether the space used under `lease` is known.
     #[must_use]
     pub fn is_counted(&self, lease: LeaseId) -> bool {
         lock(&self.inner).uses.contains_key(&lease)
     }
 
-    /// Sets the room used under `lease` unless it is known.
-    pub fn count(&self, lease: LeaseId, room: u64) {
+    /// Sets the space used under `lease`, unless it is already known.
+    pub fn count(&self, lease: LeaseId, space: u64) {
         lock(&self.inner)
             .uses
             .entry(lease)
-            .or_insert(LeaseUse { room, in_flight: 0 });
+            .or_insert(LeaseUse { space, in_flight: 0 });
     }
 
-    /// Takes the name of `copy` and `room` bytes of its lease's `cap`.
+    /// Reserves the ID of `copy`, and `space` bytes of its lease's `cap`.
     ///
     /// # Errors
-    /// When the lease is closed or has not that much left, or the copy is already being received.
-    pub fn admit(self: &Arc<Self>, copy: CopyId, room: u64, cap: u64) -> Result<Admission, ChunkRefusal> {
+    /// If the lease is closed or has too little space left, or the copy is already being received.
+    pub fn admit(self: &Arc<Self>, copy: CopyId, space: u64, cap: u64) -> Result<Admission, ChunkRejection> {
         let mut inner = lock(&self.inner);
         if inner.closed.is_closed(copy.lease) {
-            return Err(ChunkRefusal::LeaseClosed(copy.lease));
+            return Err(ChunkRejection::LeaseClosed(copy.lease));
         }
         if inner.in_flight.contains(&copy) {
-            return Err(ChunkRefusal::Header(format!("{copy} is already being received")));
-        }
-        let used = inner.uses.entry(copy.lease).or_default();
-        if used.room.saturating_add(room) > cap {
-            return Err(ChunkRefusal::Grant(format!(
-                "{} of the {cap} bytes granted under {} are used, {room} more are wanted",
-                used.room, copy.lease
+            return Err(ChunkRejection::Header(format!(
+                "{copy} is already being received"
             )));
         }
-        used.room += room;
+        let used = inner.uses.entry(copy.lease).or_default();
+        if used.space.saturating_add(space) > cap {
+            return Err(ChunkRejection::Grant(format!(
+                "{} of the {cap} bytes allowed under {} are already used, and the chunk needs {space} more",
+                used.space, copy.lease
+            )));
+        }
+        used.space += space;
         used.in_flight += 1;
         inner.in_flight.insert(copy);
         Ok(Admission {
             leases: Arc::clone(self),
             copy,
-            room,
+            space,
             stored: false,
         })
     }
@@ -125,21 +126,21 @@ impl Leases {
         lock(&self.inner).closed.is_closed(lease)
     }
 
-    /// All that is known of closed leases.
+    /// Returns the set of leases known to be closed.
     #[must_use]
     pub fn closed(&self) -> ClosedState {
         lock(&self.inner).closed.clone()
     }
 
-    /// Learns of closed leases; from here on chunks under them are refused.
-    pub fn learn(&self, closed: &ClosedState) {
+    /// Merges `closed` into the set of closed leases. Chunks under them are rejected from now on.
+    pub fn merge_closed(&self, closed: &ClosedState) {
         let mut inner = lock(&self.inner);
         inner.closed.merge(closed);
         let Inner { closed, uses, .. } = &mut *inner;
         uses.retain(|lease, used| used.in_flight > 0 || !closed.is_closed(*lease));
     }
 
-    /// Closes leases; from here on chunks under them are refused.
+    /// Closes leases. Chunks under them are rejected from now on.
     pub fn close(&self, leases: &[LeaseId]) {
         let mut inner = lock(&self.inner);
         for lease in leases {
@@ -147,7 +148,7 @@ impl Leases {
         }
     }
 
-    /// Returns when no copy under `lease` is in flight any more.
+    /// Returns when no copy under `lease` is in flight.
     pub async fn wait_idle(&self, lease: LeaseId) {
         loop {
             let notified = self.idle.notified();

@@ -2,8 +2,8 @@
 //! receipts (`proving`). Each request passes the access check first; writes and reads also pass the owner's traffic limits.
 
 mod access;
+mod access_tokens;
 pub(crate) mod clients;
-mod grants;
 pub(crate) mod ingest;
 pub(crate) mod leases;
 mod proving;
@@ -18,8 +18,8 @@ use crate::metrics::Metrics;
 use crate::storage::Storage;
 use crate::sync::lock;
 use access::Access;
+use access_tokens::TokenValidator;
 use clients::ClientActivity;
-use grants::Grants;
 use ingest::{Ingest, Intake};
 use leases::Leases;
 use proving::Prover;
@@ -58,7 +58,7 @@ impl DataPath {
         let intake = Arc::new(Intake::new(config.intake_memory, metrics.in_flight_bytes.clone()));
         let clients = Arc::new(ClientActivity::default());
         let access = Arc::new(Access {
-            grants: Grants::default(),
+            tokens: TokenValidator::default(),
             membership: Arc::clone(membership),
             report: Arc::clone(report),
         });
@@ -88,7 +88,7 @@ impl DataPath {
             clients: Arc::clone(&clients),
             signer: Arc::clone(&storage.signer),
             wall: Arc::clone(&environment.wall),
-            turn: tokio::sync::Mutex::default(),
+            request_lock: tokio::sync::Mutex::default(),
         };
         Ok(Self {
             ingest,

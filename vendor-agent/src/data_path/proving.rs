@@ -1,4 +1,4 @@
-//! Storage receipts on demand: copies are read, all of their bytes, and what was read is signed.
+//! Storage receipts on demand: the agent reads each requested copy in full and signs its digest.
 
 use super::access::Access;
 use super::clients::ClientActivity;
@@ -11,9 +11,9 @@ use tokio::time::Instant;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::codec;
 use ullage_model::ids::{CopyId, Digest};
-use ullage_protocol::chunk::ChunkRefusal;
+use ullage_protocol::chunk::ChunkRejection;
 use ullage_protocol::proof::{
-    PROVED_AT_ONCE, ProveReply, ProveRequest, ReadCopy, STORAGE_CONTEXT, StorageList,
+    COPIES_PER_PROOF_REQUEST, ProveReply, ProveRequest, ProvenCopy, STORAGE_CONTEXT, StorageList,
 };
 use ullage_transport::credentials::WallClock;
 
@@ -24,30 +24,30 @@ pub(crate) struct Prover {
     pub(super) clients: Arc<ClientActivity>,
     pub(super) signer: Arc<Signer>,
     pub(super) wall: WallClock,
-    /// Held while copies are read to be signed for.
-    pub(super) turn: tokio::sync::Mutex<()>,
+    /// Held while copies are being read, so that one request is served at a time.
+    pub(super) request_lock: tokio::sync::Mutex<()>,
 }
 
 impl Prover {
     /// See [`crate::Agent::prove`].
-    pub(crate) async fn prove(&self, request: ProveRequest) -> Result<ProveReply, ChunkRefusal> {
+    pub(crate) async fn prove(&self, request: ProveRequest) -> Result<ProveReply, ChunkRejection> {
         let context = self.access.check_read(&request.grant, request.session).await?;
-        if request.copies.len() > PROVED_AT_ONCE {
-            let words = format!(
-                "{} copies, at most {PROVED_AT_ONCE} are read",
+        if request.copies.len() > COPIES_PER_PROOF_REQUEST {
+            let reason = format!(
+                "{} copies were requested, but the limit is {COPIES_PER_PROOF_REQUEST}",
                 request.copies.len()
             );
-            return Err(ChunkRefusal::Header(words));
+            return Err(ChunkRejection::Header(reason));
         }
-        let _turn = self.turn.lock().await;
+        let _guard = self.request_lock.lock().await;
         let (mut copies, mut missing) = (Vec::new(), Vec::new());
         for copy in request.copies {
-            let begun = Instant::now();
+            let started = Instant::now();
             match self.digest_of(copy).await {
                 Ok(read) => copies.push(read),
                 Err(refusal) => missing.push((copy, refusal)),
             }
-            self.clients.yield_after(begun).await;
+            self.clients.yield_after(started).await;
         }
         let now = (self.wall)().duration_since(UNIX_EPOCH).unwrap_or_default();
         let body = codec::encode(&StorageList {
@@ -65,7 +65,7 @@ impl Prover {
         })
     }
 
-    async fn digest_of(&self, copy: CopyId) -> Result<ReadCopy, ChunkRefusal> {
+    async fn digest_of(&self, copy: CopyId) -> Result<ProvenCopy, ChunkRejection> {
         let mut bytes = self.reader.read_own(copy).await?;
         let (mut hasher, mut stored_bytes) = (blake3::Hasher::new(), 0);
         while let Some(part) = bytes.next().await {
@@ -73,7 +73,7 @@ impl Prover {
             stored_bytes += part.len() as u64;
             hasher.update(&part);
         }
-        Ok(ReadCopy {
+        Ok(ProvenCopy {
             copy,
             digest: Digest(*hasher.finalize().as_bytes()),
             stored_bytes,

@@ -1,4 +1,5 @@
-//! Reading stored bytes of a copy: only the frames asked for, each verified before it goes out.
+//! Reads the stored bytes of a copy. Only the requested frames are read, and each is verified before it is
+//! sent.
 
 mod buffers;
 
@@ -22,20 +23,21 @@ use std::sync::Arc;
 use ullage_model::ids::{CopyId, DeviceId};
 use ullage_model::limits::{FRAME_BYTES, FRAME_TAG_BYTES};
 use ullage_model::units;
-use ullage_protocol::chunk::{ChunkRefusal, ReadRequest};
+use ullage_protocol::chunk::{ChunkRejection, ReadRequest};
 
-/// Frames read at once from the medium: 1 MiB.
+/// The number of frames in one disk read: 1 MiB.
 const WINDOW_FRAMES: u32 = 32;
-/// Frames that go out together: few large parts cost less on the way than many small ones. As many are read at once
-/// where the caller runs, if they are in the page cache: they are still in the processor's when they go out.
+/// The number of frames sent together, because a few large parts are cheaper than many small ones. If the
+/// frames are in the page cache, this many are read inline on the caller's thread, so they are still in the
+/// CPU cache when they are sent.
 const PART_FRAMES: u32 = 8;
-/// Stored bytes of as many.
+/// The stored size of that many frames.
 #[allow(clippy::cast_possible_truncation, reason = "257 KiB")]
 const PART_BYTES: usize = (PART_FRAMES as u64 * (FRAME_BYTES + FRAME_TAG_BYTES)) as usize;
-/// A copy that compaction moves while it is read is looked up again this often.
-const LOOKUPS: u32 = 3;
+/// How many times a read is attempted if compaction keeps moving the copy.
+const READ_ATTEMPTS: u32 = 3;
 
-/// Frames of one piece to be read together.
+/// Frames of one piece that are read together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Window {
     device: DeviceId,
@@ -51,25 +53,25 @@ impl Window {
         u64::from(self.location.offset) + HEADER_BYTES as u64 + skipped
     }
 
-    /// Its frames as they are numbered in the chunk.
+    /// Returns the window's frame numbers within the chunk.
     fn frames(&self) -> std::ops::Range<u32> {
         self.first_frame..self.first_frame + self.frames
     }
 
-    /// Stored bytes of one of them.
+    /// Returns the stored size of one frame.
     fn frame_bytes(&self, frame: u32) -> usize {
         usize::try_from(self.piece.frame_bytes(frame)).unwrap_or(usize::MAX)
     }
 
-    /// The first of them, at most `frames`.
-    fn cut(self, frames: u32) -> Self {
+    /// Returns the window truncated to at most `frames` frames.
+    fn truncate(self, frames: u32) -> Self {
         Self {
             frames: self.frames.min(frames),
             ..self
         }
     }
 
-    /// Bytes on the medium.
+    /// Returns the window's size on disk, in bytes.
     fn bytes(&self) -> usize {
         let frames = PieceHeader {
             first_frame: self.first_frame,
@@ -80,7 +82,7 @@ impl Window {
     }
 }
 
-struct Reading {
+struct CopyRead {
     reader: Arc<Reader>,
     copy: CopyId,
     ready: VecDeque<Bytes>,
@@ -106,32 +108,33 @@ impl Reader {
     pub(crate) async fn read(
         self: &Arc<Self>,
         request: ReadRequest,
-    ) -> Result<BoxStream<'static, Result<Bytes, ChunkRefusal>>, ChunkRefusal> {
+    ) -> Result<BoxStream<'static, Result<Bytes, ChunkRejection>>, ChunkRejection> {
         let result = self.begin_read(&request).await;
         let outcome = if result.is_ok() { "ok" } else { "refused" };
         self.metrics.reads.with_label_values(&[outcome]).inc();
         Ok(self.traffic.pace_read(result?.into_stream()))
     }
 
-    /// All stored bytes of a copy, for this vendor's own use.
+    /// Streams all stored bytes of a copy, for this vendor's own use.
     ///
     /// # Errors
-    /// When the copy is not here, or the agent is not ready. As [`Reader::read`] for what comes later.
+    /// If the copy is not found or the agent is not ready. Errors within the stream are as for
+    /// [`Reader::read`].
     pub(crate) async fn read_own(
         self: &Arc<Self>,
         copy: CopyId,
-    ) -> Result<BoxStream<'static, Result<Bytes, ChunkRefusal>>, ChunkRefusal> {
+    ) -> Result<BoxStream<'static, Result<Bytes, ChunkRejection>>, ChunkRejection> {
         if !self.membership.is_ready() {
-            return Err(ChunkRefusal::NotReady);
+            return Err(ChunkRejection::NotReady);
         }
-        let entry = self.here(copy).await?;
+        let entry = self.find_live_copy(copy).await?;
         let plaintext_bytes = entry.pieces.first().map_or(0, |(_, piece)| piece.plaintext_bytes);
         let end_frame = u32::try_from(units::frames(plaintext_bytes)).unwrap_or(u32::MAX);
         Ok(self.reading(copy, entry, 0..end_frame).into_stream())
     }
 
-    fn reading(self: &Arc<Self>, copy: CopyId, entry: CopyEntry, frames: std::ops::Range<u32>) -> Reading {
-        Reading {
+    fn reading(self: &Arc<Self>, copy: CopyId, entry: CopyEntry, frames: std::ops::Range<u32>) -> CopyRead {
+        CopyRead {
             reader: Arc::clone(self),
             copy,
             ready: VecDeque::new(),
@@ -142,31 +145,33 @@ impl Reader {
         }
     }
 
-    async fn begin_read(self: &Arc<Self>, request: &ReadRequest) -> Result<Reading, ChunkRefusal> {
+    async fn begin_read(self: &Arc<Self>, request: &ReadRequest) -> Result<CopyRead, ChunkRejection> {
         self.access.check_read(&request.grant, request.session).await?;
         self.traffic.check_read()?;
-        let entry = self.here(request.copy).await?;
+        let entry = self.find_live_copy(request.copy).await?;
         let plaintext_bytes = entry.pieces.first().map_or(0, |(_, piece)| piece.plaintext_bytes);
         let end_frame = request.first_frame.saturating_add(request.frames);
         if request.frames == 0 || u64::from(end_frame) > units::frames(plaintext_bytes) {
-            return Err(ChunkRefusal::Header("no such frames".to_owned()));
+            return Err(ChunkRejection::Header(
+                "the requested frame range is empty or outside the chunk".to_owned(),
+            ));
         }
         self.clients.record();
         Ok(self.reading(request.copy, entry, request.first_frame..end_frame))
     }
 
-    /// The copy, if it is here and being erased nowhere.
-    async fn here(&self, copy: CopyId) -> Result<CopyEntry, ChunkRefusal> {
+    /// Returns the copy's entry if it is stored here and none of its pieces is being deleted.
+    async fn find_live_copy(&self, copy: CopyId) -> Result<CopyEntry, ChunkRejection> {
         match self.storage.lookup(copy).await? {
-            Some(entry) if entry.erased.is_empty() && !entry.pieces.is_empty() => Ok(entry),
-            _ => Err(ChunkRefusal::NotFound(copy)),
+            Some(entry) if entry.tombstones.is_empty() && !entry.pieces.is_empty() => Ok(entry),
+            _ => Err(ChunkRejection::NotFound(copy)),
         }
     }
 
-    /// Reads and verifies what is in the page cache of the first frames of `window`, or else all of it. Answers how
-    /// many frames those are, and the frames without their checksums, some at a time.
+    /// Reads and verifies the first frames of `window` if they are in the page cache, or else the whole
+    /// window. Returns the number of frames read, and their data in parts, without checksums.
     async fn read_some(&self, window: Window) -> Result<(u32, Vec<Bytes>), WindowError> {
-        let first = window.cut(PART_FRAMES);
+        let first = window.truncate(PART_FRAMES);
         let opened = self.storage.devices.get(window.device)?;
         match read_frames(&*opened.device, &first, Wait::Never, &self.buffers) {
             Err(WindowError::Device(DeviceError::WouldWait { .. })) => {}
@@ -175,7 +180,7 @@ impl Reader {
         Ok((window.frames, self.read_window(window, Wait::ForMedium).await?))
     }
 
-    /// Reads and verifies a window where it may wait for the medium.
+    /// Reads and verifies a window in a context that may block on the disk.
     async fn read_window(&self, window: Window, wait: Wait) -> Result<Vec<Bytes>, WindowError> {
         let monitor = Arc::clone(&self.storage.devices.get(window.device)?.monitor);
         let buffers = Arc::clone(&self.buffers);
@@ -184,11 +189,11 @@ impl Reader {
             .await
     }
 
-    /// Re-reads every piece of a copy from the medium and checks it. Returns the payload bytes read, which are fewer than the
-    /// pieces have if a device is offline.
+    /// Rereads every piece of a copy from disk and verifies it. Returns the payload bytes read, which are
+    /// fewer than the pieces have if a device is offline.
     ///
     /// # Errors
-    /// The device at fault, and whether the copy is lost (`true`) or damaged (`false`).
+    /// The faulty device, and whether the copy is lost (`true`) or damaged (`false`).
     pub(crate) async fn verify_copy(&self, entry: &CopyEntry) -> Result<u64, (DeviceId, bool)> {
         let mut bytes = 0;
         for (first_frame, row) in &entry.pieces {
@@ -206,7 +211,7 @@ impl Reader {
                 match self.read_window(window, Wait::BypassCache).await {
                     Ok(_) => bytes += window.bytes() as u64,
                     Err(WindowError::Damaged) => return Err((row.device, false)),
-                    // Of a device that is gone nothing is known.
+                    // The state of the data on an offline device is unknown.
                     Err(WindowError::Device(DeviceError::Gone { .. })) => {
                         return Ok(bytes);
                     }
@@ -214,25 +219,23 @@ impl Reader {
                 }
                 at += frames;
             }
-            self.metrics.scrubbed.inc();
+            self.metrics.scrubbed_pieces.inc();
         }
         Ok(bytes)
     }
 }
 
-/// Why a window did not come.
+/// The reason why a window could not be read.
 #[derive(Debug, thiserror::Error)]
 enum WindowError {
-    /// The device did not read.
     #[error(transparent)]
     Device(#[from] DeviceError),
-    /// A frame does not verify.
-    #[error("a frame does not verify")]
+    #[error("frame checksum mismatch")]
     Damaged,
 }
 
-impl Reading {
-    fn into_stream(self) -> BoxStream<'static, Result<Bytes, ChunkRefusal>> {
+impl CopyRead {
+    fn into_stream(self) -> BoxStream<'static, Result<Bytes, ChunkRejection>> {
         futures::stream::unfold(self, |mut reading| async move {
             let item = reading.next().await?;
             Some((item, reading))
@@ -240,9 +243,9 @@ impl Reading {
         .boxed()
     }
 
-    async fn next(&mut self) -> Option<Result<Bytes, ChunkRefusal>> {
-        let wanted = self.ready.is_empty() && !self.failed && self.next_frame < self.end_frame;
-        if wanted && let Err(refusal) = self.fill().await {
+    async fn next(&mut self) -> Option<Result<Bytes, ChunkRejection>> {
+        let needs_fill = self.ready.is_empty() && !self.failed && self.next_frame < self.end_frame;
+        if needs_fill && let Err(refusal) = self.fill().await {
             self.failed = true;
             self.reader.metrics.reads.with_label_values(&["failed"]).inc();
             return Some(Err(refusal));
@@ -252,11 +255,11 @@ impl Reading {
         Some(Ok(frame))
     }
 
-    async fn fill(&mut self) -> Result<(), ChunkRefusal> {
-        for _ in 0..LOOKUPS {
+    async fn fill(&mut self) -> Result<(), ChunkRejection> {
+        for _ in 0..READ_ATTEMPTS {
             let Some(window) = self.window() else {
-                self.reader.storage.damage.note_damaged(self.copy, true);
-                return Err(ChunkRefusal::CopyDamaged(self.copy));
+                self.reader.storage.damage.record_damaged(self.copy, true);
+                return Err(ChunkRejection::CopyDamaged(self.copy));
             };
             match self.reader.read_some(window).await {
                 Ok((frames, parts)) => {
@@ -265,28 +268,29 @@ impl Reading {
                     return Ok(());
                 }
                 Err(error) => {
-                    // Compaction may have moved it, an erase order may have removed it.
-                    self.entry = self.reader.here(self.copy).await?;
+                    // Compaction may have moved the copy, or a deletion order may have removed it.
+                    self.entry = self.reader.find_live_copy(self.copy).await?;
                     if self.window() == Some(window) {
                         if let WindowError::Device(error @ DeviceError::Gone { .. }) = error {
-                            // It may be back soon; if not, its copies are reported lost together.
-                            return Err(ChunkRefusal::Devices(error.to_string()));
+                            // The device may return soon. If it does not, its copies are reported lost
+                            // together.
+                            return Err(ChunkRejection::Devices(error.to_string()));
                         }
-                        tracing::warn!(copy = %self.copy, frame = window.first_frame, device = %window.device, %error, "copy cannot be read");
+                        tracing::warn!(copy = %self.copy, frame = window.first_frame, device = %window.device, %error, "cannot read a copy; reporting it as damaged or lost");
                         let lost = !matches!(error, WindowError::Damaged);
                         self.reader
                             .storage
                             .damage
-                            .note_failed(window.device, self.copy, lost);
-                        return Err(ChunkRefusal::CopyDamaged(self.copy));
+                            .record_read_failure(window.device, self.copy, lost);
+                        return Err(ChunkRejection::CopyDamaged(self.copy));
                     }
                 }
             }
         }
-        Err(ChunkRefusal::Overloaded)
+        Err(ChunkRejection::Overloaded)
     }
 
-    /// The next frames that lie together.
+    /// Returns the next contiguous frames.
     fn window(&self) -> Option<Window> {
         let (first_frame, row) = self.entry.pieces.iter().find(|(first_frame, piece)| {
             (*first_frame..first_frame + piece.frames).contains(&self.next_frame)
@@ -305,10 +309,10 @@ impl Reading {
     }
 }
 
-/// Bytes of a frame's checksum on the medium.
-const SUM_BYTES: usize = 4;
+/// The size of a frame's checksum on disk.
+const CHECKSUM_BYTES: usize = 4;
 
-/// Reads the frames of a window one after the other, the checksums between them to a place of their own, and verifies
+/// Reads the frames of a window, scattering the interleaved checksums into a separate buffer, and verifies
 /// every frame.
 fn read_frames(
     device: &dyn Device,
@@ -324,20 +328,20 @@ fn read_frames(
             (frames, buffers.take(bytes))
         })
         .collect();
-    let mut sums = vec![0; window.frames as usize * SUM_BYTES];
+    let mut sums = vec![0; window.frames as usize * CHECKSUM_BYTES];
     let mut slices = Vec::with_capacity(2 * window.frames as usize);
     let mut sums_left = sums.as_mut_slice();
     for (frames, part) in &mut parts {
         let mut left = part.as_mut();
         for frame in frames.clone() {
             let (bytes, rest) = left.split_at_mut(window.frame_bytes(frame).min(left.len()));
-            let (sum, others) = sums_left.split_at_mut(SUM_BYTES.min(sums_left.len()));
+            let (sum, others) = sums_left.split_at_mut(CHECKSUM_BYTES.min(sums_left.len()));
             slices.extend([IoSliceMut::new(bytes), IoSliceMut::new(sum)]);
             (left, sums_left) = (rest, others);
         }
     }
     device.read_into(window.location.segment, window.offset(), &mut slices, wait)?;
-    let mut sums = sums.chunks_exact(SUM_BYTES);
+    let mut sums = sums.chunks_exact(CHECKSUM_BYTES);
     for (frames, part) in &parts {
         let mut left = part.as_ref();
         for (frame, sum) in frames.clone().zip(&mut sums) {

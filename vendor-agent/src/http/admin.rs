@@ -1,4 +1,4 @@
-//! What the agent says of its health, for the machine's operators and their monitoring.
+//! The agent's health checks, for the machine's operators and their monitoring.
 
 use crate::agent::Agent;
 use prometheus::Registry;
@@ -7,11 +7,11 @@ use ullage_transport::health::Health;
 
 pub use ullage_transport::health::PUBLIC_ROUTES;
 
-/// The health of `agent`, which comes when it has been opened.
+/// Returns the health checks of `agent`, which is set once the agent has been opened.
 pub(crate) fn health(agent: Arc<OnceLock<Arc<Agent>>>, registry: Registry) -> Health {
     Health::new(registry, move || match agent.get() {
         Some(agent) if agent.is_ready() => Ok(()),
-        Some(_) => Err("not yet heard from the metadata service, or stopping"),
+        Some(_) => Err("waiting for the metadata service, or shutting down"),
         None => Err("starting"),
     })
 }

@@ -1,6 +1,6 @@
-//! The agent's routes for gateways and other vendors: bodies in, the agent's own types through, bodies out. Beside
-//! them health and metrics.
-//! What becomes of a chunk is decided in `ingest`, of a read in `read`.
+//! The agent's HTTP routes for gateways and other vendors, and its health and metrics endpoints. Handlers
+//! only convert between HTTP bodies and the agent's types: chunks are handled in `ingest`, and reads in
+//! `read`.
 
 pub(crate) mod admin;
 mod put;
@@ -11,20 +11,20 @@ use crate::network::probe::Cookies;
 use futures::FutureExt as _;
 use std::sync::Arc;
 use ullage_model::limits::COPIES_PER_BATCH;
-use ullage_protocol::chunk::{ChunkRefusal, HeldCopy, ListCopiesReply, ListCopiesRequest};
-use ullage_protocol::metad::Done;
+use ullage_protocol::chunk::{ChunkRejection, ListCopiesReply, ListCopiesRequest, LocalFatCopy};
+use ullage_protocol::metad::EmptyMessage;
 use ullage_protocol::probe::ProbeCookie;
 use ullage_protocol::proof::ProveRequest;
 use ullage_protocol::routes;
 use ullage_transport::api::{Api, Route};
 use ullage_transport::identity::{Callers, Peer};
 
-/// Longest header of a chunk, in bytes: a route of the most hops, with room to grow.
+/// The maximum size of a chunk header, in bytes: enough for the longest route, with headroom.
 const HEADER_BYTES_MAX: usize = 64 * 1024;
-/// Longest body of a question, in bytes.
-const QUESTION_BYTES_MAX: usize = 64 * 1024;
+/// The maximum size of a request message, in bytes.
+const REQUEST_BYTES_MAX: usize = 64 * 1024;
 
-/// The agent's routes, all of them.
+/// All of the agent's routes.
 pub const ROUTES: &[Route] = &[
     route(routes::CHUNK_PUT, Callers::GATEWAY.and(Callers::VENDOR)),
     route(routes::CHUNK_READ, Callers::GATEWAY),
@@ -37,24 +37,24 @@ const fn route(path: &'static str, callers: Callers) -> Route {
     Route {
         path,
         callers,
-        body_bytes: QUESTION_BYTES_MAX,
+        body_bytes: REQUEST_BYTES_MAX,
     }
 }
 
 fn route_of(path: &'static str) -> Route {
     let found = ROUTES.iter().find(|route| route.path == path).copied();
-    // Nobody may call what the table does not name.
-    found.unwrap_or(route(path, Callers::NOBODY))
+    // A path that is not in the table allows no callers.
+    found.unwrap_or(route(path, Callers::NONE))
 }
 
-/// What the routes need.
+/// The state that the handlers share.
 #[derive(Clone)]
 pub(crate) struct Service {
     agent: Arc<Agent>,
     cookies: Arc<Cookies>,
 }
 
-/// The routes of `agent`.
+/// Builds the routes of `agent`.
 pub(crate) fn api(agent: Arc<Agent>, cookies: Arc<Cookies>) -> Api<Service> {
     Api::new(Service { agent, cookies })
         .stream(route_of(routes::CHUNK_PUT), |service: Service, peer, request| {
@@ -74,24 +74,24 @@ pub(crate) fn api(agent: Arc<Agent>, cookies: Arc<Cookies>) -> Api<Service> {
         })
         .call(
             route_of(routes::PROBE_COOKIE),
-            |service: Service, _: Peer, _: Done| {
+            |service: Service, _: Peer, _: EmptyMessage| {
                 let cookie = service.cookies.cookie();
-                async move { Ok::<ProbeCookie, ChunkRefusal>(cookie) }.boxed()
+                async move { Ok::<ProbeCookie, ChunkRejection>(cookie) }.boxed()
             },
         )
 }
 
-async fn copies(agent: Arc<Agent>, request: ListCopiesRequest) -> Result<ListCopiesReply, ChunkRefusal> {
+async fn copies(agent: Arc<Agent>, request: ListCopiesRequest) -> Result<ListCopiesReply, ChunkRejection> {
     let limit = request.limit.clamp(1, COPIES_PER_BATCH);
     let listed = agent.list_copies(request.after, limit).await;
-    let listed = listed.map_err(|error| ChunkRefusal::Devices(error.to_string()))?;
+    let listed = listed.map_err(|error| ChunkRejection::Devices(error.to_string()))?;
     let full = listed.len() == limit;
     let next = listed.last().filter(|_| full).map(|last| last.copy);
     let copies = listed.into_iter().filter(|copy| !copy.erased);
     let devices = agent.device_paths().into_iter();
     Ok(ListCopiesReply {
         copies: copies
-            .map(|copy| HeldCopy {
+            .map(|copy| LocalFatCopy {
                 copy: copy.copy,
                 plaintext_bytes: copy.plaintext_bytes,
                 devices: copy.pieces.iter().map(|piece| piece.device).collect(),

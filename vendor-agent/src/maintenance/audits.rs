@@ -1,5 +1,12 @@
-//! Audits: the metadata service asks for a part of a copy, and the agent shows it. To do so it reads the whole copy, after
-//! clients' work: nothing that it could have kept instead would do.
+//! Storage audits. The metadata service requests a part of a copy, and the agent returns it with a proof. The
+//! agent has to read the whole copy to do so, because nothing that it could have stored instead would be
+//! sufficient. Audits yield to client traffic.
+//!
+//! Orders arrive in heartbeat responses and are processed one at a time. Each result is repeated in every
+//! heartbeat until the leader stops listing its order.
+//!
+//! A copy that cannot be read in time, or whose device is offline, is reported as temporarily unavailable. A
+//! copy is reported missing only if all devices are online, because the index may be incomplete otherwise.
 
 use crate::data_path::clients::ClientActivity;
 use crate::data_path::read::Reader;
@@ -11,14 +18,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
-use ullage_model::digest_tree::{Excerpt, Excerpting};
-use ullage_protocol::audit::{AuditAnswer, AuditOrder, NotShown, ORDERS_MAX};
-use ullage_protocol::chunk::ChunkRefusal;
+use ullage_model::digest_tree::{Excerpt, ExcerptBuilder};
+use ullage_protocol::audit::{AuditOrder, AuditReadError, AuditResponse, ORDERS_MAX};
+use ullage_protocol::chunk::ChunkRejection;
 
-/// How long a copy may take to be read. The leader waits for a minute: a device that hangs is a reason to be told, not silence.
-const SHOW_TIME: Duration = Duration::from_secs(40);
+/// The timeout for reading a copy. The leader waits for a minute, so a hung device is reported to it instead
+/// of causing no response.
+const AUDIT_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// What is asked for, and what was answered and not told yet.
+/// The pending audit orders, and the results that the leader has not acknowledged yet.
 #[derive(Default)]
 pub(crate) struct Audits {
     inner: Shared<Inner>,
@@ -28,17 +36,18 @@ pub(crate) struct Audits {
 #[derive(Default)]
 struct Inner {
     waiting: Vec<AuditOrder>,
-    answers: Vec<AuditAnswer>,
+    results: Vec<AuditResponse>,
 }
 
 impl Audits {
-    /// Takes over the leader's orders. Answers that it does not wait for any more are dropped.
-    pub(crate) fn ordered(&self, mut orders: Vec<AuditOrder>) {
+    /// Replaces the orders with the leader's latest list. Results for orders that it no longer lists are
+    /// dropped.
+    pub(crate) fn set_orders(&self, mut orders: Vec<AuditOrder>) {
         let mut inner = lock(&self.inner);
         orders.truncate(ORDERS_MAX);
-        let asked = |nonce| orders.iter().any(|order| order.nonce == nonce);
-        inner.answers.retain(|answer| asked(answer.nonce));
-        orders.retain(|order| !inner.answers.iter().any(|answer| answer.nonce == order.nonce));
+        let is_ordered = |nonce| orders.iter().any(|order| order.nonce == nonce);
+        inner.results.retain(|result| is_ordered(result.nonce));
+        orders.retain(|order| !inner.results.iter().any(|result| result.nonce == order.nonce));
         let any = !orders.is_empty();
         inner.waiting = orders;
         drop(inner);
@@ -47,23 +56,24 @@ impl Audits {
         }
     }
 
-    /// What is to be told; it is told again until the leader does not ask any more.
-    pub(crate) fn answers(&self) -> Vec<AuditAnswer> {
-        lock(&self.inner).answers.clone()
+    /// Returns the results for the next heartbeat. They are repeated until the leader stops listing their
+    /// orders.
+    pub(crate) fn results(&self) -> Vec<AuditResponse> {
+        lock(&self.inner).results.clone()
     }
 
     fn next(&self) -> Option<AuditOrder> {
         lock(&self.inner).waiting.first().copied()
     }
 
-    fn answer(&self, answer: AuditAnswer) {
+    fn record_result(&self, record_result: AuditResponse) {
         let mut inner = lock(&self.inner);
-        inner.waiting.retain(|order| order.nonce != answer.nonce);
-        inner.answers.retain(|other| other.nonce != answer.nonce);
-        if inner.answers.len() == ORDERS_MAX {
-            inner.answers.remove(0);
+        inner.waiting.retain(|order| order.nonce != record_result.nonce);
+        inner.results.retain(|other| other.nonce != record_result.nonce);
+        if inner.results.len() == ORDERS_MAX {
+            inner.results.remove(0);
         }
-        inner.answers.push(answer);
+        inner.results.push(record_result);
     }
 }
 
@@ -78,40 +88,40 @@ pub(crate) struct Auditor {
 }
 
 impl Auditor {
-    /// Answers audits as they come, one after the other; ends only by being dropped.
+    /// Processes audits one at a time, until it is dropped.
     pub(crate) async fn run(&self) {
         loop {
             let Some(order) = self.audits.next() else {
                 self.audits.work.notified().await;
                 continue;
             };
-            let begun = Instant::now();
-            let shown = timeout(SHOW_TIME, self.show(&order)).await;
-            let result = shown.unwrap_or(Err(NotShown::NotNow));
+            let started = Instant::now();
+            let excerpt = timeout(AUDIT_TIMEOUT, self.read_excerpt(&order)).await;
+            let result = excerpt.unwrap_or(Err(AuditReadError::NotNow));
             let outcome = if result.is_ok() { "shown" } else { "not_shown" };
             self.metrics.audits.with_label_values(&[outcome]).inc();
-            self.audits.answer(AuditAnswer {
+            self.audits.record_result(AuditResponse {
                 nonce: order.nonce,
                 result,
             });
             self.report.notify_one();
-            self.clients.yield_after(begun).await;
+            self.clients.yield_after(started).await;
         }
     }
 
-    async fn show(&self, order: &AuditOrder) -> Result<Excerpt, NotShown> {
+    async fn read_excerpt(&self, order: &AuditOrder) -> Result<Excerpt, AuditReadError> {
         // After a crash, the index lacks the newest copies of a device until that device is mounted and replayed.
-        let is_index_complete = self.storage.devices.away().is_empty();
-        let refused = |refusal| match refusal {
-            ChunkRefusal::NotFound(_) if is_index_complete => NotShown::NotHere,
-            ChunkRefusal::CopyDamaged(_) => NotShown::Damaged,
-            _ => NotShown::NotNow,
+        let is_index_complete = self.storage.devices.offline().is_empty();
+        let to_audit_error = |refusal| match refusal {
+            ChunkRejection::NotFound(_) if is_index_complete => AuditReadError::NotHere,
+            ChunkRejection::CopyDamaged(_) => AuditReadError::Damaged,
+            _ => AuditReadError::NotNow,
         };
-        let mut bytes = self.reader.read_own(order.copy).await.map_err(refused)?;
-        let mut excerpting = Excerpting::new(order.stored_bytes, order.at);
+        let mut bytes = self.reader.read_own(order.copy).await.map_err(to_audit_error)?;
+        let mut excerpting = ExcerptBuilder::new(order.stored_bytes, order.at);
         while let Some(part) = bytes.next().await {
-            excerpting.update(&part.map_err(refused)?);
+            excerpting.update(&part.map_err(to_audit_error)?);
         }
-        excerpting.finish().ok_or(NotShown::Damaged)
+        excerpting.finish().ok_or(AuditReadError::Damaged)
     }
 }

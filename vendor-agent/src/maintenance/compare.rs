@@ -1,58 +1,69 @@
-//! The local FAT against the FAT, by ranges of copies whose digests are compared, so that only what differs is listed.
-//! What the FAT names and is not here is reported lost; for what is here and not named, the metadata service is asked, as
-//! after the close of a lease. Nothing is erased by this vendor's own view.
+//! Reconciles the local FAT with the FAT (anti-entropy). The two are compared by digests over ranges of copy
+//! IDs. A range that differs is halved until the metadata service can list its copies, so only the differing
+//! ranges are transferred.
+//!
+//! A copy that the FAT lists but this vendor does not have is reported lost. For a copy that is stored here
+//! but not listed, the metadata service decides whether it is deleted, as it does after a lease closes. The
+//! vendor never deletes a copy on the basis of its own view. Undecided copies from an earlier epoch are
+//! counted as quarantined and, if they are complete, offered to the metadata service.
+//!
+//! Digests cover only closed leases, because new copies can arrive under an open lease at any time. For open
+//! leases, the vendor only checks that the copies in the FAT exist. The comparison stops while a device is
+//! offline, because its copies are not known to be lost.
 
-use super::offering::{OFFERED_TOGETHER, Offers};
-use super::quarantine::{Counted, Quarantine};
+use super::offering::{OFFER_BATCH, Offers};
+use super::quarantine::{Quarantine, QuarantineTotals};
 use crate::data_path::leases::Leases;
 use crate::environment::MetadClient;
 use crate::error::AgentError;
 use crate::membership::Membership;
 use crate::storage::damage::LOST_MAX;
 use crate::storage::local_fat::CopyEntry;
-use crate::storage::{Storage, erase};
+use crate::storage::{Storage, delete};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use ullage_model::fat::query::Judgement;
+use ullage_model::fat::query::CopyVerdict;
 use ullage_model::fat::query::{CompareReply, CompareRequest, copies_digest};
 use ullage_model::ids::CopyId;
 use ullage_model::limits::COPIES_PER_BATCH;
 
-/// After the start, when leases have been settled.
-const FIRST_AFTER: Duration = Duration::from_secs(30);
-/// Between two comparisons.
-const PERIOD: Duration = Duration::from_secs(3600);
-/// After one that could not be finished.
-const AGAIN_AFTER: Duration = Duration::from_secs(60);
-/// After the first that found quarantined copies: other vendors tell meanwhile what they have lost, and these may be copies of
-/// it. Twice as long after each further one, since they may be kept for weeks.
-const OFFERED_AGAIN_AFTER: Duration = Duration::from_secs(20);
-/// Copies whose digests are compared at once, at first.
+/// The delay after startup, which allows closed leases to be reconciled first.
+const INITIAL_DELAY: Duration = Duration::from_secs(30);
+/// The interval between two comparisons.
+const COMPARE_INTERVAL: Duration = Duration::from_secs(3600);
+/// The delay after a comparison that could not be finished.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// The delay after the first comparison that found quarantined copies. In the meantime other vendors report
+/// their losses, which these copies may be able to replace. It doubles after each further comparison, because
+/// the copies may be kept for weeks.
+const REOFFER_DELAY: Duration = Duration::from_secs(20);
+/// The maximum number of copies that one digest covers.
 const PAGE: usize = 4096;
-/// While more copies are missing than a report has room for: the pause until the next one has told some.
-const TOLD_WITHIN: Duration = Duration::from_millis(500);
+/// The pause for a heartbeat to report some missing copies, while more are missing than one heartbeat can
+/// hold.
+const REPORT_PAUSE: Duration = Duration::from_millis(500);
 
-/// What came of a comparison.
+/// The result of a comparison.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Compared {
-    /// Copies that both name.
+pub struct ComparisonSummary {
+    /// Copies that are in both the local FAT and the FAT.
     pub copies: u64,
-    /// Copies that the FAT names and that are not here.
+    /// Copies that the FAT lists but this vendor does not have.
     pub missing: u64,
-    /// Copies that were here and that nothing refers to.
+    /// Copies that were deleted because nothing refers to them.
     pub erased: u64,
-    /// Copies that are kept although nothing refers to them, because they are of an earlier epoch.
+    /// Unreferenced copies that are kept because they are from an earlier epoch.
     pub quarantined: u64,
 }
 
-/// What a comparison finds quarantined.
+/// The quarantined copies that a comparison has found.
 #[derive(Default)]
-struct Aside {
-    counted: Counted,
-    /// Whole ones that were not offered yet.
-    whole: BTreeSet<CopyId>,
+struct QuarantineFindings {
+    totals: QuarantineTotals,
+    /// Complete copies that have not been offered yet.
+    complete: BTreeSet<CopyId>,
 }
 
 /// Compares the local FAT with the FAT.
@@ -66,158 +77,165 @@ pub(crate) struct Comparer {
 }
 
 impl Comparer {
-    /// Compares again and again; ends only by being dropped.
+    /// Runs comparisons periodically, until it is dropped.
     pub(crate) async fn run(&self) {
-        let (mut pause, mut offered_again) = (FIRST_AFTER, OFFERED_AGAIN_AFTER);
+        let (mut pause, mut reoffer_delay) = (INITIAL_DELAY, REOFFER_DELAY);
         loop {
             tokio::select! {
                 biased;
-                () = self.quarantine.look.notified() => offered_again = OFFERED_AGAIN_AFTER,
+                () = self.quarantine.recount_requested.notified() => reoffer_delay = REOFFER_DELAY,
                 () = sleep(pause) => {}
             }
-            let begun = Instant::now();
+            let started = Instant::now();
             pause = match self.compare_once().await {
-                Ok(Some(compared)) => {
-                    if compared.missing + compared.erased > 0 {
-                        tracing::warn!(?compared, "the local FAT differed from the FAT");
+                Ok(Some(summary)) => {
+                    if summary.missing + summary.erased > 0 {
+                        tracing::warn!(?summary, "the local FAT differed from the FAT");
                     }
-                    match compared.quarantined {
-                        0 => PERIOD,
+                    match summary.quarantined {
+                        0 => COMPARE_INTERVAL,
                         _ => {
-                            let pause = (begun.elapsed() * 10).clamp(offered_again, PERIOD);
-                            offered_again = PERIOD.min(2 * offered_again);
+                            let pause = (started.elapsed() * 10).clamp(reoffer_delay, COMPARE_INTERVAL);
+                            reoffer_delay = COMPARE_INTERVAL.min(2 * reoffer_delay);
                             pause
                         }
                     }
                 }
-                Ok(None) => AGAIN_AFTER,
+                Ok(None) => RETRY_INTERVAL,
                 Err(error) => {
                     tracing::warn!(%error, "cannot compare the local FAT with the FAT");
-                    AGAIN_AFTER
+                    RETRY_INTERVAL
                 }
             };
         }
     }
 
-    /// Compares the whole local FAT once. `None` while a device is away: what lies there is not known to be lost.
+    /// Compares the whole local FAT once. Returns `None` while a device is offline, because its copies are
+    /// not known to be lost.
     ///
     /// # Errors
-    /// When the local FAT cannot be listed, or the metadata service does not answer.
-    pub(crate) async fn compare_once(&self) -> Result<Option<Compared>, AgentError> {
-        let (mut compared, mut aside) = (Compared::default(), Aside::default());
-        // Ranges still to be compared, the first one last: from behind one copy up to another.
+    /// If the local FAT cannot be listed, or the metadata service does not respond.
+    pub(crate) async fn compare_once(&self) -> Result<Option<ComparisonSummary>, AgentError> {
+        let (mut summary, mut findings) = (ComparisonSummary::default(), QuarantineFindings::default());
+        // A stack of ranges still to be compared, each with an exclusive start and an inclusive end.
         let mut ranges = vec![(None, LAST)];
         while let Some((after, until)) = ranges.pop() {
             if !self.membership.is_ready() || !self.storage.gone_devices().await?.is_empty() {
                 return Ok(None);
             }
-            let (mut here, parts) = self.settled_copies(after, until).await?;
-            self.erase_unnamed(&parts, &mut compared, &mut aside).await?;
+            let (mut local, incomplete) = self.reconciled_copies(after, until).await?;
+            self.delete_unreferenced(&incomplete, &mut summary, &mut findings)
+                .await?;
             let mut until = until;
-            if here.len() > PAGE {
-                here.truncate(PAGE);
-                let last = here.last().copied().unwrap_or_default();
+            if local.len() > PAGE {
+                local.truncate(PAGE);
+                let last = local.last().copied().unwrap_or_default();
                 ranges.push((Some(last), until));
                 until = last.to_bytes();
             }
-            match self.ask(after, until, &here, false).await? {
-                CompareReply::Same => compared.copies += here.len() as u64,
+            match self.compare_range(after, until, &local, false).await? {
+                CompareReply::Same => summary.copies += local.len() as u64,
                 CompareReply::Differs => {
                     let middle = middle(after.map_or([0; 20], CopyId::to_bytes), until);
                     ranges.push((Some(CopyId::from_bytes(&middle)), until));
                     ranges.push((after, middle));
                 }
-                CompareReply::These(named) => {
-                    self.bring_in_line(&here, &named, &mut compared, &mut aside)
+                CompareReply::These(listed) => {
+                    self.reconcile_range(&local, &listed, &mut summary, &mut findings)
                         .await?;
                 }
             }
-            if aside.whole.len() >= OFFERED_TOGETHER {
-                self.offer_whole(&mut aside).await;
+            if findings.complete.len() >= OFFER_BATCH {
+                self.offer_complete(&mut findings).await;
             }
         }
-        self.look_for_open_ones(&mut compared).await?;
-        self.offer_whole(&mut aside).await;
-        compared.quarantined = aside.counted.copies;
-        self.quarantine.set_counted(aside.counted);
-        Ok(Some(compared))
+        self.check_open_leases(&mut summary).await?;
+        self.offer_complete(&mut findings).await;
+        summary.quarantined = findings.totals.copies;
+        self.quarantine.set_totals(findings.totals);
+        Ok(Some(summary))
     }
 
-    /// Offers what is whole. What fails is made up for by the next comparison.
-    async fn offer_whole(&self, aside: &mut Aside) {
-        let whole = std::mem::take(&mut aside.whole);
-        if whole.is_empty() {
+    /// Offers the complete quarantined copies. The next comparison retries any that fail.
+    async fn offer_complete(&self, findings: &mut QuarantineFindings) {
+        let complete = std::mem::take(&mut findings.complete);
+        if complete.is_empty() {
             return;
         }
-        match self.offers.offer(&whole).await {
+        match self.offers.offer(&complete).await {
             Ok(0) => {}
-            Ok(copies) => tracing::info!(copies, "offered quarantined copies of chunks that lack some"),
+            Ok(copies) => tracing::info!(
+                copies,
+                "offered quarantined copies of under-replicated chunks to the metadata service"
+            ),
             Err(error) => tracing::warn!(%error, "cannot offer quarantined copies"),
         }
     }
 
-    /// Looks for the copies that the FAT names under leases which are still open. More may come there at any moment, so their
-    /// digests cannot be compared; but what is named was here before.
-    async fn look_for_open_ones(&self, compared: &mut Compared) -> Result<(), AgentError> {
+    /// Checks that the copies which the FAT lists under open leases exist. Digests cannot be compared for
+    /// those leases, because more copies may arrive at any time, but a listed copy must already have been
+    /// stored here.
+    async fn check_open_leases(&self, summary: &mut ComparisonSummary) -> Result<(), AgentError> {
         let mut ranges = vec![(None, LAST)];
         while let Some((after, until)) = ranges.pop() {
-            match self.ask(after, until, &[], true).await? {
+            match self.compare_range(after, until, &[], true).await? {
                 CompareReply::Same => {}
                 CompareReply::Differs => {
                     let middle = middle(after.map_or([0; 20], CopyId::to_bytes), until);
                     ranges.push((Some(CopyId::from_bytes(&middle)), until));
                     ranges.push((after, middle));
                 }
-                CompareReply::These(named) => self.report_missing(&named, compared).await?,
+                CompareReply::These(listed) => self.report_missing(&listed, summary).await?,
             }
         }
         Ok(())
     }
 
-    async fn ask(
+    async fn compare_range(
         &self,
         after: Option<CopyId>,
         until: [u8; 20],
-        here: &[CopyId],
+        local: &[CopyId],
         open: bool,
     ) -> Result<CompareReply, AgentError> {
         let Ok((_, vendor)) = self.membership.identity() else {
-            return Err(AgentError::Metad("not registered yet".to_owned()));
+            return Err(AgentError::Metad("the vendor is not registered yet".to_owned()));
         };
         let request = CompareRequest {
             vendor,
             after,
             until: Some(CopyId::from_bytes(&until)),
-            copies: here.len() as u64,
-            digest: copies_digest(here),
+            copies: local.len() as u64,
+            digest: copies_digest(local),
             open,
         };
         let reply = self.metad.compare(request).await;
         reply.map_err(|error| AgentError::Metad(error.to_string()))
     }
 
-    /// Whole copies in a range whose lease is closed and that are not being erased: one more than a page if there are so many.
-    /// And such copies that lack some of their pieces: the FAT must not count on them.
-    async fn settled_copies(
+    /// Returns the copies in a range whose leases are closed and reconciled, and that are not being deleted.
+    /// The first list has the complete copies, and is longer than a page if there are that many. The second
+    /// has those that lack some pieces, on which the FAT must not rely.
+    async fn reconciled_copies(
         &self,
         after: Option<CopyId>,
         until: [u8; 20],
     ) -> Result<(Vec<CopyId>, Vec<CopyId>), AgentError> {
-        let (mut found, mut parts) = (Vec::new(), Vec::new());
+        let (mut found, mut incomplete) = (Vec::new(), Vec::new());
         let mut from = after;
         while found.len() <= PAGE {
             let page = self.storage.list(from, PAGE).await?;
             let inside = |entry: &&CopyEntry| entry.copy.to_bytes() <= until;
-            let settled = |entry: &&CopyEntry| {
-                entry.erased.is_empty()
+            let is_reconciled = |entry: &&CopyEntry| {
+                entry.tombstones.is_empty()
                     && !entry.pieces.is_empty()
                     && self.leases.is_closed(entry.copy.lease)
-                    && !self.storage.fat.is_unsettled(entry.copy.lease)
+                    && !self.storage.fat.is_unevaluated(entry.copy.lease)
             };
-            for entry in page.iter().take_while(inside).filter(settled) {
+            for entry in page.iter().take_while(inside).filter(is_reconciled) {
                 match entry.is_complete() {
                     true => found.push(entry.copy),
-                    false => parts.push(entry.copy),
+                    false => incomplete.push(entry.copy),
                 }
             }
             match page.last() {
@@ -225,84 +243,92 @@ impl Comparer {
                 _ => break,
             }
         }
-        Ok((found, parts))
+        Ok((found, incomplete))
     }
 
-    /// `named` are the FAT's copies in a range, `here` this vendor's.
-    async fn bring_in_line(
+    /// Reconciles one range, in which `listed` are the FAT's copies and `local` are this vendor's.
+    async fn reconcile_range(
         &self,
-        here: &[CopyId],
-        named: &[CopyId],
-        compared: &mut Compared,
-        aside: &mut Aside,
+        local: &[CopyId],
+        listed: &[CopyId],
+        summary: &mut ComparisonSummary,
+        findings: &mut QuarantineFindings,
     ) -> Result<(), AgentError> {
         let (ours, theirs): (BTreeSet<CopyId>, BTreeSet<CopyId>) =
-            (here.iter().copied().collect(), named.iter().copied().collect());
-        compared.copies += ours.intersection(&theirs).count() as u64;
-        // The lease of some may have closed a moment ago.
+            (local.iter().copied().collect(), listed.iter().copied().collect());
+        summary.copies += ours.intersection(&theirs).count() as u64;
+        // Some of these may be under a lease that closed only a moment ago.
         let others: Vec<CopyId> = theirs.difference(&ours).copied().collect();
-        self.report_missing(&others, compared).await?;
-        let unnamed: Vec<CopyId> = ours.difference(&theirs).copied().collect();
-        self.erase_unnamed(&unnamed, compared, aside).await
+        self.report_missing(&others, summary).await?;
+        let unlisted: Vec<CopyId> = ours.difference(&theirs).copied().collect();
+        self.delete_unreferenced(&unlisted, summary, findings).await
     }
 
-    /// Reports those of `named`, which the FAT names, that are not here.
-    async fn report_missing(&self, named: &[CopyId], compared: &mut Compared) -> Result<(), AgentError> {
-        for copy in named {
+    /// Reports as lost those copies in `listed`, the FAT's list, that this vendor does not have.
+    async fn report_missing(
+        &self,
+        listed: &[CopyId],
+        summary: &mut ComparisonSummary,
+    ) -> Result<(), AgentError> {
+        for copy in listed {
             let known = self.storage.find(*copy).await?;
-            // What was erased by the order of an earlier epoch, the FAT may have learned to name again from a backup.
+            // A FAT that was restored from a backup may list a copy that was deleted on an order from an
+            // earlier epoch.
             let gone = |entry: &CopyEntry| {
-                !entry.is_complete() && (entry.erased.is_empty() || self.quarantine.applies_to(*copy))
+                !entry.is_complete() && (entry.tombstones.is_empty() || self.quarantine.applies_to(*copy))
             };
             if known.as_ref().is_none_or(gone) {
-                compared.missing += 1;
-                while !self.storage.damage.remember_damaged(*copy, true, LOST_MAX) {
-                    sleep(TOLD_WITHIN).await;
+                summary.missing += 1;
+                while !self.storage.damage.try_queue_damaged(*copy, true, LOST_MAX) {
+                    sleep(REPORT_PAUSE).await;
                 }
             }
         }
         Ok(())
     }
 
-    /// Erases those of `copies` that nothing refers to, by the metadata service's word, and counts those that are
-    /// quarantined.
-    async fn erase_unnamed(
+    /// Deletes those of `copies` that the metadata service confirms to be unreferenced, and counts those that
+    /// are quarantined.
+    async fn delete_unreferenced(
         &self,
         copies: &[CopyId],
-        compared: &mut Compared,
-        aside: &mut Aside,
+        summary: &mut ComparisonSummary,
+        findings: &mut QuarantineFindings,
     ) -> Result<(), AgentError> {
         for copies in copies.chunks(COPIES_PER_BATCH) {
             let mut gone = Vec::new();
-            for (copy, word) in copies.iter().zip(self.quarantine.judged(copies.to_vec()).await?) {
-                match word {
-                    Judgement::Erase => gone.push(*copy),
-                    Judgement::Undecided if self.quarantine.applies_to(*copy) => {
+            for (copy, verdict) in copies
+                .iter()
+                .zip(self.quarantine.fetch_verdicts(copies.to_vec()).await?)
+            {
+                match verdict {
+                    CopyVerdict::Erase => gone.push(*copy),
+                    CopyVerdict::Undecided if self.quarantine.applies_to(*copy) => {
                         let known = self.storage.find(*copy).await?;
-                        aside.counted.copies += 1;
+                        findings.totals.copies += 1;
                         for (_, piece) in known.iter().flat_map(|entry| &entry.pieces) {
-                            *aside.counted.bytes.entry(piece.device).or_default() += u64::from(piece.bytes);
+                            *findings.totals.bytes.entry(piece.device).or_default() += u64::from(piece.bytes);
                         }
                         if known.is_some_and(|entry| entry.is_complete()) {
-                            aside.whole.insert(*copy);
+                            findings.complete.insert(*copy);
                         }
                     }
-                    Judgement::Undecided | Judgement::Keep => {}
+                    CopyVerdict::Undecided | CopyVerdict::Keep => {}
                 }
             }
             if !gone.is_empty() {
-                compared.erased += gone.len() as u64;
-                erase::erase(&self.storage, gone).await?;
+                summary.erased += gone.len() as u64;
+                delete::delete_copies(&self.storage, gone).await?;
             }
         }
         Ok(())
     }
 }
 
-/// Behind every copy's name.
+/// Sorts after every copy ID.
 const LAST: [u8; 20] = [0xff; 20];
 
-/// The name in the middle between two, as numbers.
+/// Returns the numeric midpoint of two copy IDs.
 fn middle(from: [u8; 20], to: [u8; 20]) -> [u8; 20] {
     let mut sum = [0_u16; 20];
     let mut carry = 0;
@@ -325,7 +351,7 @@ mod tests {
     use super::{LAST, middle};
 
     #[test]
-    fn the_middle_lies_between() {
+    fn midpoint_is_between_bounds_and_rounds_down() {
         let mut one = [0; 20];
         one[19] = 1;
         let mut two = [0; 20];

@@ -1,9 +1,9 @@
-//! Carries out the leader's orders to delete copies, and signs the list of those that are gone.
+//! Carries out the leader's deletion orders, and signs the list of deleted copies.
 
 use super::orders::Orders;
 use crate::error::AgentError;
 use crate::membership::Membership;
-use crate::storage::{Storage, erase};
+use crate::storage::{Storage, delete};
 use crate::sync::lock;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use ullage_model::codec;
 use ullage_model::ids::CopyId;
 use ullage_model::limits::COPIES_PER_BATCH;
-use ullage_protocol::agent::{CommandOutcome, ERASED_CONTEXT, ErasedList};
+use ullage_protocol::agent::{CommandOutcome, DELETION_CONTEXT, DeletedCopies};
 
 /// No further deletion starts while this many outcomes are unacknowledged.
 const OUTCOMES_MAX: usize = 256;
@@ -31,71 +31,82 @@ pub(crate) struct Deleter {
 impl Deleter {
     /// Runs until it is dropped.
     pub(crate) async fn run(&self) {
-        // The last reason why nothing was erased, so that each is logged once.
-        let mut said = None;
+        // The last error, so that a repeated one is logged only once.
+        let mut last_error = None;
         loop {
             let batch: Vec<CopyId> = {
                 let pending = lock(&self.orders.pending);
                 if pending.outcomes.len() < OUTCOMES_MAX {
-                    pending.erase.keys().take(COPIES_PER_BATCH).copied().collect()
+                    pending.delete.keys().take(COPIES_PER_BATCH).copied().collect()
                 } else {
                     Vec::new()
                 }
             };
             if batch.is_empty() {
-                self.orders.erase_work.notified().await;
+                self.orders.deletion_work.notified().await;
                 continue;
             }
-            let erased = async {
-                erase::erase(&self.storage, batch.clone()).await?;
-                let mut wanted = batch.clone();
+            let deletion = async {
+                delete::delete_copies(&self.storage, batch.clone()).await?;
+                let mut needing_receipt = batch.clone();
                 {
                     let pending = lock(&self.orders.pending);
-                    wanted.retain(|copy| pending.erase.get(copy) == Some(&true));
+                    needing_receipt.retain(|copy| pending.delete.get(copy) == Some(&true));
                 }
-                let mut remaining = erase::remaining(&self.storage, batch.clone()).await?;
-                // Only wanted copies are wiped, so no receipt may name the others.
-                remaining.extend(batch.iter().filter(|copy| !wanted.contains(copy)).copied());
-                wanted.retain(|copy| !remaining.contains(copy));
-                remaining.extend(erase::wipe(&self.storage, wanted).await?);
+                let mut remaining = delete::remaining(&self.storage, batch.clone()).await?;
+                // Only copies that need a deletion receipt are wiped, so no receipt may list the others.
+                remaining.extend(
+                    batch
+                        .iter()
+                        .filter(|copy| !needing_receipt.contains(copy))
+                        .copied(),
+                );
+                needing_receipt.retain(|copy| !remaining.contains(copy));
+                remaining.extend(delete::wipe(&self.storage, needing_receipt).await?);
                 Ok::<_, AgentError>(remaining)
             };
-            let remaining = match erased.await {
+            let remaining = match deletion.await {
                 Ok(remaining) => remaining,
                 Err(error) => {
-                    // The order stays; it is tried again, and repeated by the metadata service anyhow.
+                    // The order stays queued and is retried. The metadata service also repeats it.
                     let error = error.to_string();
-                    if said.as_ref() != Some(&error) {
-                        tracing::warn!(error, "cannot erase copies yet");
-                        said = Some(error);
+                    if last_error.as_ref() != Some(&error) {
+                        tracing::warn!(error, "cannot delete copies; retrying");
+                        last_error = Some(error);
                     }
                     sleep(RETRY_PAUSE).await;
                     continue;
                 }
             };
-            self.sign_erased(batch, &remaining);
+            self.sign_deleted(batch, &remaining);
         }
     }
 
-    /// Tells that copies are erased. Those of which something is `remaining` are in no list that somebody wants: if one is wanted itself,
-    /// it is told when it is ordered again and nothing is left.
-    fn sign_erased(&self, batch: Vec<CopyId>, remaining: &BTreeSet<CopyId>) {
+    /// Queues signed acknowledgements for deleted copies. A copy whose data is still `remaining` is never in
+    /// a list that serves as a deletion receipt. If such a copy needs a receipt itself, it is acknowledged
+    /// when the order is repeated and no data is left.
+    fn sign_deleted(&self, batch: Vec<CopyId>, remaining: &BTreeSet<CopyId>) {
         let Ok((cluster, vendor)) = self.membership.identity() else {
             return;
         };
         let mut pending = lock(&self.orders.pending);
-        let (mut gone, mut unwanted) = (Vec::new(), Vec::new());
+        let (mut gone, mut without_receipt) = (Vec::new(), Vec::new());
         for copy in batch {
-            let is_wanted = pending.erase.remove(&copy).unwrap_or_default();
+            let needs_receipt = pending.delete.remove(&copy).unwrap_or_default();
             match remaining.contains(&copy) {
                 false => gone.push(copy),
-                true if !is_wanted => unwanted.push(copy),
-                true => tracing::debug!(%copy, "erased, but not signed for while a device is away"),
+                true if !needs_receipt => without_receipt.push(copy),
+                true => {
+                    tracing::debug!(%copy, "copy deleted, but its deletion receipt must wait until an offline device returns")
+                }
             }
         }
-        self.orders.show_backlog(&pending);
-        for copies in [gone, unwanted].into_iter().filter(|copies| !copies.is_empty()) {
-            let list = ErasedList {
+        self.orders.update_backlog_metric(&pending);
+        for copies in [gone, without_receipt]
+            .into_iter()
+            .filter(|copies| !copies.is_empty())
+        {
+            let list = DeletedCopies {
                 cluster,
                 vendor,
                 copies,
@@ -103,7 +114,7 @@ impl Deleter {
             let signature = self
                 .storage
                 .signer
-                .signature(ERASED_CONTEXT, &codec::encode(&list));
+                .signature(DELETION_CONTEXT, &codec::encode(&list));
             let copies = list.copies;
             pending.push_outcome(CommandOutcome::Erased { copies, signature });
             self.report.notify_one();

@@ -1,6 +1,12 @@
-//! Closes leases. The closure is made durable first, so that no chunk is accepted under the lease after a restart. When
-//! its last write has ended, the metadata service decides for each copy whether it is kept or deleted, and only then is
-//! the closure confirmed to the leader.
+//! Closes leases, and removes the copies that were written under them but never committed.
+//!
+//! The closure is made durable first, so that no chunk is accepted under the lease after a restart. When its
+//! last write has ended, the lease is reconciled: the metadata service decides for each copy whether it is
+//! kept or deleted. Only then is the closure confirmed to the leader. An undecided copy delays the
+//! confirmation until the leader repeats its order, unless the copy is quarantined.
+//!
+//! The vendor becomes ready after the first reconciliation. It also becomes ready if only device errors
+//! prevent that, because the closed leases are known in memory.
 
 use super::orders::Orders;
 use super::quarantine::Quarantine;
@@ -8,25 +14,25 @@ use crate::data_path::leases::Leases;
 use crate::error::AgentError;
 use crate::membership::Membership;
 use crate::storage::device::record::RecordBody;
-use crate::storage::local_fat::{Applied, CopyEntry};
-use crate::storage::{Storage, erase, wait_control};
+use crate::storage::local_fat::{CopyEntry, IndexUpdate};
+use crate::storage::{Storage, delete, wait_control};
 use crate::sync::lock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::sleep;
-use ullage_model::fat::query::Judgement;
+use ullage_model::fat::query::CopyVerdict;
 use ullage_model::ids::{CopyId, DeviceId, LeaseId};
 use ullage_model::limits::COPIES_PER_BATCH;
 use ullage_protocol::agent::CommandOutcome;
 
 /// The pause after a failure that was not caused by a device.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// After a close that devices did not take.
+/// The pause after a failure that was caused by a device.
 const DEVICE_PAUSE: Duration = Duration::from_secs(1);
-/// How often leases that are closed but not settled are tried again without being asked.
-const SETTLE_PERIOD: Duration = Duration::from_secs(60);
+/// How often closed leases that are not reconciled yet are retried without a trigger.
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Closes leases, and makes the vendor ready once the closed ones have been processed.
 pub(crate) struct LeaseCloser {
@@ -41,59 +47,64 @@ pub(crate) struct LeaseCloser {
 impl LeaseCloser {
     /// Runs until it is dropped.
     pub(crate) async fn run(&self) {
-        let mut was_of_devices = false;
+        let mut was_device_error = false;
         loop {
             let ordered: Vec<LeaseId> = {
                 let pending = lock(&self.orders.pending);
-                if pending.heard {
+                if pending.has_response {
                     pending.close.iter().copied().collect()
                 } else {
                     Vec::new()
                 }
             };
-            let heard = lock(&self.orders.pending).heard;
-            if heard && let Err(error) = self.close_leases(&ordered).await {
-                let is_of_devices = error.is_of_devices();
-                if !(is_of_devices && was_of_devices) {
-                    tracing::warn!(%error, "cannot settle closed leases yet");
+            let has_response = lock(&self.orders.pending).has_response;
+            if has_response && let Err(error) = self.close_leases(&ordered).await {
+                let is_device_error = error.is_device_error();
+                if !(is_device_error && was_device_error) {
+                    tracing::warn!(%error, "cannot reconcile closed leases; retrying");
                 }
-                was_of_devices = is_of_devices;
-                sleep(if is_of_devices { DEVICE_PAUSE } else { RETRY_PAUSE }).await;
+                was_device_error = is_device_error;
+                sleep(if is_device_error {
+                    DEVICE_PAUSE
+                } else {
+                    RETRY_PAUSE
+                })
+                .await;
                 continue;
             }
-            was_of_devices = false;
+            was_device_error = false;
             tokio::select! {
                 biased;
                 () = self.orders.close_work.notified() => {}
-                () = sleep(SETTLE_PERIOD) => {}
+                () = sleep(RECONCILE_INTERVAL) => {}
             }
         }
     }
 
-    /// Persists what is closed, then settles the leases ordered closed and every other one known to be
-    /// closed. When that has succeeded once, this agent's copies are reconciled and it may serve. It may serve
-    /// as well when only devices keep it from that (they are full, failed or away): what is closed is known in
-    /// memory, no chunk is taken under it, and no close is confirmed before it is persisted.
+    /// Persists the set of closed leases, then reconciles the leases in `ordered` and all others known to be
+    /// closed. After the first success, the agent's copies are reconciled and it may serve requests. It may
+    /// also serve if only devices prevent success (they are full, failed or offline): the closed leases are
+    /// known in memory, no chunk is accepted under them, and no closure is confirmed before it is persisted.
     async fn close_leases(&self, ordered: &[LeaseId]) -> Result<(), AgentError> {
-        let settled = self.settle_known(!ordered.is_empty()).await;
-        let serves = settled.as_ref().err().is_none_or(AgentError::is_of_devices);
+        let reconciled = self.reconcile_closed_leases(!ordered.is_empty()).await;
+        let serves = reconciled.as_ref().err().is_none_or(AgentError::is_device_error);
         if serves && self.membership.become_ready() {
-            tracing::info!(settled = settled.is_ok(), "ready");
+            tracing::info!(reconciled = reconciled.is_ok(), "ready");
         }
-        settled?;
+        reconciled?;
         let mut full = Ok(());
         for &lease in ordered {
-            // Undecided copies keep the lease from being confirmed; the order comes again.
-            let settled = match self.settle_lease(lease).await {
+            // Undecided copies prevent the confirmation. The leader will repeat the order.
+            let reconciled = match self.reconcile_lease(lease).await {
                 Err(error) if error.is_full() => {
                     full = Err(error);
                     continue;
                 }
-                settled => settled?,
+                reconciled => reconciled?,
             };
             let mut pending = lock(&self.orders.pending);
             pending.close.remove(&lease);
-            if settled {
+            if reconciled {
                 pending.push_outcome(CommandOutcome::LeaseClosed { lease });
             }
             drop(pending);
@@ -102,13 +113,13 @@ impl LeaseCloser {
         full
     }
 
-    /// Persists what is closed and settles every lease known to be closed. One that lacks room does not hold
-    /// up the others.
-    async fn settle_known(&self, any_ordered: bool) -> Result<(), AgentError> {
+    /// Persists the set of closed leases and reconciles every lease known to be closed. A lease that fails
+    /// for lack of space does not block the others.
+    async fn reconcile_closed_leases(&self, any_ordered: bool) -> Result<(), AgentError> {
         let known: Vec<LeaseId> = self
             .storage
             .fat
-            .unsettled()
+            .unevaluated()
             .into_iter()
             .filter(|lease| self.leases.is_closed(*lease))
             .collect();
@@ -117,124 +128,130 @@ impl LeaseCloser {
         }
         let mut full = Ok(());
         for lease in known {
-            match self.settle_lease(lease).await {
+            match self.reconcile_lease(lease).await {
                 Err(error) if error.is_full() => full = Err(error),
-                settled => {
-                    settled?;
+                reconciled => {
+                    reconciled?;
                 }
             }
         }
         full
     }
 
-    /// Records which leases are closed on every device that takes it. From before this call on, chunks under
-    /// them are refused.
+    /// Records the set of closed leases on every writable device. Chunks under them are already rejected
+    /// before this call.
     ///
     /// # Errors
-    /// When no device took it; `Full` only if nothing else was the matter with any.
+    /// If no device stored the record. The error is `Full` only if no device had any other error.
     async fn persist_closed(&self) -> Result<(), AgentError> {
         let state = self.leases.closed();
         let mut waiting = Vec::new();
         for device in self.storage.devices.writable() {
-            let applied = Applied::Closed(state.clone());
+            let applied = IndexUpdate::Closed(state.clone());
             waiting.push(
                 self.storage
                     .submit_control(device, RecordBody::Closed(state.clone()), applied)?,
             );
         }
-        let mut taken = false;
+        let mut is_persisted = false;
         let mut failed: Option<AgentError> = None;
-        for told in waiting {
-            match wait_control(told).await {
-                Ok(()) => taken = true,
+        for completion in waiting {
+            match wait_control(completion).await {
+                Ok(()) => is_persisted = true,
                 Err(error) => {
-                    tracing::debug!(%error, "a device did not take the record of closed leases");
+                    tracing::debug!(%error, "cannot write the record of closed leases to a device");
                     if failed.as_ref().is_none_or(AgentError::is_full) {
                         failed = Some(error);
                     }
                 }
             }
         }
-        let nobody = || AgentError::NoDevice("the record of closed leases");
-        if taken {
+        let no_device = || AgentError::NoDevice("the record of closed leases");
+        if is_persisted {
             Ok(())
         } else {
-            Err(failed.unwrap_or_else(nobody))
+            Err(failed.unwrap_or_else(no_device))
         }
     }
 
-    /// Judges every copy under a lease whose close is persisted, erases what the FAT does not name and marks
-    /// the rest. Returns whether nothing is left undecided.
+    /// Evaluates every copy under a lease whose closure is persisted, deletes those that the FAT does not
+    /// list, and marks the rest as kept. Returns whether all copies were decided.
     ///
     /// # Errors
-    /// When the metadata service does not answer, or a device or the index fails: nothing is lost, try again.
-    async fn settle_lease(&self, lease: LeaseId) -> Result<bool, AgentError> {
+    /// If the metadata service does not respond, or a device or the index fails. Nothing is lost, and the
+    /// call can be retried.
+    async fn reconcile_lease(&self, lease: LeaseId) -> Result<bool, AgentError> {
         self.leases.wait_idle(lease).await;
         let arrivals = self.storage.fat.arrivals(lease);
-        let mut settled = true;
+        let mut reconciled = true;
         let mut after = None;
         loop {
             let page = self.storage.list_lease(lease, after, COPIES_PER_BATCH).await?;
             let Some(last) = page.last() else { break };
             after = Some(last.copy);
-            let unjudged: Vec<&CopyEntry> = page
+            let unevaluated: Vec<&CopyEntry> = page
                 .iter()
                 .filter(|entry| entry.kept.is_empty() && !entry.pieces.is_empty())
                 .collect();
-            if !unjudged.is_empty() {
-                settled &= self.judge(&unjudged).await?;
+            if !unevaluated.is_empty() {
+                reconciled &= self.evaluate(&unevaluated).await?;
             }
         }
-        if settled {
-            let settling = move |storage: &Storage| storage.fat.settle(lease, arrivals);
-            settled = self.storage.blocking(settling).await??;
+        if reconciled {
+            let reconciling = move |storage: &Storage| storage.fat.mark_evaluated(lease, arrivals);
+            reconciled = self.storage.blocking(reconciling).await??;
         }
-        Ok(settled)
+        Ok(reconciled)
     }
 
-    async fn judge(&self, entries: &[&CopyEntry]) -> Result<bool, AgentError> {
-        let judgements = self
+    async fn evaluate(&self, entries: &[&CopyEntry]) -> Result<bool, AgentError> {
+        let verdicts = self
             .quarantine
-            .judged(entries.iter().map(|entry| entry.copy).collect())
+            .fetch_verdicts(entries.iter().map(|entry| entry.copy).collect())
             .await?;
         let mut erase = Vec::new();
         let mut keep: BTreeMap<DeviceId, Vec<CopyId>> = BTreeMap::new();
         let mut decided = true;
         let writable = self.storage.devices.writable();
-        for (entry, judgement) in entries.iter().zip(judgements) {
-            match judgement {
-                Judgement::Erase => erase.push(entry.copy),
-                Judgement::Keep => {
-                    let homes = entry.pieces.iter().map(|(_, piece)| piece.device);
-                    // On a device that takes no records the mark is made later: it only saves a question.
-                    match homes.into_iter().find(|device| writable.contains(device)) {
-                        Some(home) => keep.entry(home).or_default().push(entry.copy),
-                        None => tracing::debug!(copy = %entry.copy, "kept, but not marked"),
+        for (entry, verdict) in entries.iter().zip(verdicts) {
+            match verdict {
+                CopyVerdict::Erase => erase.push(entry.copy),
+                CopyVerdict::Keep => {
+                    let piece_devices = entry.pieces.iter().map(|(_, piece)| piece.device);
+                    // On a device that is not writable, the marker is written later. It only saves a query.
+                    match piece_devices.into_iter().find(|device| writable.contains(device)) {
+                        Some(marker_device) => keep.entry(marker_device).or_default().push(entry.copy),
+                        None => {
+                            tracing::debug!(copy = %entry.copy, "keeping the copy, but cannot record that: none of its devices is writable")
+                        }
                     }
                     if !entry.is_complete() {
-                        self.storage.damage.note_damaged(entry.copy, true);
+                        self.storage.damage.record_damaged(entry.copy, true);
                     }
                 }
-                // Nothing will ever be decided of it but that it may go: its lease is settled.
-                Judgement::Undecided if self.quarantine.applies_to(entry.copy) => self.quarantine.recount(),
-                Judgement::Undecided => decided = false,
+                // The only decision that can still follow for a quarantined copy is to delete it, so its
+                // lease counts as reconciled.
+                CopyVerdict::Undecided if self.quarantine.applies_to(entry.copy) => self.quarantine.recount(),
+                CopyVerdict::Undecided => decided = false,
             }
         }
         if !erase.is_empty() {
-            erase::erase(&self.storage, erase).await?;
+            delete::delete_copies(&self.storage, erase).await?;
         }
         let mut waiting = Vec::new();
-        for (home, copies) in keep {
+        for (marker_device, copies) in keep {
             waiting.push(self.storage.submit_control(
-                home,
+                marker_device,
                 RecordBody::Kept(copies.clone()),
-                Applied::Kept(copies),
+                IndexUpdate::Kept(copies),
             )?);
         }
-        for told in waiting {
-            match wait_control(told).await {
-                Err(error) if error.is_full() => tracing::debug!(%error, "kept, but not marked"),
-                told => told?,
+        for completion in waiting {
+            match wait_control(completion).await {
+                Err(error) if error.is_full() => {
+                    tracing::debug!(%error, "keeping copies, but cannot record that: the device is full")
+                }
+                completion => completion?,
             }
         }
         Ok(decided)

@@ -1,10 +1,11 @@
-//! What lies on devices that are gone: its copies are reported lost, so that the FAT stops counting on them, and
-//! found again when the device is back and every byte of them has been verified. A few at a time, each batch when
-//! the one before has been told. What becomes of the copies is decided there.
+//! Handles the copies on devices that go offline. They are reported lost, so that the FAT stops relying on
+//! them, and reported found when the device is back and every byte has been verified. Copies are reported in
+//! small batches, each after the previous one has been acknowledged. The metadata service decides what
+//! happens to them.
 //!
-//! A device may be away for a while before anything is said (`lost_after_s`): reads go to other copies meanwhile,
-//! and a mount that comes back has cost nothing. Which devices were reported is kept in the data directory, so
-//! that one which comes back after a restart is reported found, too.
+//! A device may be offline for `lost_after_s` before anything is reported. Reads use other copies in the
+//! meantime, so a mount that returns in time costs nothing. The reported devices are recorded in the data
+//! directory, so that a device which returns after a restart is also reported found.
 
 use crate::data_path::read::Reader;
 use crate::error::AgentError;
@@ -19,11 +20,11 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ullage_model::ids::{CopyId, DeviceId};
 
-/// Copies listed at once.
+/// The number of copies per listing.
 const PAGE: usize = 256;
-/// Between two looks at the devices, and at what was told.
-const PERIOD: Duration = Duration::from_millis(500);
-/// Bytes per second that are verified of devices that came back.
+/// How often the devices and the progress of reports are checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The rate at which devices that have returned are verified, in bytes per second.
 const VERIFY_RATE: f64 = 64.0 * 1024.0 * 1024.0;
 
 /// Reports the copies of devices that have gone offline or have returned.
@@ -36,24 +37,23 @@ pub(crate) struct LostDevices {
 }
 
 impl LostDevices {
-    /// Reports the copies of every device that goes, and of every one that comes back; ends only by being
-    /// dropped.
+    /// Reports the copies of every device that goes offline or returns, until it is dropped.
     pub(crate) async fn run(&self) {
-        let mut gone_since: BTreeMap<DeviceId, Instant> = BTreeMap::new();
+        let mut offline_since: BTreeMap<DeviceId, Instant> = BTreeMap::new();
         loop {
-            sleep(PERIOD).await;
+            sleep(POLL_INTERVAL).await;
             let Ok(gone) = self.storage.gone_devices().await else {
                 return;
             };
-            gone_since.retain(|device, _| gone.contains(device));
+            offline_since.retain(|device, _| gone.contains(device));
             for device in &gone {
-                gone_since.entry(*device).or_insert_with(Instant::now);
+                offline_since.entry(*device).or_insert_with(Instant::now);
             }
             if !self.membership.is_ready() {
                 continue;
             }
             let reported = lock(&self.storage.data_dir).lost_devices();
-            let lost: BTreeSet<DeviceId> = gone_since
+            let lost: BTreeSet<DeviceId> = offline_since
                 .iter()
                 .filter(|(device, since)| since.elapsed() >= self.lost_after && !reported.contains(device))
                 .map(|(device, _)| *device)
@@ -61,33 +61,33 @@ impl LostDevices {
             if !lost.is_empty()
                 && let Err(error) = self.report_lost(&lost).await
             {
-                tracing::warn!(%error, "cannot report what lay on devices that are gone");
+                tracing::warn!(%error, "cannot report the copies on offline devices as lost");
             }
             let back: BTreeSet<DeviceId> = reported.difference(&gone).copied().collect();
             if !back.is_empty()
                 && let Err(error) = self.report_found(&back).await
             {
-                tracing::warn!(%error, "cannot report what lies on devices that are back");
+                tracing::warn!(%error, "cannot report the copies on devices that are back online");
             }
         }
     }
 
     async fn report_lost(&self, lost: &BTreeSet<DeviceId>) -> Result<(), AgentError> {
-        // First noted, then said: what was said of them must be taken back some day.
-        self.keep_lost(lost, &BTreeSet::new()).await?;
+        // Record the devices before reporting, because the report must be retracted if they return.
+        self.save_lost_devices(lost, &BTreeSet::new()).await?;
         let mut copies = 0u64;
         let mut after = None;
         loop {
             let page = self.page_of(lost, &mut after).await?;
             let Some(page) = page else { break };
             for entry in page {
-                while !self.storage.damage.remember_damaged(entry.copy, true, LOST_MAX) {
-                    sleep(PERIOD).await;
+                while !self.storage.damage.try_queue_damaged(entry.copy, true, LOST_MAX) {
+                    sleep(POLL_INTERVAL).await;
                 }
                 copies += 1;
             }
         }
-        tracing::error!(devices = ?lost, copies, "devices are gone; their copies are reported lost");
+        tracing::error!(devices = ?lost, copies, "devices are offline; reporting their copies as lost");
         Ok(())
     }
 
@@ -99,31 +99,33 @@ impl LostDevices {
             let Some(page) = page else { break };
             for entry in page {
                 let bytes = match self.reader.verify_copy(&entry).await {
-                    Ok(bytes) if self.is_here(&entry) => bytes,
-                    // Gone again, or in part still: it stays lost until all of it is back.
+                    Ok(bytes) if self.is_online(&entry) => bytes,
+                    // The copy is offline again, or still partly offline. It stays lost until all of it is
+                    // back.
                     Ok(_) => continue,
                     Err((device, lost)) => {
-                        self.storage.damage.note_failed(device, entry.copy, lost);
+                        self.storage.damage.record_read_failure(device, entry.copy, lost);
                         continue;
                     }
                 };
-                while self.storage.damage.found_count() >= LOST_MAX {
-                    sleep(PERIOD).await;
+                while self.storage.damage.recovered_count() >= LOST_MAX {
+                    sleep(POLL_INTERVAL).await;
                 }
-                self.storage.damage.note_found(entry.copy);
+                self.storage.damage.record_recovered(entry.copy);
                 copies += 1;
                 sleep(Duration::from_secs_f64(bytes as f64 / VERIFY_RATE)).await;
             }
         }
-        while self.storage.damage.found_count() > 0 {
-            sleep(PERIOD).await;
+        while self.storage.damage.recovered_count() > 0 {
+            sleep(POLL_INTERVAL).await;
         }
-        self.keep_lost(&BTreeSet::new(), back).await?;
-        tracing::info!(devices = ?back, copies, "devices are back; their copies are reported found");
+        self.save_lost_devices(&BTreeSet::new(), back).await?;
+        tracing::info!(devices = ?back, copies, "devices are back online; their copies were verified and reported as found");
         Ok(())
     }
 
-    /// The next page of copies with pieces on one of `devices` that are not being erased; `None` after the last.
+    /// Returns the next page of copies that have pieces on `devices` and are not being deleted, or `None`
+    /// after the last page.
     async fn page_of(
         &self,
         devices: &BTreeSet<DeviceId>,
@@ -133,20 +135,20 @@ impl LostDevices {
         let Some(last) = page.last() else { return Ok(None) };
         *after = Some(last.copy);
         page.retain(|entry| {
-            let mut homes = entry.pieces.iter().map(|(_, piece)| piece.device);
-            entry.erased.is_empty() && homes.any(|home| devices.contains(&home))
+            let mut piece_devices = entry.pieces.iter().map(|(_, piece)| piece.device);
+            entry.tombstones.is_empty() && piece_devices.any(|device_id| devices.contains(&device_id))
         });
         Ok(Some(page))
     }
 
-    /// Whether all of a copy is on devices that are here.
-    fn is_here(&self, entry: &CopyEntry) -> bool {
+    /// Whether the copy is complete and all of its devices are online.
+    fn is_online(&self, entry: &CopyEntry) -> bool {
         let gone = self.storage.devices.gone();
-        let mut homes = entry.pieces.iter().map(|(_, piece)| piece.device);
-        entry.is_complete() && homes.all(|home| !gone.contains(&home))
+        let mut piece_devices = entry.pieces.iter().map(|(_, piece)| piece.device);
+        entry.is_complete() && piece_devices.all(|device_id| !gone.contains(&device_id))
     }
 
-    async fn keep_lost(
+    async fn save_lost_devices(
         &self,
         lost: &BTreeSet<DeviceId>,
         found: &BTreeSet<DeviceId>,

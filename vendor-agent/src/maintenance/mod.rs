@@ -32,7 +32,7 @@ use offload::Offload;
 use orders::Orders;
 use quarantine::Quarantine;
 use scrub::Scrubber;
-use sending::{Sender, Sending};
+use sending::{SendQueue, Sender};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU16;
 use std::time::Duration;
@@ -72,11 +72,11 @@ impl Maintenance {
             clients,
             ..
         } = data_path;
-        let orders = Arc::new(Orders::new(metrics.erase_backlog.clone()));
+        let orders = Arc::new(Orders::new(metrics.deletion_backlog.clone()));
         let quarantine = Arc::new(Quarantine {
-            counted: Shared::default(),
+            totals: Shared::default(),
             ends: AtomicU16::new(0),
-            look: Notify::new(),
+            recount_requested: Notify::new(),
             membership: Arc::clone(membership),
             metad: Arc::clone(&environment.metad),
             metrics: Arc::clone(metrics),
@@ -110,7 +110,7 @@ impl Maintenance {
                 report: Arc::clone(report),
             },
             scrubber: Scrubber {
-                scrubbed: Shared::default(),
+                progress: Shared::default(),
                 storage: Arc::clone(storage),
                 reader: Arc::clone(reader),
                 rate: config.scrub_rate,
@@ -132,7 +132,7 @@ impl Maintenance {
                 lost_after: Duration::from_secs(config.lost_after_s),
             },
             sender: Sender {
-                sending: Sending::default(),
+                queue: SendQueue::default(),
                 storage: Arc::clone(storage),
                 reader: Arc::clone(reader),
                 traffic: Arc::clone(traffic),

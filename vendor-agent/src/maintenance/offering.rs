@@ -1,5 +1,6 @@
-//! Quarantined copies that may count again: those of chunks that lack copies, because theirs have moved since the backup that
-//! the metadata were restored from. The metadata service lists such chunks, and is offered what is here of them.
+//! Offers quarantined copies for reuse. After a restore, a chunk can be under-replicated because its copies
+//! were moved after the backup was taken. The metadata service lists such chunks, and the vendor offers the
+//! copies that it has of them.
 
 use crate::environment::MetadClient;
 use crate::error::AgentError;
@@ -8,12 +9,13 @@ use crate::storage::Storage;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use ullage_model::fat::adopt::OfferedCopy;
-use ullage_model::fat::query::{LackingAt, LackingChunk};
+use ullage_model::fat::query::{UnderReplicatedChunk, UnderReplicatedCursor};
 use ullage_model::ids::{ChunkId, CopyId, LeaseId};
-use ullage_protocol::upkeep::{OfferReply, OfferRequest};
+use ullage_protocol::repair::{OfferReply, OfferRequest};
 
-/// Quarantined copies that are looked for in one pass over the chunks that lack some: 24 bytes each.
-pub(crate) const OFFERED_TOGETHER: usize = 65_536;
+/// The number of quarantined copies that are matched in one pass over the under-replicated chunks. Each takes
+/// 24 bytes.
+pub(crate) const OFFER_BATCH: usize = 65_536;
 
 /// Offers quarantined copies to the metadata service.
 pub(crate) struct Offers {
@@ -23,34 +25,35 @@ pub(crate) struct Offers {
 }
 
 impl Offers {
-    /// Offers those of `quarantined` whose chunks lack copies; answers how many.
+    /// Offers those of `quarantined` whose chunks are under-replicated, and returns their number.
     ///
     /// # Errors
-    /// When the metadata service does not answer or is of another life, or the local FAT cannot be read.
+    /// If the metadata service does not respond or belongs to another incarnation, or the local FAT cannot be
+    /// read.
     pub(crate) async fn offer(&self, quarantined: &BTreeSet<CopyId>) -> Result<usize, AgentError> {
-        let (mut offered, mut after, mut all) = (Vec::new(), None, 0);
+        let (mut offered, mut after, mut total) = (Vec::new(), None, 0);
         loop {
-            let reply = self.tell_offers(offered, after).await?;
-            offered = self.those_of(quarantined, &reply.lacking).await?;
-            all += offered.len();
+            let reply = self.send_offers(offered, after).await?;
+            offered = self.matching_copies(quarantined, &reply.lacking).await?;
+            total += offered.len();
             after = reply.next;
             if after.is_none() {
                 break;
             }
         }
         if !offered.is_empty() {
-            self.tell_offers(offered, None).await?;
+            self.send_offers(offered, None).await?;
         }
-        Ok(all)
+        Ok(total)
     }
 
-    async fn tell_offers(
+    async fn send_offers(
         &self,
         offered: Vec<OfferedCopy>,
-        after: Option<LackingAt>,
+        after: Option<UnderReplicatedCursor>,
     ) -> Result<OfferReply, AgentError> {
-        let unanswered = |error: &dyn std::fmt::Display| AgentError::Metad(error.to_string());
-        let (_, vendor) = self.membership.identity().map_err(|error| unanswered(&error))?;
+        let metad_error = |error: &dyn std::fmt::Display| AgentError::Metad(error.to_string());
+        let (_, vendor) = self.membership.identity().map_err(|error| metad_error(&error))?;
         let request = OfferRequest {
             vendor,
             offered,
@@ -60,22 +63,24 @@ impl Offers {
             .metad
             .offer(request)
             .await
-            .map_err(|error| unanswered(&error))?;
-        if reply.life == self.membership.life() {
+            .map_err(|error| metad_error(&error))?;
+        if reply.life == self.membership.incarnation() {
             Ok(reply)
         } else {
-            Err(unanswered(&"the answer is of another life of the metadata"))
+            Err(metad_error(
+                &"the response is from a different incarnation of the metadata",
+            ))
         }
     }
 
-    /// One of `quarantined` for each chunk of which a whole one is still here.
-    async fn those_of(
+    /// Returns one complete copy from `quarantined` for each chunk in `lacking` that still has one here.
+    async fn matching_copies(
         &self,
         quarantined: &BTreeSet<CopyId>,
-        lacking: &[LackingChunk],
+        lacking: &[UnderReplicatedChunk],
     ) -> Result<Vec<OfferedCopy>, AgentError> {
         let mut found = Vec::new();
-        for LackingChunk { place, chunk } in lacking {
+        for UnderReplicatedChunk { place, chunk } in lacking {
             for copy in quarantined.range(copies_of(*chunk)).rev() {
                 let known = self.storage.find(*copy).await?;
                 let Some(entry) = known.filter(|entry| entry.is_complete()) else {

@@ -1,5 +1,5 @@
-//! The call for relief: a vendor whose devices are nearly full, fail, or do not keep up names copies that it would rather
-//! not have. Whether and where they go is the leader's choice.
+//! Offload requests. A vendor whose devices are nearly full, failing or too slow lists copies that it would
+//! like to have moved away. The leader decides whether and where to move them.
 
 use crate::data_path::clients::ClientActivity;
 use crate::data_path::ingest::Intake;
@@ -11,44 +11,46 @@ use std::time::Duration;
 use tokio::time::sleep;
 use ullage_model::fat::rows::{DeviceReport, DeviceState};
 use ullage_model::ids::{CopyId, DeviceId};
-use ullage_model::limits::RELIEF_COPIES;
-use ullage_protocol::upkeep::{Relief, Strain};
+use ullage_model::limits::COPIES_PER_OFFLOAD_REQUEST;
+use ullage_protocol::repair::{OffloadRequest, VendorPressure};
 
-/// How often the devices are looked at.
-const PERIOD: Duration = Duration::from_secs(2);
-/// The same while a device is below `keep_free`, so that every heartbeat names new copies.
-const PERIOD_OFFLOADING: Duration = Duration::from_millis(250);
-/// Copies listed at once while those of a device are looked for, and pages looked at in one go.
+/// How often the devices are checked.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval while a device is below `keep_free`, so that every heartbeat lists new copies.
+const POLL_INTERVAL_OFFLOADING: Duration = Duration::from_millis(250);
+/// The number of copies per listing while searching for a device's copies, and the number of pages per
+/// search.
 const PAGE: usize = 256;
 const PAGES: usize = 16;
-/// Chunks being received or written take so much of their memory when devices do not keep up, in percent …
+/// The devices are considered too slow when chunks in flight use this percentage of their memory budget for
+/// [`QUEUE_POLLS`] checks in a row.
 const QUEUE_PERCENT: u64 = 90;
-/// … at so many looks in a row.
-const QUEUE_LOOKS: u32 = 5;
+const QUEUE_POLLS: u32 = 5;
 
-/// What the devices suffer from, and the one that suffers most; `None` if they are well.
-fn strain(devices: &[DeviceReport], high_water_percent: u64) -> Option<(Strain, DeviceId)> {
+/// Returns the kind of pressure on the devices and the most affected device, or `None` if there is no
+/// pressure.
+fn device_pressure(devices: &[DeviceReport], high_water_percent: u64) -> Option<(VendorPressure, DeviceId)> {
     if let Some(failing) = devices
         .iter()
         .find(|device| device.state == DeviceState::ReadOnly)
     {
-        return Some((Strain::Device, failing.device));
+        return Some((VendorPressure::Device, failing.device));
     }
     let percent = |device: &DeviceReport| {
         let used = device.capacity.saturating_sub(device.free);
         u128::from(used) * 100 / u128::from(device.capacity.max(1))
     };
-    let there = devices
+    let online = devices
         .iter()
         .filter(|device| device.state == DeviceState::Healthy);
-    let fullest = there.max_by_key(|device| percent(device))?;
+    let fullest = online.max_by_key(|device| percent(device))?;
     let is_full = high_water_percent > 0 && percent(fullest) >= u128::from(high_water_percent);
-    is_full.then_some((Strain::Full, fullest.device))
+    is_full.then_some((VendorPressure::Full, fullest.device))
 }
 
 /// Maintains the vendor's request to offload copies.
 pub(crate) struct Offload {
-    pub(super) request: Shared<Option<Relief>>,
+    pub(super) request: Shared<Option<OffloadRequest>>,
     pub(super) storage: Arc<Storage>,
     pub(super) intake: Arc<Intake>,
     pub(super) clients: Arc<ClientActivity>,
@@ -58,20 +60,20 @@ pub(crate) struct Offload {
 
 impl Offload {
     /// The request for the next heartbeat, if there is one.
-    pub(crate) fn request(&self) -> Option<Relief> {
+    pub(crate) fn request(&self) -> Option<OffloadRequest> {
         lock(&self.request).clone()
     }
 
-    /// Keeps the call for relief up to date; ends only by being dropped.
+    /// Keeps the offload request up to date, until it is dropped.
     pub(crate) async fn run(&self) {
         let mut after = None;
-        let mut crowded = 0;
+        let mut congested_polls = 0;
         let mut offloading: Vec<DeviceId> = Vec::new();
         loop {
             sleep(if offloading.is_empty() {
-                PERIOD
+                POLL_INTERVAL
             } else {
-                PERIOD_OFFLOADING
+                POLL_INTERVAL_OFFLOADING
             })
             .await;
             let probe = |storage: &Storage| (storage.devices.reports(), storage.devices.disks());
@@ -84,35 +86,35 @@ impl Offload {
                 .filter(|id| self.storage.fat.live_bytes(*id) > 0)
                 .collect();
             self.clients.set_urgent(!offloading.is_empty());
-            let is_crowded = self.intake.in_use() * 100 >= self.intake_memory.saturating_mul(QUEUE_PERCENT);
-            crowded = if is_crowded { crowded + 1 } else { 0 };
-            let suffers = match strain(&devices, self.high_water_percent) {
-                None if crowded >= QUEUE_LOOKS => {
-                    devices.first().map(|device| (Strain::Queue, device.device))
-                }
-                suffers => suffers,
+            let is_congested = self.intake.in_use() * 100 >= self.intake_memory.saturating_mul(QUEUE_PERCENT);
+            congested_polls = if is_congested { congested_polls + 1 } else { 0 };
+            let pressure = match device_pressure(&devices, self.high_water_percent) {
+                None if congested_polls >= QUEUE_POLLS => devices
+                    .first()
+                    .map(|device| (VendorPressure::Queue, device.device)),
+                pressure => pressure,
             };
-            let suffers = match offloading.is_empty() {
-                true => suffers.map(|(why, device)| (why, vec![device])),
-                false => Some((Strain::Full, offloading.clone())),
+            let pressure = match offloading.is_empty() {
+                true => pressure.map(|(why, device)| (why, vec![device])),
+                false => Some((VendorPressure::Full, offloading.clone())),
             };
-            let relief = match suffers {
+            let request = match pressure {
                 None => None,
                 Some((why, devices)) => match self.copies_on(&devices, &mut after).await {
                     Ok(copies) if copies.is_empty() => None,
-                    Ok(copies) => Some(Relief { why, copies }),
+                    Ok(copies) => Some(OffloadRequest { why, copies }),
                     Err(error) => {
-                        tracing::warn!(%error, "cannot list copies to be relieved of");
+                        tracing::warn!(%error, "cannot list the copies to offload");
                         None
                     }
                 },
             };
-            *lock(&self.request) = relief;
+            *lock(&self.request) = request;
         }
     }
 
-    /// Some copies on `devices`, starting after `after`. Copies of open leases are included, because a lease can stay open for
-    /// minutes; the leader skips those that are not in the FAT yet.
+    /// Returns some copies on `devices`, starting after `after`. Copies of open leases are included, because
+    /// a lease can stay open for minutes; the leader skips those that are not in the FAT yet.
     async fn copies_on(
         &self,
         devices: &[DeviceId],
@@ -122,21 +124,21 @@ impl Offload {
         for _ in 0..PAGES {
             let page = self.storage.list(*after, PAGE).await?;
             *after = page.last().filter(|_| page.len() == PAGE).map(|last| last.copy);
-            let lies_there = |entry: &&CopyEntry| {
-                entry.erased.is_empty()
+            let is_on_devices = |entry: &&CopyEntry| {
+                entry.tombstones.is_empty()
                     && entry
                         .pieces
                         .iter()
                         .any(|(_, piece)| devices.contains(&piece.device))
             };
-            found.extend(page.iter().filter(lies_there).map(|entry| entry.copy));
-            if found.len() >= RELIEF_COPIES || after.is_none() {
+            found.extend(page.iter().filter(is_on_devices).map(|entry| entry.copy));
+            if found.len() >= COPIES_PER_OFFLOAD_REQUEST || after.is_none() {
                 break;
             }
         }
-        if found.len() > RELIEF_COPIES {
-            // The next request goes on from here, so that copies that cannot move hold up no others.
-            found.truncate(RELIEF_COPIES);
+        if found.len() > COPIES_PER_OFFLOAD_REQUEST {
+            // The next request continues from here, so that copies that cannot move do not block the others.
+            found.truncate(COPIES_PER_OFFLOAD_REQUEST);
             *after = found.last().copied();
         }
         Ok(found)
@@ -145,7 +147,7 @@ impl Offload {
 
 #[cfg(test)]
 mod tests {
-    use super::{DeviceId, DeviceReport, DeviceState, Strain, strain};
+    use super::{DeviceId, DeviceReport, DeviceState, VendorPressure, device_pressure};
 
     fn device(id: u32, free: u64, state: DeviceState) -> DeviceReport {
         DeviceReport {
@@ -158,16 +160,29 @@ mod tests {
     }
 
     #[test]
-    fn full_and_failing_devices_want_relief() {
-        let well = device(0, 50, DeviceState::Healthy);
-        assert_eq!(strain(std::slice::from_ref(&well), 90), None);
+    fn detects_pressure_on_full_and_failing_devices() {
+        let healthy = device(0, 50, DeviceState::Healthy);
+        assert_eq!(device_pressure(std::slice::from_ref(&healthy), 90), None);
         let full = device(1, 10, DeviceState::Healthy);
-        let both = [well.clone(), full.clone()];
-        assert_eq!(strain(&both, 90), Some((Strain::Full, DeviceId(1))));
-        assert_eq!(strain(&both, 91), None);
-        assert_eq!(strain(&both, 0), None, "switched off");
+        let both = [healthy.clone(), full.clone()];
+        assert_eq!(
+            device_pressure(&both, 90),
+            Some((VendorPressure::Full, DeviceId(1)))
+        );
+        assert_eq!(device_pressure(&both, 91), None);
+        assert_eq!(
+            device_pressure(&both, 0),
+            None,
+            "a threshold of 0 disables the check"
+        );
         let failing = device(2, 90, DeviceState::ReadOnly);
-        assert_eq!(strain(&[full, failing], 90), Some((Strain::Device, DeviceId(2))));
-        assert_eq!(strain(&[well, device(3, 0, DeviceState::Gone)], 90), None);
+        assert_eq!(
+            device_pressure(&[full, failing], 90),
+            Some((VendorPressure::Device, DeviceId(2)))
+        );
+        assert_eq!(
+            device_pressure(&[healthy, device(3, 0, DeviceState::Gone)], 90),
+            None
+        );
     }
 }

@@ -1,5 +1,6 @@
-//! The leader's orders to delete copies and to close leases, and their outcomes. Background tasks carry out the orders so
-//! that heartbeats go on meanwhile. An outcome is repeated in every heartbeat until one that carried it gets a response.
+//! The leader's orders to delete copies and to close leases, and their outcomes. Background tasks carry out
+//! the orders so that heartbeats continue meanwhile. An outcome is repeated in every heartbeat until one that
+//! carried it gets a response.
 
 use crate::sync::{Shared, lock};
 use prometheus::IntGauge;
@@ -12,45 +13,45 @@ use ullage_model::limits::COPIES_PER_BATCH;
 use ullage_protocol::agent::{CommandOutcome, HeartbeatReply};
 
 pub(crate) struct Orders {
-    pub(super) pending: Shared<Pending>,
-    pub(super) erase_work: Notify,
+    pub(super) pending: Shared<PendingOrders>,
+    pub(super) deletion_work: Notify,
     pub(super) close_work: Notify,
-    erase_backlog: IntGauge,
+    deletion_backlog: IntGauge,
 }
 
 #[derive(Default)]
-pub(super) struct Pending {
+pub(super) struct PendingOrders {
     /// The sender of the newest response.
     newest: Leader,
     /// Copies to delete, and whether a deletion receipt is requested.
-    pub(super) erase: BTreeMap<CopyId, bool>,
+    pub(super) delete: BTreeMap<CopyId, bool>,
     pub(super) close: BTreeSet<LeaseId>,
-    /// With their sequence numbers.
+    /// Unacknowledged outcomes, with their sequence numbers.
     pub(super) outcomes: Vec<(u64, CommandOutcome)>,
     /// The sequence number of the next outcome.
     next: u64,
-    /// A response has been accepted since the start.
-    pub(super) heard: bool,
+    /// A response has been accepted since startup.
+    pub(super) has_response: bool,
 }
 
 /// Keeps the orders locked while the rest of a heartbeat response is applied.
-pub(crate) struct Update<'a> {
+pub(crate) struct OrdersUpdate<'a> {
     orders: &'a Orders,
-    pending: MutexGuard<'a, Pending>,
+    pending: MutexGuard<'a, PendingOrders>,
 }
 
 impl Orders {
-    pub(super) fn new(erase_backlog: IntGauge) -> Self {
+    pub(super) fn new(deletion_backlog: IntGauge) -> Self {
         Self {
             pending: Shared::default(),
-            erase_work: Notify::new(),
+            deletion_work: Notify::new(),
             close_work: Notify::new(),
-            erase_backlog,
+            deletion_backlog,
         }
     }
 
     /// Starts applying `reply`. Returns `None` if a later leader has already responded.
-    pub(crate) fn begin_update(&self, reply: &HeartbeatReply) -> Option<Update<'_>> {
+    pub(crate) fn begin_update(&self, reply: &HeartbeatReply) -> Option<OrdersUpdate<'_>> {
         let mut pending = lock(&self.pending);
         let leader = Leader::of(reply);
         if leader.is_before(pending.newest) {
@@ -58,23 +59,23 @@ impl Orders {
                 epoch = leader.epoch,
                 term = leader.term,
                 node = format!("{:016x}", leader.node),
-                "words of an older leader are refused"
+                "ignoring a heartbeat response from a former leader"
             );
             return None;
         }
         pending.newest = leader;
-        Some(Update {
+        Some(OrdersUpdate {
             orders: self,
             pending,
         })
     }
 
-    /// Another life of the metadata begins. Its terms have nothing to do with those before, and what was ordered then may be
-    /// about copies that it needs.
+    /// Resets the orders when a new incarnation of the metadata begins. Its Raft terms are unrelated to
+    /// earlier ones, and earlier orders may concern copies that it needs.
     pub(crate) fn forget_leader(&self) {
         let mut pending = lock(&self.pending);
         pending.newest = Leader::default();
-        pending.erase.clear();
+        pending.delete.clear();
         pending.close.clear();
         pending.outcomes.clear();
     }
@@ -89,21 +90,21 @@ impl Orders {
     /// Drops the outcomes with sequence numbers below `end`, which makes space for more deletions.
     pub(crate) fn acknowledged(&self, end: u64) {
         lock(&self.pending).outcomes.retain(|(number, _)| *number >= end);
-        self.erase_work.notify_one();
+        self.deletion_work.notify_one();
     }
 
-    /// Has closed leases settled without waiting for the next time.
-    pub(crate) fn settle_soon(&self) {
+    /// Triggers the reconciliation of closed leases ahead of its interval.
+    pub(crate) fn trigger_reconciliation(&self) {
         self.close_work.notify_one();
     }
 
-    pub(super) fn show_backlog(&self, pending: &Pending) {
-        self.erase_backlog
-            .set(i64::try_from(pending.erase.len()).unwrap_or(i64::MAX));
+    pub(super) fn update_backlog_metric(&self, pending: &PendingOrders) {
+        self.deletion_backlog
+            .set(i64::try_from(pending.delete.len()).unwrap_or(i64::MAX));
     }
 }
 
-impl Update<'_> {
+impl OrdersUpdate<'_> {
     /// Queues the orders of the response. `receipts` are the copies that need a deletion receipt. Returns whether any
     /// lease is waiting to be closed.
     pub(crate) fn finish(self, close: Vec<LeaseId>, erase: Vec<CopyId>, receipts: Vec<CopyId>) -> bool {
@@ -112,20 +113,20 @@ impl Update<'_> {
         let signed: BTreeSet<CopyId> = receipts.into_iter().collect();
         let erase = erase.into_iter().take(COPIES_PER_BATCH);
         pending
-            .erase
+            .delete
             .extend(erase.map(|copy| (copy, signed.contains(&copy))));
-        pending.heard = true;
-        let (any_erase, any_close) = (!pending.erase.is_empty(), !pending.close.is_empty());
-        orders.show_backlog(&pending);
+        pending.has_response = true;
+        let (any_deletion, any_close) = (!pending.delete.is_empty(), !pending.close.is_empty());
+        orders.update_backlog_metric(&pending);
         drop(pending);
-        if any_erase {
-            orders.erase_work.notify_one();
+        if any_deletion {
+            orders.deletion_work.notify_one();
         }
         any_close
     }
 }
 
-impl Pending {
+impl PendingOrders {
     pub(super) fn push_outcome(&mut self, outcome: CommandOutcome) {
         if let CommandOutcome::LeaseClosed { .. } = outcome
             && self.outcomes.iter().any(|(_, known)| *known == outcome)
@@ -137,12 +138,13 @@ impl Pending {
     }
 }
 
-/// Names a leadership, later ones greater. The order is total but for leaders that do not tell their node.
+/// Identifies a leadership; later ones compare greater. The order is total, except for leaders that do not
+/// report their node ID.
 #[derive(Clone, Copy, Default)]
 struct Leader {
     epoch: u16,
     term: u64,
-    /// 0 if it did not tell.
+    /// 0 if the leader did not report it.
     node: u64,
 }
 
@@ -155,12 +157,12 @@ impl Leader {
         }
     }
 
-    /// Whether it surely led before `other` did.
+    /// Whether this leadership definitely preceded `other`.
     fn is_before(self, other: Self) -> bool {
-        let both_told = self.node != 0 && other.node != 0;
+        let both_have_node = self.node != 0 && other.node != 0;
         match (self.epoch, self.term).cmp(&(other.epoch, other.term)) {
             Ordering::Less => true,
-            Ordering::Equal => both_told && self.node < other.node,
+            Ordering::Equal => both_have_node && self.node < other.node,
             Ordering::Greater => false,
         }
     }

@@ -1,6 +1,7 @@
-//! Copies of an earlier epoch that the FAT does not name. The metadata were restored, or went on without most of their
-//! nodes: such a copy may be all that is left of what was stored last. So it is kept and counted, and its room is not
-//! offered, until the metadata service says that it may go.
+//! Quarantined copies: those from an earlier epoch that the FAT does not list. After the metadata was
+//! restored, or recovered without a majority of its nodes, such a copy may be all that is left of recently
+//! written data. It is therefore kept and counted, and its space is not offered, until the metadata service
+//! allows its deletion.
 
 use crate::environment::MetadClient;
 use crate::error::AgentError;
@@ -12,21 +13,21 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU16;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::Notify;
-use ullage_model::fat::query::{JudgeRequest, Judgement};
+use ullage_model::fat::query::{CopyVerdict, CopyVerdictRequest};
 use ullage_model::fat::rows::DeviceReport;
 use ullage_model::ids::{CopyId, DeviceId, Epoch};
-use ullage_protocol::upkeep::Quarantined;
+use ullage_protocol::repair::QuarantineUsage;
 
-/// What is quarantined, as last counted.
+/// The quarantined copies and their bytes per device, as last counted.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Counted {
+pub(crate) struct QuarantineTotals {
     pub(crate) copies: u64,
     pub(crate) bytes: BTreeMap<DeviceId, u64>,
 }
 
-impl Counted {
-    fn told(&self) -> Quarantined {
-        Quarantined {
+impl QuarantineTotals {
+    fn to_report(&self) -> QuarantineUsage {
+        QuarantineUsage {
             copies: self.copies,
             bytes: self.bytes.values().sum(),
         }
@@ -35,11 +36,11 @@ impl Counted {
 
 /// The quarantined copies, and the queries that decide whether a copy is kept.
 pub(crate) struct Quarantine {
-    pub(super) counted: Shared<Counted>,
-    /// Copies of earlier epochs than this may go.
+    pub(super) totals: Shared<QuarantineTotals>,
+    /// Copies from epochs before this one may be deleted.
     pub(super) ends: AtomicU16,
-    /// The local FAT is to be compared with the FAT now.
-    pub(super) look: Notify,
+    /// Notified to start a comparison of the local FAT with the FAT.
+    pub(super) recount_requested: Notify,
     pub(super) membership: Arc<Membership>,
     pub(super) metad: Arc<dyn MetadClient>,
     pub(super) metrics: Arc<Metrics>,
@@ -49,7 +50,7 @@ pub(crate) struct Quarantine {
 impl Quarantine {
     /// Starts a comparison with the FAT, which counts the quarantined copies.
     pub(crate) fn recount(&self) {
-        self.look.notify_one();
+        self.recount_requested.notify_one();
     }
 
     /// The leader allows the deletion of quarantined copies of epochs before `ends`.
@@ -59,52 +60,59 @@ impl Quarantine {
         }
     }
 
-    /// What the metadata service says of copies whose leases are closed, in their order.
+    /// Returns the metadata service's verdicts on copies under closed leases, in the same order.
     ///
     /// # Errors
-    /// When it does not answer, or its answer is of an earlier epoch.
-    pub(crate) async fn judged(&self, copies: Vec<CopyId>) -> Result<Vec<Judgement>, AgentError> {
+    /// If the service does not respond, or the response is from a different incarnation.
+    pub(crate) async fn fetch_verdicts(&self, copies: Vec<CopyId>) -> Result<Vec<CopyVerdict>, AgentError> {
         let (_, vendor) = self
             .membership
             .identity()
             .map_err(|error| AgentError::Metad(error.to_string()))?;
-        let asked = copies.len();
-        let reply = self.metad.judge(JudgeRequest { vendor, copies }).await;
+        let requested = copies.len();
+        let reply = self
+            .metad
+            .evaluate_copies(CopyVerdictRequest { vendor, copies })
+            .await;
         let reply = reply.map_err(|error| AgentError::Metad(error.to_string()))?;
-        if reply.life.is_some_and(|life| life != self.membership.life()) {
+        if reply
+            .life
+            .is_some_and(|life| life != self.membership.incarnation())
+        {
             return Err(AgentError::Metad(
-                "the answer is of another life of the metadata".to_owned(),
+                "the response is from a different incarnation of the metadata".to_owned(),
             ));
         }
-        if reply.judgements.len() != asked {
-            let given = reply.judgements.len();
+        if reply.judgements.len() != requested {
+            let received = reply.judgements.len();
             return Err(AgentError::Metad(format!(
-                "{given} judgements for {asked} copies"
+                "the response has {received} verdicts for {requested} copies"
             )));
         }
         Ok(reply.judgements)
     }
 
-    /// Whether a copy that is here and of which the metadata service decides nothing is quarantined.
+    /// Whether a stored copy on which the metadata service is undecided counts as quarantined.
     pub(crate) fn applies_to(&self, copy: CopyId) -> bool {
-        Epoch::of(copy.lease.0) < self.membership.life().epoch
+        Epoch::of(copy.lease.0) < self.membership.incarnation().epoch
     }
 
-    /// What a whole comparison has found.
-    pub(crate) fn set_counted(&self, counted: Counted) {
-        let told = counted.told();
-        self.metrics.show_quarantined(told);
-        *lock(&self.counted) = counted;
+    /// Stores the totals of a completed comparison.
+    pub(crate) fn set_totals(&self, totals: QuarantineTotals) {
+        let totals_report = totals.to_report();
+        self.metrics.set_quarantined(totals_report);
+        *lock(&self.totals) = totals;
         self.report.notify_one();
     }
 
-    /// What is kept, for a report; takes its room out of what the devices offer.
-    pub(crate) fn quarantined(&self, devices: &mut [DeviceReport]) -> Quarantined {
-        let counted = lock(&self.counted);
+    /// Returns the totals for a heartbeat, and subtracts the quarantined bytes from the capacity that
+    /// `devices` report.
+    pub(crate) fn quarantined(&self, devices: &mut [DeviceReport]) -> QuarantineUsage {
+        let totals = lock(&self.totals);
         for report in devices {
-            let kept = counted.bytes.get(&report.device).copied().unwrap_or(0);
+            let kept = totals.bytes.get(&report.device).copied().unwrap_or(0);
             report.capacity = report.capacity.saturating_sub(kept);
         }
-        counted.told()
+        totals.to_report()
     }
 }

@@ -1,5 +1,13 @@
-//! Copies that are to go to other vendors, by the leader's orders: read here, verified, sent through the other vendor's
-//! ordinary intake. Nobody waits for them: clients' chunks and reads go first.
+//! Sends copies to other vendors on the leader's orders, for repair and rebalancing. Each copy is read,
+//! verified, and sent through the target vendor's normal write path. No client waits for these transfers, so
+//! client reads and writes have priority.
+//!
+//! Each heartbeat response replaces the orders that have not started, and urgent chunks are sent first. An
+//! outcome is repeated in heartbeats until it is acknowledged, and its order is not started again before
+//! then.
+//!
+//! A transfer has no overall timeout, and is aborted only when the target stops making progress. If the local
+//! copy turns out to be missing or damaged, that is reported to the leader as well.
 
 use crate::data_path::clients::ClientActivity;
 use crate::data_path::read::Reader;
@@ -16,46 +24,47 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 use ullage_model::ids::{CopyId, Digest, LeaseId, VendorId};
 use ullage_model::units::stored_bytes;
-use ullage_protocol::chunk::{ChunkPart, ChunkRefusal, HopReport, SignedReceipts};
-use ullage_protocol::line::{MOVE_STALL_TIMEOUT, MOVE_STEP_BYTES, SendProgress};
-use ullage_protocol::upkeep::{SendOrder, Sent};
+use ullage_protocol::chunk::{ChunkPart, ChunkRejection, HopReport, SignedReceipts};
+use ullage_protocol::link::{MOVE_STALL_TIMEOUT, MOVE_STEP_BYTES, SendProgress};
+use ullage_protocol::repair::{SendOrder, SendResult};
 
-/// Copies sent at the same time while no client is here.
-const AT_ONCE: usize = 4;
+/// The number of concurrent transfers while no client is active.
+const CONCURRENT_SENDS: usize = 4;
 
-/// Names an order: the copy, its target, and the lease of the new one.
-type Key = (CopyId, VendorId, LeaseId);
+/// Identifies an order: the copy, its target, and the lease of the new copy.
+type OrderKey = (CopyId, VendorId, LeaseId);
 
-fn key(order: &SendOrder) -> Option<Key> {
+fn key(order: &SendOrder) -> Option<OrderKey> {
     let hop = order.header.route.first()?;
     Some((order.copy, hop.vendor, hop.lease))
 }
 
-/// Orders, and what became of them.
+/// The send orders and their outcomes.
 #[derive(Default)]
-pub(crate) struct Sending {
+pub(crate) struct SendQueue {
     inner: Shared<Inner>,
     work: Notify,
 }
 
 #[derive(Default)]
 struct Inner {
-    waiting: BTreeMap<Key, SendOrder>,
-    /// Under way, or done and not told yet.
-    begun: BTreeSet<Key>,
-    /// Under way, with the bytes that the target has received.
-    progress: BTreeMap<Key, u64>,
-    /// To be told, oldest first.
-    outcomes: Vec<Sent>,
+    waiting: BTreeMap<OrderKey, SendOrder>,
+    /// Orders that are in flight, or finished but not acknowledged yet.
+    started: BTreeSet<OrderKey>,
+    /// Orders in flight, with the bytes that the target has received.
+    progress: BTreeMap<OrderKey, u64>,
+    /// Unacknowledged outcomes, oldest first.
+    outcomes: Vec<SendResult>,
 }
 
-impl Sending {
-    /// Takes over the leader's orders. Those that it does not give any more, and that have not begun, are dropped.
-    pub(crate) fn ordered(&self, orders: Vec<SendOrder>) {
+impl SendQueue {
+    /// Replaces the orders with the leader's latest list. Orders that it no longer lists and that have not
+    /// started are dropped.
+    pub(crate) fn set_orders(&self, orders: Vec<SendOrder>) {
         let mut inner = lock(&self.inner);
         let orders = orders.into_iter().filter_map(|order| Some((key(&order)?, order)));
-        let waiting: BTreeMap<Key, SendOrder> =
-            orders.filter(|(key, _)| !inner.begun.contains(key)).collect();
+        let waiting: BTreeMap<OrderKey, SendOrder> =
+            orders.filter(|(key, _)| !inner.started.contains(key)).collect();
         let any = !waiting.is_empty();
         inner.waiting = waiting;
         drop(inner);
@@ -64,14 +73,14 @@ impl Sending {
         }
     }
 
-    /// What is to be told.
-    pub(crate) fn outcomes(&self) -> Vec<Sent> {
+    /// Returns the outcomes for the next heartbeat.
+    pub(crate) fn outcomes(&self) -> Vec<SendResult> {
         lock(&self.inner).outcomes.clone()
     }
 
-    /// How far the moves under way have come.
+    /// Returns the progress of the moves in flight.
     pub(crate) fn progress(&self) -> Vec<SendProgress> {
-        let report = |(&(copy, to, lease), &received_bytes): (&Key, &u64)| SendProgress {
+        let report = |(&(copy, to, lease), &received_bytes): (&OrderKey, &u64)| SendProgress {
             copy,
             to,
             lease,
@@ -83,15 +92,15 @@ impl Sending {
     /// Waits for the outcome of the move `key` of `length` stored bytes, for as long as its target reports progress.
     async fn outcome(
         &self,
-        key: Key,
+        key: OrderKey,
         length: u64,
         mut reports: HopReports,
-    ) -> Result<SignedReceipts, ChunkRefusal> {
+    ) -> Result<SignedReceipts, ChunkRejection> {
         let (to, mut step_bytes, mut step_at) = (key.1, 0, Instant::now());
         loop {
             let Ok(report) = timeout_at(step_at + MOVE_STALL_TIMEOUT, reports.next()).await else {
                 let waited = MOVE_STALL_TIMEOUT.as_secs();
-                return Err(ChunkRefusal::Link(format!(
+                return Err(ChunkRejection::Link(format!(
                     "the move to {to} made no progress for {waited} s"
                 )));
             };
@@ -109,17 +118,21 @@ impl Sending {
                     }
                 }
                 Some(_) => {}
-                None => return Err(ChunkRefusal::Link("the target ended without a report".to_owned())),
+                None => {
+                    return Err(ChunkRejection::Link(
+                        "the target vendor closed the stream without reporting an outcome".to_owned(),
+                    ));
+                }
             }
         }
     }
 
-    /// The first `number` outcomes were heard.
-    pub(crate) fn told(&self, number: usize) {
+    /// Drops the first `number` outcomes, which the leader has acknowledged.
+    pub(crate) fn acknowledged(&self, number: usize) {
         let mut inner = lock(&self.inner);
-        let told: Vec<Sent> = inner.outcomes.drain(..number).collect();
-        for sent in told {
-            inner.begun.remove(&(sent.copy, sent.to, sent.lease));
+        let acknowledged: Vec<SendResult> = inner.outcomes.drain(..number).collect();
+        for sent in acknowledged {
+            inner.started.remove(&(sent.copy, sent.to, sent.lease));
         }
     }
 
@@ -129,7 +142,7 @@ impl Sending {
         let waiting = inner.waiting.iter();
         let (&key, _) = waiting.min_by_key(|(_, order)| !traffic.is_urgent(order.header.chunk))?;
         let order = inner.waiting.remove(&key)?;
-        inner.begun.insert(key);
+        inner.started.insert(key);
         inner.progress.insert(key, 0);
         Some(order)
     }
@@ -137,7 +150,7 @@ impl Sending {
 
 /// Sends copies to other vendors for repair and rebalancing.
 pub(crate) struct Sender {
-    pub(crate) sending: Sending,
+    pub(crate) queue: SendQueue,
     pub(super) storage: Arc<Storage>,
     pub(super) reader: Arc<Reader>,
     pub(super) traffic: Arc<Traffic>,
@@ -148,39 +161,43 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
-    /// Carries out orders as they come; ends only by being dropped.
+    /// Carries out orders as they arrive, until it is dropped.
     pub(crate) async fn run(&self) {
-        let mut under_way = FuturesUnordered::new();
+        let mut in_flight = FuturesUnordered::new();
         loop {
-            let most = if self.clients.has_priority() { 1 } else { AT_ONCE };
-            while under_way.len() < most
-                && let Some(order) = self.sending.next(&self.traffic)
+            let limit = if self.clients.has_priority() {
+                1
+            } else {
+                CONCURRENT_SENDS
+            };
+            while in_flight.len() < limit
+                && let Some(order) = self.queue.next(&self.traffic)
             {
-                under_way.push(self.send_copy(order));
+                in_flight.push(self.send_copy(order));
             }
             tokio::select! {
                 biased;
-                Some(sent) = under_way.next(), if !under_way.is_empty() => {
-                    let mut inner = lock(&self.sending.inner);
+                Some(sent) = in_flight.next(), if !in_flight.is_empty() => {
+                    let mut inner = lock(&self.queue.inner);
                     inner.progress.remove(&(sent.copy, sent.to, sent.lease));
                     inner.outcomes.push(sent);
                     drop(inner);
                     self.report.notify_one();
                 }
-                () = self.sending.work.notified() => {}
+                () = self.queue.work.notified() => {}
             }
         }
     }
 
-    async fn send_copy(&self, order: SendOrder) -> Sent {
-        let begun = Instant::now();
+    async fn send_copy(&self, order: SendOrder) -> SendResult {
+        let started = Instant::now();
         let (copy, hop) = (order.copy, order.header.route.first());
         let (to, lease) = hop.map_or_else(Default::default, |hop| (hop.vendor, hop.lease));
-        let result = self.send_through(order, (copy, to, lease)).await;
+        let result = self.transfer(order, (copy, to, lease)).await;
         let outcome = if result.is_ok() { "sent" } else { "failed" };
         self.metrics.copies_sent.with_label_values(&[outcome]).inc();
-        self.clients.yield_after(begun).await;
-        Sent {
+        self.clients.yield_after(started).await;
+        SendResult {
             copy,
             to,
             lease,
@@ -188,14 +205,14 @@ impl Sender {
         }
     }
 
-    async fn send_through(&self, order: SendOrder, key: Key) -> Result<SignedReceipts, ChunkRefusal> {
+    async fn transfer(&self, order: SendOrder, key: OrderKey) -> Result<SignedReceipts, ChunkRejection> {
         self.traffic.check_move(order.header.chunk)?;
-        // What was wrong with the copy itself, which reaches the other side as an end too early.
+        // Records a problem with the local copy, which the target sees only as a truncated stream.
         let fault = Arc::new(Shared::default());
         let parts = match self.verified_parts(order.copy, order.digest, &fault).await {
-            Err(refusal @ ChunkRefusal::NotFound(_)) => {
-                // The FAT counts on it: it must hear that there is none.
-                self.storage.damage.note_damaged(order.copy, true);
+            Err(refusal @ ChunkRejection::NotFound(_)) => {
+                // The FAT relies on this copy, so the leader must learn that it is missing.
+                self.storage.damage.record_damaged(order.copy, true);
                 return Err(refusal);
             }
             parts => parts?,
@@ -203,18 +220,18 @@ impl Sender {
         let length = stored_bytes(order.header.plaintext_bytes);
         let parts = self.traffic.pace_upload(order.header.chunk, parts);
         let reports = self.peers.move_chunk(key.1, order.header, parts).await;
-        let outcome = self.sending.outcome(key, length, reports).await;
+        let outcome = self.queue.outcome(key, length, reports).await;
         outcome.map_err(|refusal| lock(&fault).take().unwrap_or(refusal))
     }
 
-    /// The stored bytes of a copy, each frame verified, and their digest, if it is `expected`. Why they ended too early goes to
-    /// `fault`.
+    /// Streams the stored bytes of a copy with each frame verified, followed by their digest if it equals
+    /// `expected`. If the stream ends early, the reason is stored in `fault`.
     async fn verified_parts(
         &self,
         copy: CopyId,
         expected: Digest,
-        fault: &Arc<Shared<Option<ChunkRefusal>>>,
-    ) -> Result<ChunkParts, ChunkRefusal> {
+        fault: &Arc<Shared<Option<ChunkRejection>>>,
+    ) -> Result<ChunkParts, ChunkRejection> {
         let bytes = self.reader.read_own(copy).await?;
         let (storage, fault) = (Arc::clone(&self.storage), Arc::clone(fault));
         let state = (Some(bytes), blake3::Hasher::new());
@@ -230,10 +247,11 @@ impl Sender {
                     Some(Err(refusal)) => Err(refusal),
                     None if Digest(*digest.finalize().as_bytes()) == expected => Ok(ChunkPart::End(expected)),
                     None => {
-                        // Every frame is as it was written, but not what the FAT says was to be written.
-                        storage.damage.note_damaged(copy, false);
+                        // Every frame matches its checksum, but the data does not match the digest in the
+                        // FAT.
+                        storage.damage.record_damaged(copy, false);
                         storage.damage.scrubs.damage_found(copy, None);
-                        Err(ChunkRefusal::CopyDamaged(copy))
+                        Err(ChunkRejection::CopyDamaged(copy))
                     }
                 };
                 *lock(&fault) = part.as_ref().err().cloned();
@@ -246,14 +264,14 @@ impl Sender {
 
 #[cfg(test)]
 mod tests {
-    use super::{ChunkRefusal, CopyId, HopReport, Instant, LeaseId, Sending, VendorId};
+    use super::{ChunkRejection, CopyId, HopReport, Instant, LeaseId, SendQueue, VendorId};
     use futures::StreamExt as _;
     use std::time::Duration;
     use tokio::time::sleep;
 
     /// The seconds until a move of 1 MiB is aborted, if its target reports `bytes_per_s` forever.
     async fn aborted_after(bytes_per_s: u64) -> u64 {
-        let (sending, vendor, began) = (Sending::default(), VendorId(2), Instant::now());
+        let (sending, vendor, began) = (SendQueue::default(), VendorId(2), Instant::now());
         let reports = futures::stream::iter(1..).then(move |second: u64| async move {
             sleep(Duration::from_secs(1)).await;
             let received_bytes = second * bytes_per_s;
@@ -264,13 +282,13 @@ mod tests {
         });
         let key = (CopyId::default(), vendor, LeaseId(1));
         let outcome = sending.outcome(key, 1 << 20, reports.boxed()).await;
-        assert!(matches!(outcome, Err(ChunkRefusal::Link(_))));
+        assert!(matches!(outcome, Err(ChunkRejection::Link(_))));
         assert!(sending.progress()[0].received_bytes > 0);
         began.elapsed().as_secs()
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_move_is_aborted_only_when_real_progress_stops() {
+    async fn move_is_aborted_only_when_progress_stalls() {
         assert_eq!(aborted_after(4096).await, 256 + 120);
         assert_eq!(aborted_after(10).await, 120);
         assert_eq!(aborted_after(1 << 30).await, 121);

@@ -1,9 +1,11 @@
-//! Urgent scrubs. Damage seldom comes alone, so one damaged copy starts a scrub of its device, and the other damaged
-//! copies are repaired before a second failure makes them the last ones. The operator can request a scrub of all devices.
+//! Urgent scrubs. Damage is seldom isolated, so one damaged copy starts a scrub of its device, and the other
+//! damaged copies are repaired before a second failure makes them the last ones. The operator can request a
+//! scrub of all devices.
 //!
-//! One task owns the [`State`]. It takes damage and orders from an inbox, saves the state in the data directory before a
-//! heartbeat reports it, and runs one short step at a time for each device. A step ends only when the leader has
-//! acknowledged the damage that it found, so the saved position never skips unreported damage after a restart.
+//! One task owns the [`State`]. It takes damage and orders from an inbox, saves the state in the data
+//! directory before a heartbeat reports it, and runs one short step at a time for each device. A step ends
+//! only when the leader has acknowledged the damage that it found, so the saved position never skips
+//! unreported damage after a restart.
 
 mod state;
 
@@ -11,7 +13,7 @@ use super::compare::Comparer;
 use crate::data_path::read::Reader;
 use crate::error::AgentError;
 use crate::membership::Membership;
-use crate::metrics::{Failure, Metrics};
+use crate::metrics::{DeviceErrorKind, Metrics};
 use crate::storage::Storage;
 use crate::storage::damage::LOST_MAX;
 use crate::storage::local_fat::CopyEntry;
@@ -28,7 +30,7 @@ use ullage_model::fat::rows::DeviceState;
 use ullage_model::ids::{CopyId, DeviceId, LeaseId};
 use ullage_protocol::scrub::ScrubReport;
 
-/// Copies that one step lists.
+/// The number of copies that one step lists.
 const PAGE: usize = 256;
 /// A step starts no further copy after this time, so that progress is reported.
 const STEP_TIME: Duration = Duration::from_secs(1);
@@ -45,7 +47,7 @@ const READ_ATTEMPTS: usize = 3;
 const LEASE_MARGIN: u64 = 1024;
 
 /// The result of reading the pieces of one copy on one device.
-enum Verified {
+enum VerifyOutcome {
     Intact,
     /// It was deleted, or compaction keeps moving it.
     Skipped,
@@ -211,7 +213,7 @@ impl UrgentScrubber {
 
     async fn stored_copy(&self, copy: CopyId) -> Result<Option<CopyEntry>, AgentError> {
         let entry = self.storage.find(copy).await?;
-        Ok(entry.filter(|entry| entry.erased.is_empty()))
+        Ok(entry.filter(|entry| entry.tombstones.is_empty()))
     }
 
     async fn save_scrubs(&self, state: State) {
@@ -252,20 +254,20 @@ impl UrgentScrubber {
         for entry in page {
             let pieces = entry.pieces.iter().filter(|(_, piece)| piece.device == device);
             let bytes: u64 = pieces.map(|(_, piece)| u64::from(piece.bytes)).sum();
-            if bytes > 0 && entry.erased.is_empty() {
+            if bytes > 0 && entry.tombstones.is_empty() {
                 let due = Duration::from_micros((step.bytes + bytes).saturating_mul(1_000_000) / rate);
                 if step.copies > 0 && due.max(started.elapsed()) > STEP_TIME {
                     break;
                 }
                 sleep_until(started + due).await;
                 match self.verify_on_device(device, entry.copy).await? {
-                    Verified::Intact => step.copies += 1,
-                    Verified::Skipped => {}
-                    Verified::Offline => {
+                    VerifyOutcome::Intact => step.copies += 1,
+                    VerifyOutcome::Skipped => {}
+                    VerifyOutcome::Offline => {
                         step.end = StepEnd::Offline;
                         break;
                     }
-                    Verified::Damaged { lost } => {
+                    VerifyOutcome::Damaged { lost } => {
                         self.report_scrubbed_damage(device, entry.copy, lost).await;
                         step.copies += 1;
                         step.damaged.push(entry.copy);
@@ -281,9 +283,9 @@ impl UrgentScrubber {
     /// A record whose header is damaged drops out of the index when the device is replayed after a crash. The scrub reads
     /// only what the index lists, so such copies are found by comparing the index with the FAT.
     async fn report_missing_copies(&self) -> Result<(), AgentError> {
-        let compared = self.comparer.compare_once().await?;
-        if let Some(missing) = compared
-            .map(|compared| compared.missing)
+        let summary = self.comparer.compare_once().await?;
+        if let Some(missing) = summary
+            .map(|summary| summary.missing)
             .filter(|missing| *missing > 0)
         {
             tracing::warn!(
@@ -303,16 +305,20 @@ impl UrgentScrubber {
         }
     }
 
-    /// Unlike `Damage::note_failed`, this starts no scrub, and waits instead of dropping the copy if the report is full.
+    /// Unlike `Damage::record_read_failure`, this starts no scrub, and waits instead of dropping the copy if the report is full.
     async fn report_scrubbed_damage(&self, device: DeviceId, copy: CopyId, lost: bool) {
-        let failure = if lost { Failure::Read } else { Failure::Damaged };
-        self.metrics.device_failed(device, failure);
-        while !self.storage.damage.remember_damaged(copy, lost, LOST_MAX) {
+        let failure = if lost {
+            DeviceErrorKind::Read
+        } else {
+            DeviceErrorKind::Damaged
+        };
+        self.metrics.count_device_error(device, failure);
+        while !self.storage.damage.try_queue_damaged(copy, lost, LOST_MAX) {
             sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn verify_on_device(&self, device: DeviceId, copy: CopyId) -> Result<Verified, AgentError> {
+    async fn verify_on_device(&self, device: DeviceId, copy: CopyId) -> Result<VerifyOutcome, AgentError> {
         for _ in 0..READ_ATTEMPTS {
             let Some(entry) = self.stored_copy(copy).await? else {
                 break;
@@ -325,20 +331,21 @@ impl UrgentScrubber {
                 .map(|(first, piece)| piece.header(copy, *first));
             let payload_bytes: u64 = headers.map(|header| header.payload_bytes()).sum();
             let lost = match self.reader.verify_copy(&part).await {
-                Ok(read) if read < payload_bytes => return Ok(Verified::Offline),
-                Ok(_) => return Ok(Verified::Intact),
+                Ok(read) if read < payload_bytes => return Ok(VerifyOutcome::Offline),
+                Ok(_) => return Ok(VerifyOutcome::Intact),
                 Err((_, lost)) => lost,
             };
             if self.stored_copy(copy).await? != Some(entry) {
                 continue;
             }
-            // Reads also fail on a mount that has just gone, and its copies may be intact when it returns.
+            // Reads also fail on a mount that has just disappeared, and its copies may be intact when it
+            // returns.
             if lost && self.is_offline(device).await? {
-                return Ok(Verified::Offline);
+                return Ok(VerifyOutcome::Offline);
             }
-            return Ok(Verified::Damaged { lost });
+            return Ok(VerifyOutcome::Damaged { lost });
         }
-        Ok(Verified::Skipped)
+        Ok(VerifyOutcome::Skipped)
     }
 
     async fn is_offline(&self, device: DeviceId) -> Result<bool, AgentError> {

@@ -5,18 +5,19 @@ use crate::sync::{Shared, lock};
 use std::sync::Arc;
 use ullage_model::cluster_time::ClusterTime;
 
-/// How far cluster time is extrapolated past the last reply, in ms (design: agents stand still after it).
-const EXTRAPOLATED_MS: u64 = 10_000;
+/// The limit for extrapolating cluster time past the last heartbeat response. After that, the agent's cluster
+/// time stops by design.
+const MAX_EXTRAPOLATION_MS: u64 = 10_000;
 
-/// Cluster time as this agent knows it.
+/// This agent's estimate of cluster time.
 pub struct ClusterClock {
     clock: Arc<dyn MonotonicClock>,
-    /// Cluster time of the last reply, and the monotonic time of its arrival.
+    /// The cluster time of the last response, and the monotonic time at which it arrived.
     last: Shared<(ClusterTime, u64)>,
 }
 
 impl ClusterClock {
-    /// A clock that stands at 0 until the first reply.
+    /// Creates a clock that stays at 0 until the first response.
     #[must_use]
     pub fn new(clock: Arc<dyn MonotonicClock>) -> Self {
         Self {
@@ -25,26 +26,27 @@ impl ClusterClock {
         }
     }
 
-    /// Learns cluster time from a reply. It never goes back.
-    pub fn learn(&self, time: ClusterTime) {
+    /// Updates the clock from a heartbeat response. Never moves it backwards.
+    pub fn advance_to(&self, time: ClusterTime) {
         let now = self.now();
         let mut last = lock(&self.last);
         *last = (time.max(now), self.clock.now_ms());
     }
 
-    /// Begins anew at the cluster time of another life of the metadata, which may have been restored from long ago: its
-    /// grants are dated in it.
-    pub(crate) fn begin_at(&self, time: ClusterTime) {
+    /// Resets the clock to the time of a new incarnation of the metadata. That time may be much earlier if an
+    /// old backup was restored, and the incarnation's access tokens are dated in it.
+    pub(crate) fn reset_to(&self, time: ClusterTime) {
         *lock(&self.last) = (time, self.clock.now_ms());
     }
 
-    /// Cluster time now: extrapolated for a while past the last reply, then standing still.
+    /// Returns the current cluster time, extrapolated at most [`MAX_EXTRAPOLATION_MS`] past the last
+    /// response.
     #[must_use]
     pub fn now(&self) -> ClusterTime {
         let (time, at) = *lock(&self.last);
         if time == ClusterTime::default() {
             return time;
         }
-        time.plus(self.clock.now_ms().saturating_sub(at).min(EXTRAPOLATED_MS))
+        time.plus(self.clock.now_ms().saturating_sub(at).min(MAX_EXTRAPOLATION_MS))
     }
 }

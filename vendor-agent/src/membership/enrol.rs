@@ -1,11 +1,14 @@
-//! How the agent comes into the cluster: with the operator's join token the first time, or with one that the join key
-//! brings it ([`crate::membership::joining`]); with its registered key from then on. What it has been given is kept in the data
-//! directory; neither is needed again.
+//! Enrolment: how the agent obtains its certificate.
+//!
+//! The first enrolment needs a join token, which either the operator provides or the agent obtains with the
+//! join key ([`crate::membership::joining`]). Later enrolments are authenticated by the vendor's registered
+//! key. The credentials are stored in the data directory, so neither the token nor the join key is needed
+//! again.
 
 use crate::config::Config;
 use crate::environment::{Randomness, random_u64};
-use crate::error::{AgentError, listed};
-use crate::membership::joining::KeyHolder;
+use crate::error::{AgentError, join_paths};
+use crate::membership::joining::JoinKeyClient;
 use crate::network::NetworkMetad;
 use crate::storage::device::credentials::StoredCredentials;
 use crate::storage::device::data_dir::DataDir;
@@ -23,60 +26,60 @@ use ullage_model::text;
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, JoinToken};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::routes;
-use ullage_transport::authority::Fingerprint;
+use ullage_transport::certificate_authority::Fingerprint;
 use ullage_transport::client::{Client, ClientLimits};
-use ullage_transport::credentials::{Chain, Credentials, LIFE, TlsKey, WallClock};
+use ullage_transport::credentials::{CERTIFICATE_LIFETIME, Chain, Credentials, TlsKey, WallClock};
 use ullage_transport::network::Network;
 use zeroize::Zeroizing;
 
-/// How long one enrolment may take with all its attempts.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// Between two enrolments that reached nobody.
-const PAUSE: Duration = Duration::from_secs(1);
+/// The timeout for one enrolment, including retries.
+const ENROL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The delay between enrolment attempts.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// What it takes to enrol, at the start and for every renewal.
+/// Requests certificates, at startup and for every renewal.
 #[derive(Clone)]
 pub(crate) struct Enroller {
     name: String,
     characteristics: Characteristics,
     key: SigningKey,
-    authority: Fingerprint,
+    ca_fingerprint: Fingerprint,
     metad: Arc<NetworkMetad>,
     /// Generates the TLS keys.
     random: Randomness,
-    /// The same under the vendor's certificate, once it has one.
-    as_vendor: Option<Arc<NetworkMetad>>,
+    /// A metadata client that authenticates with the vendor's certificate, once there is one.
+    authenticated_metad: Option<Arc<NetworkMetad>>,
     /// See [`Config::folders`].
     folders: Vec<PathBuf>,
 }
 
-/// What an enrolment came to.
-pub(crate) struct Enrolled {
+pub(crate) struct EnrolmentResult {
     pub(crate) credentials: Credentials,
     pub(crate) reply: EnrolReply,
-    /// To be kept.
+    /// The credentials to persist in the data directory.
     pub(crate) stored: StoredCredentials,
 }
 
-/// What the agent knows of its place in a cluster before it has said a word.
-pub(crate) struct Entry {
-    /// What it was given before.
+/// The agent's local knowledge of its cluster, before it has sent an enrolment request.
+pub(crate) struct EnrolmentState {
+    /// The credentials from an earlier enrolment.
     credentials: Option<(Credentials, StoredCredentials)>,
     token: Option<JoinToken>,
-    /// Where another token is had, if the key brought the first one.
-    by_key: Option<KeyHolder>,
-    /// Whom it trusts.
-    authority: Fingerprint,
-    /// Where metadata nodes may be.
+    /// Requests a new token, if the first one was obtained with the join key.
+    join_key_client: Option<JoinKeyClient>,
+    /// Identifies the trusted CA.
+    ca_fingerprint: Fingerprint,
+    /// Possible addresses of the metadata nodes.
     pub(crate) addresses: Vec<String>,
 }
 
-impl Entry {
-    /// Looks at the data directory and at the join token; without either, asks for a token by the join key until
-    /// somebody answers.
+impl EnrolmentState {
+    /// Reads the stored credentials and the join token. If there is neither, requests a token with the join
+    /// key, retrying until a metadata node responds.
     ///
     /// # Errors
-    /// When there is none of them, one is not what it should be, they are of two clusters, or the key is refused.
+    /// Fails if there are no credentials, token or join key, if one of them is invalid, if the credentials
+    /// and the token belong to different clusters, or if the join key is rejected.
     pub(crate) async fn read(
         config: &Config,
         data_dir: &DataDir,
@@ -84,80 +87,87 @@ impl Entry {
         wall: &WallClock,
     ) -> Result<Self, AgentError> {
         let stored = data_dir.credentials()?;
-        let by_key = match (&stored, &config.join_token_file) {
-            (None, None) => KeyHolder::of(config, network, wall)?,
+        let join_key_client = match (&stored, &config.join_token_file) {
+            (None, None) => JoinKeyClient::from_config(config, network, wall)?,
             _ => None,
         };
         let token = match &config.join_token_file {
             Some(path) if stored.is_none() => Some(read_token(path)?),
-            // What has done its work may be gone, or hold anything but a token of another cluster.
+            // After the first enrolment, the token file may be missing or contain anything except a token for
+            // another cluster.
             Some(path) => read_token(path).ok(),
-            None => match &by_key {
-                Some(holder) => Some(holder.invited().await?),
+            None => match &join_key_client {
+                Some(client) => Some(client.request_token().await?),
                 None => None,
             },
         };
-        Self::new(config, stored, token, by_key)
+        Self::new(config, stored, token, join_key_client)
     }
 
     /// Combines the stored credentials and the token.
     ///
     /// # Errors
-    /// When there is neither, or they belong to different clusters.
+    /// Fails if both are missing, or if they belong to different clusters.
     pub(crate) fn new(
         config: &Config,
         stored: Option<StoredCredentials>,
         token: Option<JoinToken>,
-        by_key: Option<KeyHolder>,
+        join_key_client: Option<JoinKeyClient>,
     ) -> Result<Self, AgentError> {
-        let authority = match (&stored, &token) {
-            (Some(stored), Some(token)) if stored.authority != token.authority => {
+        let ca_fingerprint = match (&stored, &token) {
+            (Some(stored), Some(token)) if stored.ca_fingerprint != token.authority => {
                 return Err(AgentError::Enrol(
-                    "the join token is of another cluster than the data directory; a vendor belongs to one \
-                     cluster: give it another data directory, or take the token away"
+                    "the join token is for another cluster, not the one that the data directory belongs \
+                     to; a vendor can only be in one cluster, so use a different data directory or \
+                     remove the token"
                         .to_owned(),
                 ));
             }
-            (Some(stored), _) => stored.authority,
+            (Some(stored), _) => stored.ca_fingerprint,
             (None, Some(token)) => token.authority,
             (None, None) => {
                 return Err(AgentError::Config {
                     key: "join_token_file",
                     reason:
-                        "a vendor's first start needs a join token (`ullage admin invite vendor`), or else \
-                             `join_key_file`, the key by which the metadata nodes let vendors in"
+                        "a vendor's first start needs either a join token (`ullage admin invite vendor`) or `join_key_file` with the join key of the metadata nodes"
                             .to_owned(),
                 });
             }
         };
-        let told = token.iter().flat_map(|token| &token.metad);
-        let known = stored.iter().flat_map(|stored| &stored.metad);
-        let addresses = config.metad.iter().chain(known).chain(told).cloned().collect();
-        let authority = Fingerprint(authority);
+        let from_token = token.iter().flat_map(|token| &token.metad);
+        let from_stored = stored.iter().flat_map(|stored| &stored.metad);
+        let addresses = config
+            .metad
+            .iter()
+            .chain(from_stored)
+            .chain(from_token)
+            .cloned()
+            .collect();
+        let ca_fingerprint = Fingerprint(ca_fingerprint);
         let credentials = match stored {
-            Some(stored) => Some((of_stored(&stored, authority)?, stored)),
+            Some(stored) => Some((decode_credentials(&stored, ca_fingerprint)?, stored)),
             None => None,
         };
         Ok(Self {
             credentials,
             token,
-            by_key,
-            authority,
+            join_key_client,
+            ca_fingerprint,
             addresses,
         })
     }
 
-    /// The stored credentials, unless they have expired.
+    /// Returns the stored credentials, unless they have expired.
     pub(crate) fn valid_credentials(&self, wall: &WallClock) -> Option<Credentials> {
         let (credentials, _) = self.credentials.as_ref()?;
         let is_valid = credentials.valid_until().is_some_and(|until| until > wall());
         is_valid.then(|| credentials.clone().with_wall_clock(Arc::clone(wall)))
     }
 
-    /// What enrols `config`'s vendor.
+    /// Creates an [`Enroller`] for the vendor in `config`.
     ///
     /// # Errors
-    /// When TLS cannot be set up.
+    /// Fails if TLS cannot be set up.
     pub(crate) fn enroller(
         &self,
         config: &Config,
@@ -166,64 +176,68 @@ impl Entry {
         wall: &WallClock,
         random: &Randomness,
     ) -> Result<Enroller, AgentError> {
-        // Never with a certificate: an expired one would not get as far as the route.
-        let anonymous = Credentials::anonymous(self.authority)?.with_wall_clock(Arc::clone(wall));
+        // Connect without a certificate, because an expired one would be rejected before the request reaches
+        // the route.
+        let anonymous = Credentials::anonymous(self.ca_fingerprint)?.with_wall_clock(Arc::clone(wall));
         let client = Client::new(network, anonymous, ClientLimits::default()).for_slow_links();
         Ok(Enroller {
             name: config.name.clone(),
             characteristics: config.characteristics(),
             key,
-            authority: self.authority,
+            ca_fingerprint: self.ca_fingerprint,
             metad: Arc::new(NetworkMetad::new(
                 client,
                 self.addresses.clone(),
                 random_u64(random),
             )),
             random: Arc::clone(random),
-            as_vendor: None,
-            folders: config.folders(),
+            authenticated_metad: None,
+            folders: config.directories(),
         })
     }
 
-    /// The credentials to start with: those from before while they are good, else new ones, asked for until
-    /// somebody answers. What is new is to be kept by the caller.
+    /// Returns the credentials to start with: the stored ones if they are not due for renewal, otherwise new
+    /// ones. Retries until the metadata service responds, unless the stored ones are still valid. The caller
+    /// must persist a new enrolment.
     ///
     /// # Errors
-    /// When the metadata service will not have this vendor.
+    /// Fails if the metadata service rejects this vendor.
     pub(crate) async fn credentials(
         self,
         enroller: &Enroller,
         wall: &WallClock,
-    ) -> Result<(Credentials, Option<Enrolled>), AgentError> {
+    ) -> Result<(Credentials, Option<EnrolmentResult>), AgentError> {
         let mut secret = self.token.map(|token| token.secret);
-        let mut before = self.credentials;
-        if let Some((good, _)) = before.take_if(|(known, _)| known.renew_at() > wall()) {
-            return Ok((good, None));
+        let mut previous = self.credentials;
+        if let Some((valid, _)) = previous.take_if(|(known, _)| known.renew_at() > wall()) {
+            return Ok((valid, None));
         }
-        let mut said = None;
+        let mut last_error = None;
         loop {
             match enroller.enrol(secret, Vec::new()).await {
                 Ok(enrolled) => return Ok((enrolled.credentials.clone(), Some(enrolled))),
-                Err(MetadError::Refused(rejection)) => match &self.by_key {
-                    // What the key brought is good for a moment only.
-                    Some(holder) if rejection == Rejection::NotInvited => {
-                        sleep(PAUSE).await;
-                        secret = Some(holder.invited().await?.secret);
+                Err(MetadError::Refused(rejection)) => match &self.join_key_client {
+                    // A token that was obtained with the join key expires quickly.
+                    Some(client) if rejection == Rejection::NotInvited => {
+                        sleep(RETRY_DELAY).await;
+                        secret = Some(client.request_token().await?.secret);
                     }
-                    _ => return Err(enroller.refused(&rejection)),
+                    _ => return Err(enroller.explain_rejection(&rejection)),
                 },
                 Err(error) => {
-                    // It may be good for a while yet, and is renewed while the agent runs.
-                    if let Some((old, _)) = before.take_if(|(old, _)| old.renew_at() + LIFE / 2 > wall()) {
+                    // If the old certificate is still valid, start with it. It is renewed in the background.
+                    if let Some((old, _)) =
+                        previous.take_if(|(old, _)| old.renew_at() + CERTIFICATE_LIFETIME / 2 > wall())
+                    {
                         tracing::warn!(%error, "cannot renew the certificate yet");
                         return Ok((old, None));
                     }
                     let error = error.to_string();
-                    if said.as_ref() != Some(&error) {
-                        tracing::warn!(error, "cannot enrol yet");
-                        said = Some(error);
+                    if last_error.as_ref() != Some(&error) {
+                        tracing::warn!(error, "enrolment failed; retrying");
+                        last_error = Some(error);
                     }
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                 }
             }
         }
@@ -231,55 +245,56 @@ impl Entry {
 }
 
 impl Enroller {
-    /// The same, which can also ask as the vendor that it is, by way of `metad`.
+    /// Adds `metad`, a client that authenticates with the vendor's certificate.
     pub(crate) fn with_certificate(self, metad: Arc<NetworkMetad>) -> Self {
         Self {
-            as_vendor: Some(metad),
+            authenticated_metad: Some(metad),
             ..self
         }
     }
 
-    /// Asks for a place of a vendor that has a certificate, but is not known any more.
+    /// Enrols a vendor that has a certificate but is no longer known to the metadata service.
     ///
     /// # Errors
-    /// As [`Enroller::enrol`]; in the words that its operator needs.
-    pub(crate) async fn again(&self, devices: Vec<DeviceReport>) -> Result<Enrolled, AgentError> {
-        let metad = self.as_vendor.as_ref().unwrap_or(&self.metad);
+    /// The same as [`Enroller::enrol`], with messages for the vendor's operator.
+    pub(crate) async fn reenrol(&self, devices: Vec<DeviceReport>) -> Result<EnrolmentResult, AgentError> {
+        let metad = self.authenticated_metad.as_ref().unwrap_or(&self.metad);
         let enrolled = self.enrol_at(metad, None, devices).await;
         enrolled.map_err(|error| match error {
-            MetadError::Refused(rejection) => self.refused(&rejection),
+            MetadError::Refused(rejection) => self.explain_rejection(&rejection),
             error => AgentError::Metad(error.to_string()),
         })
     }
 
-    /// What a refusal means to the vendor's operator.
-    fn refused(&self, rejection: &Rejection) -> AgentError {
+    /// Converts a rejection into an error that the vendor's operator can act on.
+    fn explain_rejection(&self, rejection: &Rejection) -> AgentError {
         match rejection {
             Rejection::VendorRevoked(vendor) => AgentError::Removed {
                 vendor: *vendor,
-                folders: self.folders.clone(),
+                directories: self.folders.clone(),
             },
             Rejection::VendorNameTaken(name) => AgentError::Enrol(format!(
-                "{rejection}. If that is another vendor, call this one otherwise. If it is this one, its disks may not be \
-                 mounted: mount them at {}, start it again, and it comes back with all its copies. Only if it is lost for \
-                 good, with its disks, take it out first (`ullage admin vendor remove {name}`)",
-                // The first is the data directory.
-                listed(self.folders.get(1..).unwrap_or_default())
+                "{rejection}. If that is a different vendor, choose another name for this one. If it is \
+                 this vendor, its disks may not be mounted: mount them at {} and restart the agent, and \
+                 it rejoins with all its copies. Only if the vendor and its disks are permanently lost, \
+                 remove it first (`ullage admin vendor remove {name}`)",
+                // Skip the first entry, which is the data directory.
+                join_paths(self.folders.get(1..).unwrap_or_default())
             )),
             _ => AgentError::Enrol(rejection.to_string()),
         }
     }
 
-    /// Asks for a certificate over a fresh key. A running agent names its devices, for what it says replaces what
-    /// it said before.
+    /// Requests a certificate for a new TLS key. A running agent must pass its devices, because the request
+    /// replaces its previous registration.
     ///
     /// # Errors
-    /// The metadata service's word, or that there was none.
+    /// Fails if the metadata service rejects the request or does not respond.
     pub(crate) async fn enrol(
         &self,
         secret: Option<[u8; 32]>,
         devices: Vec<DeviceReport>,
-    ) -> Result<Enrolled, MetadError> {
+    ) -> Result<EnrolmentResult, MetadError> {
         self.enrol_at(&self.metad, secret, devices).await
     }
 
@@ -288,13 +303,13 @@ impl Enroller {
         metad: &NetworkMetad,
         secret: Option<[u8; 32]>,
         devices: Vec<DeviceReport>,
-    ) -> Result<Enrolled, MetadError> {
-        let unusable = |error: ullage_transport::authority::TrustError| {
-            MetadError::Unavailable(format!("its certificate cannot be used: {error}"))
+    ) -> Result<EnrolmentResult, MetadError> {
+        let unusable = |error: ullage_transport::certificate_authority::TrustError| {
+            MetadError::Unavailable(format!("the issued certificate cannot be used: {error}"))
         };
         let tls_key = TlsKey::from_seed(&Zeroizing::new((self.random)())).map_err(unusable)?;
         let spki = tls_key.spki();
-        let signed = EnrolRequest::signed_bytes(&self.authority.0, &spki);
+        let signed = EnrolRequest::signed_bytes(&self.ca_fingerprint.0, &spki);
         let request = EnrolRequest {
             secret,
             register: RegisterRequest {
@@ -306,20 +321,21 @@ impl Enroller {
             tls_key: Bytes::from(spki),
             signature: Signature(Bytes::copy_from_slice(&self.key.sign(&signed).to_bytes())),
         };
-        let reply: EnrolReply = metad.call(routes::ENROL, &request, PATIENCE).await?;
+        let reply: EnrolReply = metad.call(routes::ENROL, &request, ENROL_TIMEOUT).await?;
         let chain = Chain {
             leaf: reply.certificate.to_vec(),
-            authority: reply.authority.to_vec(),
+            ca: reply.authority.to_vec(),
         };
-        let credentials = Credentials::enrolled(tls_key.clone(), &chain, self.authority).map_err(unusable)?;
+        let credentials =
+            Credentials::enrolled(tls_key.clone(), &chain, self.ca_fingerprint).map_err(unusable)?;
         let stored = StoredCredentials {
-            authority: self.authority.0,
-            authority_certificate: chain.authority,
+            ca_fingerprint: self.ca_fingerprint.0,
+            ca_certificate: chain.ca,
             certificate: chain.leaf,
             tls_key: tls_key.to_pkcs8(),
             metad: reply.metad.clone(),
         };
-        Ok(Enrolled {
+        Ok(EnrolmentResult {
             credentials,
             reply,
             stored,
@@ -327,24 +343,27 @@ impl Enroller {
     }
 }
 
-fn of_stored(stored: &StoredCredentials, authority: Fingerprint) -> Result<Credentials, AgentError> {
+fn decode_credentials(
+    stored: &StoredCredentials,
+    ca_fingerprint: Fingerprint,
+) -> Result<Credentials, AgentError> {
     let chain = Chain {
         leaf: stored.certificate.clone(),
-        authority: stored.authority_certificate.clone(),
+        ca: stored.ca_certificate.clone(),
     };
     let key = TlsKey::from_pkcs8(&stored.tls_key)?;
-    Ok(Credentials::enrolled(key, &chain, authority)?)
+    Ok(Credentials::enrolled(key, &chain, ca_fingerprint)?)
 }
 
 fn read_token(path: &Path) -> Result<JoinToken, AgentError> {
-    let shown = ullage_model::parse_error::secret_path(path);
-    let bytes = std::fs::read(path).map_err(AgentError::file("read", Path::new(&shown)))?;
-    let refused = |error: &dyn std::fmt::Display| AgentError::Config {
+    let redacted_path = ullage_model::parse_error::secret_path(path);
+    let bytes = std::fs::read(path).map_err(AgentError::file("read", Path::new(&redacted_path)))?;
+    let invalid = |error: &dyn std::fmt::Display| AgentError::Config {
         key: "join_token_file",
         reason: format!("{}: {error}", path.display()),
     };
-    let text = text::decode(&bytes).map_err(|error| refused(&error))?;
-    JoinToken::from_text(&text).map_err(|error| refused(&error))
+    let text = text::decode(&bytes).map_err(|error| invalid(&error))?;
+    JoinToken::from_text(&text).map_err(|error| invalid(&error))
 }
 
 #[cfg(test)]
@@ -352,7 +371,7 @@ mod tests {
     use super::{JoinToken, read_token};
 
     #[test]
-    fn a_token_is_read_however_it_was_saved() -> std::io::Result<()> {
+    fn reads_token_with_bom_crlf_or_utf16() -> std::io::Result<()> {
         let directory = tempfile::tempdir()?;
         let path = directory.path().join("token");
         let token = JoinToken {
@@ -367,11 +386,13 @@ mod tests {
             assert_eq!(read_token(&path).ok().as_ref(), Some(&token), "{saved:02x?}");
         }
         std::fs::write(&path, b"ullage-join-\xfc")?;
-        let refused = read_token(&path).expect_err("not a text").to_string();
+        let message = read_token(&path)
+            .expect_err("the file is not valid text")
+            .to_string();
         let name = path.to_string_lossy();
         assert!(
-            refused.contains(&*name) && refused.contains("not UTF-8"),
-            "{refused}"
+            message.contains(&*name) && message.contains("not UTF-8"),
+            "{message}"
         );
         Ok(())
     }

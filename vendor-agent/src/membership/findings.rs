@@ -1,4 +1,5 @@
-//! Logs the leader's health findings about this vendor. The vendor's owner may have no access to the store's status.
+//! Logs the leader's health findings about this vendor, because the vendor's owner may not have access to the
+//! cluster's status.
 
 use crate::sync::{Shared, lock};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,7 +28,7 @@ impl Findings {
         self.unreachable.load(Ordering::Relaxed)
     }
 
-    /// Logs what has changed since the previous heartbeat.
+    /// Logs the findings that have appeared or cleared since the previous heartbeat.
     pub(crate) fn report(&self, current: &[Finding]) {
         let unreachable = current.iter().any(|finding| finding.is(Code::VendorUnreachable));
         self.unreachable.store(unreachable, Ordering::Relaxed);

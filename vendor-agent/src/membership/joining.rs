@@ -1,5 +1,7 @@
-//! How an agent that holds the join key is invited. It knows nothing else of the cluster: whoever answers must have proven
-//! by the same key who it is before its word on whom to trust is taken.
+//! Obtains a join token with the join key.
+//!
+//! The agent does not know the cluster's CA yet, so it cannot verify the server's certificate. It trusts the
+//! CA in the token only after the server has proven that it has the same join key.
 
 use crate::config::Config;
 use crate::error::AgentError;
@@ -17,36 +19,36 @@ use ullage_transport::identity::Expect;
 use ullage_transport::join_key::JoinKey;
 use ullage_transport::network::Network;
 
-/// How long one metadata node has to answer.
-const WITHIN: Duration = Duration::from_secs(10);
-/// Between two rounds in which nobody invited.
-const PAUSE: Duration = Duration::from_secs(1);
-/// Longest answer taken, in bytes: anybody may send it.
-const ANSWER_BYTES: usize = 64 * 1024;
-/// Most characters of a stranger's words that are repeated.
-const WORDS: usize = 200;
+/// The timeout for a request to one metadata node.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The delay after a round in which no metadata node issued a token.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The response size is limited because the server is not authenticated yet.
+const MAX_RESPONSE_BYTES: usize = 64 * 1024;
+/// The maximum number of characters of an unauthenticated server's error that are included in a message.
+const MAX_ERROR_CHARS: usize = 200;
 
-/// An agent that holds the join key, and whom it can ask.
-pub(crate) struct KeyHolder {
+/// Requests join tokens from the metadata nodes with the join key.
+pub(crate) struct JoinKeyClient {
     key: JoinKey,
     client: Client,
     metad: Vec<String>,
 }
 
-/// Why a metadata node has not invited.
-enum NotInvited {
-    /// It has another key, or none.
-    OtherKey(String),
-    /// Who knows.
-    Yet(String),
+/// The reason why a metadata node did not issue a token.
+enum JoinFailure {
+    /// The node has a different join key, or none.
+    WrongKey(String),
+    /// Any other failure.
+    Retryable(String),
 }
 
-impl KeyHolder {
-    /// The holder of the key in `config`, if there is one. Blocks.
+impl JoinKeyClient {
+    /// Creates a client for the join key in `config`, or returns `None` if there is no key. Blocks.
     ///
     /// # Errors
-    /// When the file cannot be used, or no metadata node is named.
-    pub(crate) fn of(
+    /// Fails if the key file cannot be used or no metadata node is configured.
+    pub(crate) fn from_config(
         config: &Config,
         network: Arc<dyn Network>,
         wall: &WallClock,
@@ -54,19 +56,18 @@ impl KeyHolder {
         let Some(path) = &config.join_key_file else {
             return Ok(None);
         };
-        let wrong = |key, reason| Err(AgentError::Config { key, reason });
+        let invalid = |key, reason| Err(AgentError::Config { key, reason });
         let key = match JoinKey::read(path) {
             Ok(key) => key,
-            Err(error) => return wrong("join_key_file", error.to_string()),
+            Err(error) => return invalid("join_key_file", error.to_string()),
         };
         if config.metad.is_empty() {
-            let reason =
-                "a join key does not say where the metadata nodes are, as a join token does: name them here";
-            return wrong("metad", reason.to_owned());
+            let reason = "must list the addresses of the metadata nodes, because a join key, unlike a join token, does not contain them";
+            return invalid("metad", reason.to_owned());
         }
-        let credentials = Credentials::trusting_nobody()?.with_wall_clock(Arc::clone(wall));
+        let credentials = Credentials::without_server_verification()?.with_wall_clock(Arc::clone(wall));
         let limits = ClientLimits {
-            answer_bytes: ANSWER_BYTES,
+            response_bytes: MAX_RESPONSE_BYTES,
             ..ClientLimits::default()
         };
         Ok(Some(Self {
@@ -76,80 +77,84 @@ impl KeyHolder {
         }))
     }
 
-    /// Asks one metadata node after the other for an invitation, until one has it.
+    /// Requests a join token from each metadata node in turn, until one issues it.
     ///
     /// # Errors
-    /// When all of them have another key.
-    pub(crate) async fn invited(&self) -> Result<JoinToken, AgentError> {
-        let mut said = String::new();
+    /// Fails if every node has a different join key.
+    pub(crate) async fn request_token(&self) -> Result<JoinToken, AgentError> {
+        let mut last_reasons = String::new();
         loop {
-            let (mut reasons, mut others) = (Vec::new(), 0);
+            let (mut reasons, mut wrong_keys) = (Vec::new(), 0);
             for address in &self.metad {
-                match self.ask(address).await {
+                match self.request_token_from(address).await {
                     Ok(token) => return Ok(token),
-                    Err(NotInvited::OtherKey(reason)) => {
-                        others += 1;
+                    Err(JoinFailure::WrongKey(reason)) => {
+                        wrong_keys += 1;
                         reasons.push(reason);
                     }
-                    Err(NotInvited::Yet(reason)) => reasons.push(reason),
+                    Err(JoinFailure::Retryable(reason)) => reasons.push(reason),
                 }
             }
             let reasons = reasons.join("; ");
-            if others == self.metad.len() {
+            if wrong_keys == self.metad.len() {
                 return Err(AgentError::Enrol(format!(
-                    "{reasons}. `join_key_file` must hold the same key here and at the metadata nodes; without one, a join \
-                     token lets this vendor in (`ullage admin invite vendor`, `join_token_file`)"
+                    "{reasons}. `join_key_file` must contain the same key on this vendor and on the \
+                     metadata nodes; alternatively, use a join token (`ullage admin invite vendor`, \
+                     `join_token_file`)"
                 )));
             }
-            if said != reasons {
-                tracing::warn!(error = reasons, "cannot join yet");
-                said = reasons;
+            if last_reasons != reasons {
+                tracing::warn!(error = reasons, "cannot join the cluster; retrying");
+                last_reasons = reasons;
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
-    async fn ask(&self, address: &str) -> Result<JoinToken, NotInvited> {
+    async fn request_token_from(&self, address: &str) -> Result<JoinToken, JoinFailure> {
         let target = Target {
             address: address.to_owned(),
             expect: Expect::AnyMetad,
-            lane: 0,
+            channel: 0,
         };
         let request = |binding: &_| JoinRequest {
-            proof: self.key.proof_of_vendor(binding),
+            proof: self.key.vendor_proof(binding),
         };
-        let asked = self.client.call_bound(&target, routes::JOIN, request, WITHIN);
-        let (reply, binding): (JoinReply, _) = match asked.await {
-            Ok(answered) => answered,
+        let call = self
+            .client
+            .call_bound(&target, routes::JOIN, request, JOIN_TIMEOUT);
+        let (reply, binding): (JoinReply, _) = match call.await {
+            Ok(response) => response,
             Err(CallError::Application(MetadError::Refused(Rejection::NotInvited))) => {
-                let reason = format!("the metadata node at {address} does not take this join key");
-                return Err(NotInvited::OtherKey(reason));
+                let reason = format!("the metadata node at {address} rejected this join key");
+                return Err(JoinFailure::WrongKey(reason));
             }
-            Err(error) => return Err(NotInvited::Yet(plain(&error.to_string()))),
+            Err(error) => return Err(JoinFailure::Retryable(sanitize(&error.to_string()))),
         };
         let token = codec::encode(&reply.token);
-        if self.key.is_of_metad(&binding, &token, &reply.proof) {
+        if self.key.verify_metad_proof(&binding, &token, &reply.proof) {
             return Ok(reply.token);
         }
-        Err(NotInvited::OtherKey(format!(
-            "who answers at {address} does not have this join key, and is not trusted"
+        Err(JoinFailure::WrongKey(format!(
+            "the server at {address} does not have this join key and is not trusted"
         )))
     }
 }
 
-/// The beginning of a stranger's words, as one line.
-fn plain(words: &str) -> String {
-    let plain = |letter: char| if letter.is_control() { ' ' } else { letter };
-    words.chars().take(WORDS).map(plain).collect()
+/// Truncates text from an unauthenticated server and replaces its control characters, so that it is safe to
+/// log.
+fn sanitize(text: &str) -> String {
+    let sanitize = |character: char| if character.is_control() { ' ' } else { character };
+    text.chars().take(MAX_ERROR_CHARS).map(sanitize).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{WORDS, plain};
+    use super::{MAX_ERROR_CHARS, sanitize};
 
     #[test]
-    fn a_strangers_words_stay_one_short_line() {
-        assert_eq!(plain("no\r\n\u{1b}[31mERROR"), "no   [31mERROR");
-        assert_eq!(plain(&"é".repeat(10_000)).chars().count(), WORDS);
+    fn sanitizes_untrusted_text_to_one_short_line() {
+        assert_eq!(sanitize("no\r\n\u{1b}[31mERROR"), "no   [31mERROR");
+        assert_eq!(sanitize(&"é".repeat(10_000)).chars().count(), MAX_ERROR_CHARS);
     }
 }

@@ -1,5 +1,6 @@
-//! What the metadata service says of the other services: whom it has shut out, and which directory this agent
-//! has. Addresses themselves go to those who call.
+//! Information about other services from the metadata service: the revoked vendors, the addresses of the
+//! metadata nodes, and the revision of the service directory that this agent has. The clients that call those
+//! services keep their own copies of the addresses.
 
 use crate::sync::{Shared, lock};
 use std::collections::BTreeSet;
@@ -7,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ullage_model::ids::VendorId;
 use ullage_protocol::agent::Directory;
 
-/// The other services, as last heard.
+/// The latest information about the other services.
 #[derive(Default)]
 pub(crate) struct KnownServices {
     revision: AtomicU64,
@@ -16,28 +17,27 @@ pub(crate) struct KnownServices {
 }
 
 impl KnownServices {
-    /// Notes which directory was passed on.
+    /// Records the directory that was passed to the clients.
     pub(crate) fn set_directory(&self, directory: Directory) {
         *lock(&self.metad) = directory.metad;
         self.revision.store(directory.revision, Ordering::Relaxed);
     }
 
-    /// Addresses of the metadata nodes as last heard; none before that.
+    /// Returns the last known addresses of the metadata nodes. The list is empty until a directory has been
+    /// received.
     pub(crate) fn metad(&self) -> Vec<String> {
         lock(&self.metad).clone()
     }
 
-    /// Revision of the directory that was passed on last; 0 before the first.
+    /// Returns the revision of the last directory that was passed to the clients, or 0 before the first.
     pub(crate) fn revision(&self) -> u64 {
         self.revision.load(Ordering::Relaxed)
     }
 
-    /// Notes which vendors are shut out.
     pub(crate) fn set_revoked(&self, revoked: Vec<VendorId>) {
         *lock(&self.revoked) = revoked.into_iter().collect();
     }
 
-    /// Whether `vendor` is shut out.
     pub(crate) fn is_revoked(&self, vendor: VendorId) -> bool {
         lock(&self.revoked).contains(&vendor)
     }

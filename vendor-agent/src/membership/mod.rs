@@ -1,15 +1,16 @@
-//! The vendor's place in the cluster: how it joins and leaves, which vendor it is, whether it may serve, and which
-//! incarnation of the metadata it obeys. Heartbeats update this state; the data path and the background tasks read it.
+//! The vendor's membership in the cluster: how it joins and leaves, its identity, whether it may serve
+//! requests, and which incarnation of the metadata it follows. Heartbeats update this state; the data path
+//! and the background tasks read it.
 
 mod clock;
 pub(crate) mod enrol;
 mod findings;
 mod joining;
 mod known_services;
-mod leaving;
 pub(crate) mod readmission;
 mod removal;
 pub(crate) mod renewal;
+mod shutdown_approval;
 
 use crate::environment::MonotonicClock;
 use crate::error::AgentError;
@@ -18,104 +19,106 @@ use crate::sync::{Shared, lock};
 use clock::ClusterClock;
 use findings::Findings;
 use known_services::KnownServices;
-use leaving::Leaving;
-use readmission::Standing;
+use readmission::RegistrationStatus;
 use removal::Removal;
+use shutdown_approval::ShutdownApproval;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use ullage_model::ids::{ClusterId, Epoch, Life, VendorId};
-use ullage_protocol::chunk::ChunkRefusal;
+use ullage_model::ids::{ClusterId, ClusterIncarnation, Epoch, VendorId};
+use ullage_protocol::chunk::ChunkRejection;
 
 pub(crate) struct Membership {
     storage: Arc<Storage>,
     name: String,
     identity: Shared<Option<(ClusterId, VendorId)>>,
-    /// The incarnation of the metadata that is obeyed, as the data directory records it.
-    life: Shared<Life>,
+    /// The incarnation of the metadata that this vendor follows, as recorded in the data directory.
+    incarnation: Shared<ClusterIncarnation>,
     ready: AtomicBool,
     stopping: AtomicBool,
     pub(crate) time: ClusterClock,
-    pub(crate) standing: Standing,
+    pub(crate) registration: RegistrationStatus,
     pub(crate) removal: Removal,
-    pub(crate) leaving: Leaving,
+    pub(crate) shutdown_approval: ShutdownApproval,
     pub(crate) findings: Findings,
     pub(crate) services: KnownServices,
 }
 
 impl Membership {
-    /// Starts from what the data directory records. The vendor is not ready yet.
+    /// Loads the state from the data directory. The vendor is not ready yet.
     pub(crate) fn load(
         storage: Arc<Storage>,
         name: String,
         clock: Arc<dyn MonotonicClock>,
     ) -> Result<Self, AgentError> {
         let identity = lock(&storage.data_dir).identity()?;
-        let life = lock(&storage.data_dir).life();
+        let incarnation = lock(&storage.data_dir).incarnation();
         Ok(Self {
             storage,
             name,
             identity: Shared::new(identity),
-            life: Shared::new(life),
+            incarnation: Shared::new(incarnation),
             ready: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             time: ClusterClock::new(clock),
-            standing: Standing::default(),
+            registration: RegistrationStatus::default(),
             removal: Removal::default(),
-            leaving: Leaving::default(),
+            shutdown_approval: ShutdownApproval::default(),
             findings: Findings::default(),
             services: KnownServices::default(),
         })
     }
 
-    /// The vendor's id, once it is registered.
+    /// Returns the vendor's id, or `None` before it is registered.
     pub(crate) fn vendor(&self) -> Option<VendorId> {
         lock(&self.identity).map(|(_, vendor)| vendor)
     }
 
-    pub(crate) fn identity(&self) -> Result<(ClusterId, VendorId), ChunkRefusal> {
-        lock(&self.identity).ok_or(ChunkRefusal::NotReady)
+    pub(crate) fn identity(&self) -> Result<(ClusterId, VendorId), ChunkRejection> {
+        lock(&self.identity).ok_or(ChunkRejection::NotReady)
     }
 
-    /// Adopts an identity that the data directory already records.
+    /// Adopts an identity that is already recorded in the data directory.
     pub(crate) fn set_identity(&self, cluster: ClusterId, vendor: VendorId) {
         self.storage.signer.set_identity(cluster, vendor);
         ullage_transport::vendor_names::record(vendor, &self.name);
         *lock(&self.identity) = Some((cluster, vendor));
     }
 
-    /// Whether chunks and reads are accepted.
+    /// Returns whether the agent accepts chunks and reads.
     pub(crate) fn is_ready(&self) -> bool {
-        self.ready.load(Ordering::Acquire) && self.standing.is_known()
+        self.ready.load(Ordering::Acquire) && self.registration.is_known()
     }
 
-    /// Starts accepting chunks and reads, unless the agent is shutting down. Returns whether that is a change.
+    /// Starts accepting chunks and reads, unless the agent is shutting down. Returns whether the state
+    /// changed.
     pub(crate) fn become_ready(&self) -> bool {
         !self.stopping.load(Ordering::Acquire) && !self.ready.swap(true, Ordering::AcqRel)
     }
 
-    /// Stops accepting chunks and reads, permanently.
-    pub(crate) fn refuse(&self) {
+    /// Permanently stops accepting chunks and reads.
+    pub(crate) fn stop_serving(&self) {
         self.stopping.store(true, Ordering::Release);
         self.ready.store(false, Ordering::Release);
     }
 
-    /// The newest epoch that is known.
+    /// Returns the newest known epoch.
     pub(crate) fn epoch(&self) -> Epoch {
         Epoch(self.storage.epoch.load(Ordering::Relaxed))
     }
 
-    /// The incarnation of the metadata that this vendor obeys.
-    pub(crate) fn life(&self) -> Life {
-        *lock(&self.life)
+    /// Returns the incarnation of the metadata that this vendor follows.
+    pub(crate) fn incarnation(&self) -> ClusterIncarnation {
+        *lock(&self.incarnation)
     }
 
-    /// Switches to a later incarnation. It is made durable first, so that a restart cannot return to an earlier one.
-    pub(crate) async fn set_life(&self, life: Life) -> Result<(), AgentError> {
+    /// Switches to a later incarnation. It is persisted first, so that a restart cannot revert to an earlier
+    /// one.
+    pub(crate) async fn set_incarnation(&self, incarnation: ClusterIncarnation) -> Result<(), AgentError> {
         self.storage
-            .save(move |data_dir| data_dir.note_life(life))
+            .save(move |data_dir| data_dir.save_incarnation(incarnation))
             .await?;
-        *lock(&self.life) = life;
-        self.storage.epoch.store(life.epoch.0, Ordering::Relaxed);
+        *lock(&self.incarnation) = incarnation;
+        self.storage.epoch.store(incarnation.epoch.0, Ordering::Relaxed);
         Ok(())
     }
 }

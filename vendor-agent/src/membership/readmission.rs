@@ -1,9 +1,10 @@
-//! A vendor that the metadata do not know, because they were restored or recovered to a state from before it joined. It has a
-//! certificate of the cluster, so it was let in once: it joins again, with all its copies and without an operator.
+//! Readmits a vendor that the metadata service does not know, because the metadata was restored or recovered
+//! to a state from before the vendor joined. The vendor's certificate proves that the cluster admitted it
+//! once, so it rejoins automatically with all its copies.
 
 use super::Membership;
 use crate::error::AgentError;
-use crate::membership::enrol::{Enrolled, Enroller};
+use crate::membership::enrol::{Enroller, EnrolmentResult};
 use crate::storage::Storage;
 use crate::sync::lock;
 use std::error::Error;
@@ -13,84 +14,88 @@ use tokio::sync::Notify;
 use ullage_model::ids::VendorId;
 use ullage_transport::credentials::Credentials;
 
-/// Whether the metadata know the vendor.
+/// Whether the metadata service knows this vendor.
 #[derive(Default)]
-pub(crate) struct Standing {
+pub(crate) struct RegistrationStatus {
     unknown: AtomicBool,
-    /// Told at every answer that says so.
-    said: Arc<Notify>,
+    /// Notified by every heartbeat response that reports the vendor as unknown.
+    reported_unknown: Arc<Notify>,
 }
 
-impl Standing {
+impl RegistrationStatus {
     pub(crate) fn is_known(&self) -> bool {
         !self.unknown.load(Ordering::Acquire)
     }
 
-    /// A heartbeat was answered as one of a vendor.
-    pub(crate) fn known(&self) {
+    /// Records that the metadata service recognized the vendor in a heartbeat.
+    pub(crate) fn mark_known(&self) {
         self.unknown.store(false, Ordering::Release);
     }
 
-    /// A heartbeat was answered as one of a stranger.
-    pub(crate) fn unknown(&self, vendor: VendorId) {
+    /// Records that the metadata service rejected a heartbeat because the vendor is unknown.
+    pub(crate) fn mark_unknown(&self, vendor: VendorId) {
         if !self.unknown.swap(true, Ordering::AcqRel) {
             tracing::warn!(
                 %vendor,
-                "the metadata do not know this vendor: they were restored or recovered without it. It joins again"
+                "the metadata service does not know this vendor because the metadata was restored or recovered without it; rejoining the cluster"
             );
         }
-        self.said.notify_one();
+        self.reported_unknown.notify_one();
     }
 }
 
-/// Has the vendor join again whenever the metadata do not know it. `enroller` shows its certificate, `credentials` are exchanged
-/// for those that it gets.
-pub(crate) async fn keep_known(membership: Weak<Membership>, enroller: Enroller, credentials: Credentials) {
-    let mut said = None;
+/// Rejoins the cluster whenever the metadata service reports the vendor as unknown. `enroller` presents the
+/// vendor's certificate, and `credentials` are replaced with the newly issued ones.
+pub(crate) async fn rejoin_when_unknown(
+    membership: Weak<Membership>,
+    enroller: Enroller,
+    credentials: Credentials,
+) {
+    let mut last_error = None;
     loop {
-        let Some(waiting) = membership
+        let Some(notify) = membership
             .upgrade()
-            .map(|membership| Arc::clone(&membership.standing.said))
+            .map(|membership| Arc::clone(&membership.registration.reported_unknown))
         else {
             return;
         };
-        waiting.notified().await;
+        notify.notified().await;
         let Some(membership) = membership.upgrade() else {
             return;
         };
-        match join_again(&membership, &enroller).await {
+        match rejoin(&membership, &enroller).await {
             Ok(enrolled) => {
                 credentials.replace(&enrolled.credentials);
-                said = None;
-                tracing::info!(vendor = %enrolled.reply.registered.vendor, "joined again");
+                last_error = None;
+                tracing::info!(vendor = %enrolled.reply.registered.vendor, "rejoined the cluster");
             }
             Err(error) => {
                 let error = error.to_string();
-                if said.as_ref() != Some(&error) {
-                    tracing::error!(error, "cannot join again yet");
-                    said = Some(error);
+                if last_error.as_ref() != Some(&error) {
+                    tracing::error!(error, "cannot rejoin the cluster; retrying");
+                    last_error = Some(error);
                 }
             }
         }
     }
 }
 
-async fn join_again(
+async fn rejoin(
     membership: &Arc<Membership>,
     enroller: &Enroller,
-) -> Result<Enrolled, Box<dyn Error + Send + Sync>> {
+) -> Result<EnrolmentResult, Box<dyn Error + Send + Sync>> {
     let devices = membership.storage.device_reports().await?;
-    let enrolled = enroller.again(devices).await?;
-    let (kept, stored) = (Arc::clone(membership), enrolled.stored.clone());
+    let enrolled = enroller.reenrol(devices).await?;
+    let (owned_membership, stored) = (Arc::clone(membership), enrolled.stored.clone());
     let registered = enrolled.reply.registered.clone();
-    let keeping = move |storage: &Storage| -> Result<(), AgentError> {
+    let persist = move |storage: &Storage| -> Result<(), AgentError> {
         let mut data_dir = lock(&storage.data_dir);
-        data_dir.bind_again(registered.cluster, registered.vendor)?;
+        data_dir.rebind(registered.cluster, registered.vendor)?;
         data_dir.save_credentials(&stored)?;
         drop(data_dir);
-        kept.set_identity(registered.cluster, registered.vendor);
+        owned_membership.set_identity(registered.cluster, registered.vendor);
         Ok(())
     };
-    membership.storage.blocking(keeping).await??;
+    membership.storage.blocking(persist).await??;
     Ok(enrolled)
 }

@@ -1,8 +1,9 @@
-//! Stops an agent whose vendor was revoked or has left.
+//! Stops an agent whose vendor was revoked or has left the cluster.
 //!
-//! Revocation is permanent, so a replica that lags cannot report it falsely. Metadata from before a restore can, but they
-//! reject the heartbeats of an agent that knows of the restore before they look at its state. Nothing is written or
-//! deleted here: if a backup from before the revocation is restored, the agent can simply be started again.
+//! Revocation is permanent, so a lagging replica cannot report it falsely. Metadata nodes from before a
+//! restore could, but they reject the heartbeats of an agent that knows of the restore before they check the
+//! vendor's state. Nothing is written or deleted here: if a backup from before the revocation is restored,
+//! the agent can simply be started again.
 
 use crate::error::AgentError;
 use std::path::PathBuf;
@@ -18,7 +19,7 @@ pub(crate) struct Removal {
 }
 
 impl Removal {
-    /// A heartbeat was rejected because `vendor` is revoked.
+    /// Records that a heartbeat was rejected because `vendor` is revoked.
     pub(crate) fn report(&self, vendor: VendorId) {
         if self.vendor.set(vendor).is_ok() {
             tracing::warn!(%vendor, "this vendor was revoked or has left the cluster");
@@ -26,7 +27,8 @@ impl Removal {
         }
     }
 
-    /// Fails with [`AgentError::Removed`], which names `folders`, when the vendor is removed before `stop`.
+    /// Fails with [`AgentError::Removed`], which lists `folders`, if the vendor is removed before `stop` is
+    /// cancelled.
     pub(crate) async fn watch(
         &self,
         folders: Vec<PathBuf>,
@@ -34,7 +36,10 @@ impl Removal {
     ) -> Result<(), AgentError> {
         stop.run_until_cancelled(self.reported.notified()).await;
         match self.vendor.get() {
-            Some(&vendor) => Err(AgentError::Removed { vendor, folders }),
+            Some(&vendor) => Err(AgentError::Removed {
+                vendor,
+                directories: folders,
+            }),
             None => Ok(()),
         }
     }

@@ -1,20 +1,20 @@
-//! Keeps the credentials in the data directory current: the certificate, and the addresses of the metadata nodes.
+//! Keeps the certificate and the addresses of the metadata nodes up to date in the data directory.
 
 use super::Membership;
-use super::enrol::{Enrolled, Enroller};
+use super::enrol::{Enroller, EnrolmentResult};
 use crate::storage::Storage;
 use futures::FutureExt as _;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
-use ullage_transport::credentials::{Credentials, Renewed, WallClock, keep_renewed};
+use ullage_transport::credentials::{Credentials, RenewalResult, WallClock, keep_renewed};
 
-/// How often it is looked whether the metadata nodes have moved.
-const ADDRESSES_PERIOD: Duration = Duration::from_secs(2);
+/// How often the agent checks whether the addresses of the metadata nodes have changed.
+const ADDRESS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Renews the certificate at half of its life, by the registered key.
-pub(crate) async fn keep_enrolled(
+/// Renews the certificate halfway through its lifetime, authenticating with the registered key.
+pub(crate) async fn renew_certificate_forever(
     credentials: Credentials,
     enroller: Enroller,
     storage: Weak<Storage>,
@@ -24,9 +24,9 @@ pub(crate) async fn keep_enrolled(
     let renew = move || {
         let (enroller, storage) = (enroller.clone(), storage.upgrade());
         async move {
-            let storage = storage.ok_or("the agent has ended")?;
+            let storage = storage.ok_or("the agent has shut down")?;
             let devices = storage.device_reports().await?;
-            let Enrolled {
+            let EnrolmentResult {
                 credentials, stored, ..
             } = enroller.enrol(None, devices).await?;
             storage
@@ -34,28 +34,29 @@ pub(crate) async fn keep_enrolled(
                 .await?;
             Ok(credentials)
         }
-        .map(|renewed: Renewed| renewed)
+        .map(|renewed: RenewalResult| renewed)
         .boxed()
     };
     keep_renewed(credentials, wall, stop, renew).await;
 }
 
-/// Keeps where the metadata nodes are, so that a start finds them when all have moved since the enrolment.
-pub(crate) async fn keep_addresses(membership: Arc<Membership>) {
-    let mut kept = Vec::new();
+/// Persists the addresses of the metadata nodes, so that a restarted agent finds them even if all have
+/// changed since enrolment.
+pub(crate) async fn persist_metad_addresses(membership: Arc<Membership>) {
+    let mut saved = Vec::new();
     loop {
-        sleep(ADDRESSES_PERIOD).await;
-        let heard = membership.services.metad();
-        if heard.is_empty() || heard == kept {
+        sleep(ADDRESS_POLL_INTERVAL).await;
+        let current = membership.services.metad();
+        if current.is_empty() || current == saved {
             continue;
         }
-        let addresses = heard.clone();
+        let addresses = current.clone();
         let saving = membership
             .storage
             .save(move |data_dir| data_dir.save_addresses(addresses));
         match saving.await {
-            Ok(()) => kept = heard,
-            Err(error) => tracing::warn!(%error, "cannot keep the addresses of the metadata nodes"),
+            Ok(()) => saved = current,
+            Err(error) => tracing::warn!(%error, "cannot save the addresses of the metadata nodes"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The metadata service over the network: whichever node answers.
+//! The network client for the metadata service. It uses any node that responds.
 
 use crate::environment::{MetadClient, MetadError};
 use crate::sync::{Shared, lock};
@@ -8,42 +8,49 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use ullage_model::codec::Versioned;
 use ullage_model::fat::query::{CompareReply, CompareRequest};
-use ullage_model::fat::query::{JudgeReply, JudgeRequest};
+use ullage_model::fat::query::{CopyVerdictReply, CopyVerdictRequest};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply, RegisterReply};
 use ullage_protocol::members::{Member, MembersReply};
-use ullage_protocol::upkeep::{OfferReply, OfferRequest};
+use ullage_protocol::repair::{OfferReply, OfferRequest};
 use ullage_protocol::{metad, routes};
 use ullage_transport::client::Client;
 use ullage_transport::metad_nodes::MetadNodes;
 
-/// How long a call may take with all its attempts on a local network; a little less than the agent waits.
-const PATIENCE: Duration = Duration::from_secs(9);
-/// The size of a heartbeat that carries the answer to an audit and a batch of erased copies.
+/// The timeout for a call on a local network, including retries. It is slightly shorter than the agent's own
+/// timeout.
+const CALL_TIMEOUT: Duration = Duration::from_secs(9);
+/// The size of a heartbeat that carries an audit response and a batch of deleted copies.
 const HEARTBEAT_BYTES: usize = 32 * 1024;
-/// Connections for these calls are shared with nothing else.
-const LANE: u8 = 1;
+/// These calls do not share their connections with other traffic.
+const METAD_CHANNEL: u8 = 1;
 
-/// The metadata service over the network.
 pub struct NetworkMetad {
     nodes: MetadNodes,
-    /// The allowance at the last answered heartbeat. It stands in while the link to another node is not measured yet.
+    /// The allowance for a slow link at the last successful heartbeat. It is used until the link to a
+    /// different node has been measured.
     last_allowance: Shared<Duration>,
 }
 
 impl NetworkMetad {
-    /// The service at any of `addresses`; `random` differs from agent to agent.
+    /// Creates a client for the nodes at `addresses`. `random` seeds the retry jitter and must differ between
+    /// agents.
     #[must_use]
     pub fn new(client: Client, addresses: Vec<String>, random: u64) -> Self {
-        let random = spread(random);
+        let random = splitmix64(random);
         Self {
-            nodes: MetadNodes::new(client.for_slow_links(), LANE, addresses, Box::new(random)),
+            nodes: MetadNodes::new(
+                client.for_slow_links(),
+                METAD_CHANNEL,
+                addresses,
+                Box::new(random),
+            ),
             last_allowance: Shared::default(),
         }
     }
 
-    /// The addresses known now.
+    /// Returns the currently known addresses of the metadata nodes.
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
         self.nodes.addresses().known().to_vec()
@@ -52,23 +59,24 @@ impl NetworkMetad {
     /// Calls the route `path`.
     ///
     /// # Errors
-    /// The service's own word, or why no answer came.
+    /// Returns the service's error, or the reason why there was no response.
     pub(crate) async fn call<Req, Resp>(
         &self,
         path: &str,
         request: &Req,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Resp, metad::MetadError>
     where
         Req: Versioned + Sync,
         Resp: Versioned,
     {
-        self.nodes.ask(path, request, patience).await
+        self.nodes.call(path, request, timeout).await
     }
 }
 
-/// splitmix64 (Steele, Lea, Flood 2014), begun at `state`: good enough to spread pauses.
-fn spread(state: u64) -> impl Fn() -> u64 + Send + Sync {
+/// Returns a splitmix64 generator (Steele, Lea, Flood 2014) seeded with `state`. It is good enough for retry
+/// jitter.
+fn splitmix64(state: u64) -> impl Fn() -> u64 + Send + Sync {
     let state = AtomicU64::new(state);
     move || {
         let mut z = state.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed);
@@ -78,7 +86,7 @@ fn spread(state: u64) -> impl Fn() -> u64 + Send + Sync {
     }
 }
 
-fn for_agent(error: metad::MetadError) -> MetadError {
+fn to_agent_error(error: metad::MetadError) -> MetadError {
     match error {
         metad::MetadError::Refused(Rejection::VendorRevoked(vendor)) => MetadError::Removed(vendor),
         metad::MetadError::Refused(Rejection::NoSuchVendor(vendor)) => MetadError::Unknown(vendor),
@@ -90,43 +98,46 @@ fn for_agent(error: metad::MetadError) -> MetadError {
 impl MetadClient for NetworkMetad {
     fn register(&self, request: RegisterRequest) -> BoxFuture<'_, Result<RegisterReply, MetadError>> {
         async move {
-            let called = self.call(routes::REGISTER, &request, PATIENCE).await;
-            called.map_err(for_agent)
+            let result = self.call(routes::REGISTER, &request, CALL_TIMEOUT).await;
+            result.map_err(to_agent_error)
         }
         .boxed()
     }
 
     fn heartbeat(&self, heartbeat: Heartbeat) -> BoxFuture<'_, Result<HeartbeatReply, MetadError>> {
         async move {
-            let called = self.call(routes::HEARTBEAT, &heartbeat, PATIENCE).await;
-            if called.is_ok() {
+            let result = self.call(routes::HEARTBEAT, &heartbeat, CALL_TIMEOUT).await;
+            if result.is_ok() {
                 *lock(&self.last_allowance) = self.nodes.allowance(HEARTBEAT_BYTES);
             }
-            called.map_err(for_agent)
+            result.map_err(to_agent_error)
         }
         .boxed()
     }
 
-    fn judge(&self, request: JudgeRequest) -> BoxFuture<'_, Result<JudgeReply, MetadError>> {
+    fn evaluate_copies(
+        &self,
+        request: CopyVerdictRequest,
+    ) -> BoxFuture<'_, Result<CopyVerdictReply, MetadError>> {
         async move {
-            let called = self.call(routes::JUDGE, &request, PATIENCE).await;
-            called.map_err(for_agent)
+            let result = self.call(routes::EVALUATE_COPIES, &request, CALL_TIMEOUT).await;
+            result.map_err(to_agent_error)
         }
         .boxed()
     }
 
     fn compare(&self, request: CompareRequest) -> BoxFuture<'_, Result<CompareReply, MetadError>> {
         async move {
-            let called = self.call(routes::COMPARE, &request, PATIENCE).await;
-            called.map_err(for_agent)
+            let result = self.call(routes::COMPARE, &request, CALL_TIMEOUT).await;
+            result.map_err(to_agent_error)
         }
         .boxed()
     }
 
     fn offer(&self, request: OfferRequest) -> BoxFuture<'_, Result<OfferReply, MetadError>> {
         async move {
-            let called = self.call(routes::OFFER, &request, PATIENCE).await;
-            called.map_err(for_agent)
+            let result = self.call(routes::OFFER, &request, CALL_TIMEOUT).await;
+            result.map_err(to_agent_error)
         }
         .boxed()
     }
@@ -136,7 +147,7 @@ impl MetadClient for NetworkMetad {
         self.nodes.allowance(HEARTBEAT_BYTES).max(last)
     }
 
-    fn learn(&self, addresses: &[String]) {
+    fn set_addresses(&self, addresses: &[String]) {
         if addresses.is_empty() {
             return;
         }

@@ -1,5 +1,5 @@
-//! The agent's ways to others over the network: to vendors, to the metadata service. What travels and when is
-//! the agent's.
+//! Network clients for other vendors and for the metadata service, and the responder for path probes. The
+//! rest of the agent decides what to send and when.
 
 mod metad;
 mod peers;

@@ -1,5 +1,5 @@
-//! Chunks on their way to the next vendor: bytes out while they come in, reports back as they arise, and a word
-//! about the link when it fails.
+//! Forwards chunks to the next vendor. Bytes are sent while they are still being received, reports are
+//! returned as they arrive, and a link failure is converted into a report.
 
 use super::routes::Routes;
 use crate::environment::{ChunkParts, HopReports, PeerSender};
@@ -19,29 +19,29 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 use ullage_model::codec;
 use ullage_model::ids::VendorId;
-use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRefusal, HopReport};
+use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection, HopReport};
 use ullage_protocol::routes;
-use ullage_transport::client::{Answer, Client, Target};
+use ullage_transport::client::{Client, IncomingBody, Target};
 use ullage_transport::frame::{FrameError, framed, messages};
 use ullage_transport::identity::Expect;
 
-/// How long the next hop may take to say whether it takes a chunk: longer than it waits for memory.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// How long it may neither take a byte that is there for it nor report, on a local network.
-const PROGRESS_WITHIN: Duration = Duration::from_secs(15);
-/// Longest report, in bytes: a signed list of the most receipts.
+/// How long the next hop may take to accept or reject a chunk. This is longer than it waits for memory.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the next hop may go without consuming available bytes or sending a report, on a local network.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(15);
+/// The size limit of a report. The largest one is a signed list with the maximum number of receipts.
 const REPORT_BYTES_MAX: usize = 1024 * 1024;
-/// Longest refusal, in bytes.
-const REFUSAL_BYTES_MAX: usize = 64 * 1024;
+/// The size limit of a rejection.
+const REJECTION_BYTES_MAX: usize = 64 * 1024;
 
-/// The way to other vendors over the network.
+/// The network client for other vendors.
 pub struct NetworkPeers {
     client: Client,
     routes: Routes,
 }
 
 impl NetworkPeers {
-    /// Vendors reached by `client`, once their addresses are learned.
+    /// Creates a sender that can reach vendors through `client` once it has learned their addresses.
     #[must_use]
     pub fn new(client: Client) -> Self {
         Self {
@@ -50,33 +50,33 @@ impl NetworkPeers {
         }
     }
 
-    /// The addresses of the gateways' vendor ports, as the leader announces them.
+    /// Returns the addresses of the gateways' vendor ports, as announced by the leader.
     pub(crate) fn gateways(&self) -> watch::Receiver<Vec<String>> {
         self.routes.gateways()
     }
 
-    /// Tries the routes to `vendor` in turn. The chunk's bytes are held back until one has accepted the header, so
-    /// that they are still there for the next.
+    /// Tries the routes to `vendor` in turn. The chunk's bytes are held back until a route has accepted the
+    /// header, so that they remain available for the next route.
     async fn send_by_any_route(
         &self,
         vendor: VendorId,
         header: &ChunkHeader,
         parts: ChunkParts,
-    ) -> Result<HopReports, ChunkRefusal> {
+    ) -> Result<HopReports, ChunkRejection> {
         let (last, others) = self.routes.all(vendor).await?;
         for target in others {
-            let (release, held) = oneshot::channel::<ChunkParts>();
-            let held = futures::stream::once(held).filter_map(|parts| std::future::ready(parts.ok()));
+            let (release, deferred) = oneshot::channel::<ChunkParts>();
+            let deferred = futures::stream::once(deferred).filter_map(|parts| std::future::ready(parts.ok()));
             match self
-                .send(target.clone(), vendor, header, held.flatten().boxed())
+                .send(target.clone(), vendor, header, deferred.flatten().boxed())
                 .await
             {
                 Ok(reports) => {
-                    // If the stream has been reset meanwhile, the reports say so.
+                    // If the stream was reset in the meantime, the reports contain the error.
                     let _ = release.send(parts);
                     return Ok(reports);
                 }
-                Err(refusal) if may_be_the_routes_fault(&refusal, &target) => {
+                Err(refusal) if should_try_another_route(&refusal, &target) => {
                     tracing::debug!(%vendor, via = target.address, %refusal, "trying another route for a copy");
                     self.routes.failed(vendor, &target);
                 }
@@ -86,14 +86,14 @@ impl NetworkPeers {
         self.send(last, vendor, header, parts).await
     }
 
-    /// Sends a chunk for `vendor` to `target`, which is that vendor or a gateway.
+    /// Sends a chunk for `vendor` to `target`, which is either that vendor or a relaying gateway.
     async fn send(
         &self,
         target: Target,
         vendor: VendorId,
         header: &ChunkHeader,
         parts: ChunkParts,
-    ) -> Result<HopReports, ChunkRefusal> {
+    ) -> Result<HopReports, ChunkRejection> {
         let progress = Arc::new(Progress::default());
         let header = codec::encode_at(header, self.client.level(&target));
         let bytes = body(&header, parts, Arc::clone(&progress));
@@ -102,10 +102,10 @@ impl NetworkPeers {
             .client
             .open(&target, routes::CHUNK_PUT, HeaderMap::new(), body);
         let mut opened = std::pin::pin!(opened);
-        let mut response = timeout(ANSWER_WITHIN, opened.as_mut()).await;
+        let mut response = timeout(RESPONSE_TIMEOUT, opened.as_mut()).await;
         let allowance = match response {
             Ok(_) => Duration::ZERO,
-            // Connecting and the header each need their time on a slow line.
+            // On a slow link, both connecting and sending the header need extra time.
             Err(_) => 2 * self.client.allowance(&target),
         };
         if !allowance.is_zero() {
@@ -113,19 +113,25 @@ impl NetworkPeers {
         }
         let response = match response {
             Ok(Ok(response)) => response,
-            Ok(Err(error)) => return Err(link(error.to_string())),
+            Ok(Err(error)) => return Err(link_error(error.to_string())),
             Err(_) => {
-                let waited = (ANSWER_WITHIN + allowance).as_secs();
-                return Err(link(format!("{} has not answered in {waited} s", target.address)));
+                let waited = (RESPONSE_TIMEOUT + allowance).as_secs();
+                return Err(link_error(format!(
+                    "{} did not respond within {waited} s",
+                    target.address
+                )));
             }
         };
         match response.status() {
             StatusCode::OK => {
-                let within = PROGRESS_WITHIN + self.client.allowance(&target);
-                Ok(reports(vendor, response.into_body(), progress, within))
+                let stall_timeout = PROGRESS_TIMEOUT + self.client.allowance(&target);
+                Ok(reports(vendor, response.into_body(), progress, stall_timeout))
             }
-            StatusCode::CONFLICT => Err(refused(response.into_body()).await),
-            status => Err(link(format!("{} answered {status}", target.address))),
+            StatusCode::CONFLICT => Err(read_rejection(response.into_body()).await),
+            status => Err(link_error(format!(
+                "{} responded with status {status}",
+                target.address
+            ))),
         }
     }
 }
@@ -157,33 +163,34 @@ impl PeerSender for NetworkPeers {
             .boxed()
     }
 
-    fn learn_gateways(&self, addresses: Vec<String>) {
+    fn set_gateways(&self, addresses: Vec<String>) {
         self.routes.learn_gateways(addresses);
     }
 
-    fn learn(&self, addresses: &[(VendorId, String)]) {
+    fn set_addresses(&self, addresses: &[(VendorId, String)]) {
         self.routes.learn_vendors(addresses);
     }
 }
 
-/// A gateway may be overloaded with relays. If the vendor itself is overloaded, no other route helps.
-fn may_be_the_routes_fault(refusal: &ChunkRefusal, route: &Target) -> bool {
+/// Returns whether another route might succeed. A gateway may be overloaded with relays, but if the vendor
+/// itself is overloaded, no other route helps.
+fn should_try_another_route(refusal: &ChunkRejection, route: &Target) -> bool {
     match refusal {
-        ChunkRefusal::Link(_) => true,
-        ChunkRefusal::Overloaded => route.expect == Expect::AnyGateway,
+        ChunkRejection::Link(_) => true,
+        ChunkRejection::Overloaded => route.expect == Expect::AnyGateway,
         _ => false,
     }
 }
 
-fn reports_or_failure(vendor: VendorId, sent: Result<HopReports, ChunkRefusal>) -> HopReports {
+fn reports_or_failure(vendor: VendorId, sent: Result<HopReports, ChunkRejection>) -> HopReports {
     sent.unwrap_or_else(|refusal| futures::stream::iter([failed(vendor, refusal)]).boxed())
 }
 
-fn link(reason: String) -> ChunkRefusal {
-    ChunkRefusal::Link(reason)
+fn link_error(reason: String) -> ChunkRejection {
+    ChunkRejection::Link(reason)
 }
 
-fn failed(vendor: VendorId, refusal: ChunkRefusal) -> HopReport {
+fn failed(vendor: VendorId, refusal: ChunkRejection) -> HopReport {
     HopReport::Failed {
         vendor,
         from: None,
@@ -191,16 +198,16 @@ fn failed(vendor: VendorId, refusal: ChunkRefusal) -> HopReport {
     }
 }
 
-/// How far a chunk has gone, to tell a next hop that is stuck from a sender that is slow.
+/// The progress of a transfer, used to distinguish a stalled next hop from a slow sender.
 #[derive(Default)]
 struct Progress {
-    /// Parts handed to the connection.
+    /// The number of parts passed to the connection.
     parts: AtomicU64,
-    /// The connection wants more than has come in.
+    /// The connection is waiting for bytes that this agent has not received yet.
     starved: AtomicBool,
 }
 
-/// A chunk as it travels, behind its encoded header.
+/// Returns the request body: the encoded header followed by the chunk.
 fn body(
     header: &[u8],
     mut parts: ChunkParts,
@@ -230,7 +237,7 @@ fn body(
             }
             None => {
                 ended = true;
-                Err(io::Error::other(ChunkRefusal::Cut))
+                Err(io::Error::other(ChunkRejection::Cut))
             }
         };
         Poll::Ready(Some(bytes))
@@ -238,58 +245,66 @@ fn body(
     futures::stream::iter([Ok(header)]).chain(bytes).boxed()
 }
 
-/// The reports in `body`; one about `vendor` and the link to it if they break off or do not come.
-fn reports(vendor: VendorId, body: Answer, progress: Arc<Progress>, within: Duration) -> HopReports {
+/// Returns the reports in `body`. If the stream fails or stalls before the outcome for `vendor` has arrived,
+/// adds a link failure for that vendor.
+fn reports(
+    vendor: VendorId,
+    body: IncomingBody,
+    progress: Arc<Progress>,
+    stall_timeout: Duration,
+) -> HopReports {
     let messages = messages(body, REPORT_BYTES_MAX);
     let relaying = (Some(messages), progress, false);
-    futures::stream::unfold(relaying, move |(messages, progress, heard)| async move {
+    futures::stream::unfold(relaying, move |(messages, progress, has_outcome)| async move {
         let mut messages = messages?;
-        let report = match next(&mut messages, &progress, within).await {
+        let report = match next_report(&mut messages, &progress, stall_timeout).await {
             Ok(Some(report)) => report,
-            // It has said all that it will.
+            // The next hop has sent all its reports.
             Ok(None) => return None,
-            Err(_) if heard => return None,
+            Err(_) if has_outcome => return None,
             Err(refusal) => return Some((failed(vendor, refusal), (None, progress, true))),
         };
-        let heard = heard || report.outcome_of() == Some(vendor);
-        Some((report, (Some(messages), progress, heard)))
+        let has_outcome = has_outcome || report.outcome_of() == Some(vendor);
+        Some((report, (Some(messages), progress, has_outcome)))
     })
     .boxed()
 }
 
-async fn next(
+async fn next_report(
     messages: &mut BoxStream<'static, Result<Bytes, FrameError>>,
     progress: &Progress,
-    within: Duration,
-) -> Result<Option<HopReport>, ChunkRefusal> {
+    stall_timeout: Duration,
+) -> Result<Option<HopReport>, ChunkRejection> {
     loop {
         let before = progress.parts.load(Ordering::Relaxed);
-        match timeout(within, messages.next()).await {
+        match timeout(stall_timeout, messages.next()).await {
             Ok(None) => return Ok(None),
             Ok(Some(Ok(message))) => {
                 let report = codec::decode(&message);
-                return report.map(Some).map_err(|error| link(error.to_string()));
+                return report.map(Some).map_err(|error| link_error(error.to_string()));
             }
-            Ok(Some(Err(error))) => return Err(link(error.to_string())),
+            Ok(Some(Err(error))) => return Err(link_error(error.to_string())),
             Err(_) => {
                 let stuck = progress.parts.load(Ordering::Relaxed) == before;
                 if stuck && !progress.starved.load(Ordering::Relaxed) {
-                    let waited = within.as_secs();
-                    return Err(link(format!("nothing went on for {waited} s")));
+                    let waited = stall_timeout.as_secs();
+                    return Err(link_error(format!(
+                        "the transfer made no progress for {waited} s"
+                    )));
                 }
             }
         }
     }
 }
 
-/// What a next hop said that takes nothing.
-async fn refused(body: Answer) -> ChunkRefusal {
-    let collected = Limited::new(body, REFUSAL_BYTES_MAX).collect();
-    match timeout(ANSWER_WITHIN, collected).await {
+/// Reads the rejection from the response of a next hop that did not accept the chunk.
+async fn read_rejection(body: IncomingBody) -> ChunkRejection {
+    let collected = Limited::new(body, REJECTION_BYTES_MAX).collect();
+    match timeout(RESPONSE_TIMEOUT, collected).await {
         Ok(Ok(collected)) => {
-            codec::decode(&collected.to_bytes()).unwrap_or_else(|error| link(error.to_string()))
+            codec::decode(&collected.to_bytes()).unwrap_or_else(|error| link_error(error.to_string()))
         }
-        Ok(Err(error)) => link(error.to_string()),
-        Err(_) => link("a refusal did not come".to_owned()),
+        Ok(Err(error)) => link_error(error.to_string()),
+        Err(_) => link_error("timed out reading the next hop's rejection".to_owned()),
     }
 }

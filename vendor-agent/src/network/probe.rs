@@ -1,57 +1,58 @@
-//! The responder to path probes: a datagram for a datagram of the same length, for probers that hold a cookie
-//! given out over a proven connection. What a path is worth is the gateway's to know.
+//! Responds to path probes. Each probe datagram gets a reply of the same length, provided that it carries a
+//! cookie that was issued over an authenticated connection. The gateway scores the path.
 
 use crate::environment::MonotonicClock;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ullage_protocol::probe::{COOKIE_MS, PROBE_BYTES, Probe, ProbeCookie};
-use ullage_transport::network::{Datagrams, Received};
+use ullage_transport::network::{Datagrams, ReceivedDatagram};
 
-/// Replies per second at most; a vendor is probed by a few gateways, each a few times a second.
+/// The rate limit for replies. A vendor is probed by a few gateways, each a few times per second.
 const REPLIES_PER_SECOND: u32 = 2000;
-/// Pause after a failed receive, so that a broken socket does not keep a processor busy.
-const FAULT_PAUSE: Duration = Duration::from_millis(100);
+/// The delay after a failed receive, so that a broken socket does not cause a busy loop.
+const ERROR_DELAY: Duration = Duration::from_millis(100);
 
-/// Makes cookies and knows them again. They are good in the time slot in which they were made and in the next.
+/// Issues and validates cookies. A cookie is valid in the time slot in which it was issued and in the next
+/// one.
 pub(crate) struct Cookies {
     key: [u8; 32],
     clock: Arc<dyn MonotonicClock>,
 }
 
 impl Cookies {
-    /// Cookies of one process: `key` is random and told to nobody.
+    /// `key` must be random and private to this process.
     pub(crate) fn new(key: [u8; 32], clock: Arc<dyn MonotonicClock>) -> Self {
         Self { key, clock }
     }
 
-    /// A cookie that is good for [`COOKIE_MS`] at least.
+    /// Returns a cookie that is valid for at least [`COOKIE_MS`].
     pub(crate) fn cookie(&self) -> ProbeCookie {
-        self.of_slot(self.slot())
+        self.for_slot(self.slot())
     }
 
     fn slot(&self) -> u64 {
         self.clock.now_ms() / COOKIE_MS
     }
 
-    fn of_slot(&self, slot: u64) -> ProbeCookie {
+    fn for_slot(&self, slot: u64) -> ProbeCookie {
         let digest = blake3::keyed_hash(&self.key, &slot.to_be_bytes());
         let mut cookie = [0; 16];
         cookie.copy_from_slice(&digest.as_bytes()[..16]);
         ProbeCookie(cookie)
     }
 
-    fn is_good(&self, cookie: ProbeCookie) -> bool {
+    fn is_valid(&self, cookie: ProbeCookie) -> bool {
         let slot = self.slot();
         let mut slots = [Some(slot), slot.checked_sub(1)].into_iter().flatten();
-        // Compared as digests, whose comparison takes the same time whatever they are.
+        // Compare digests, because their comparison takes constant time.
         let theirs = blake3::hash(&cookie.0);
-        slots.any(|slot| blake3::hash(&self.of_slot(slot).0) == theirs)
+        slots.any(|slot| blake3::hash(&self.for_slot(slot).0) == theirs)
     }
 
-    /// The reply to a datagram, if it gets one.
+    /// Returns the reply to a datagram, or `None` if it is not a valid probe.
     fn reply(&self, bytes: &[u8], ttl_left: Option<u8>) -> Option<[u8; PROBE_BYTES]> {
-        let probe = Probe::decode(bytes).filter(|probe| !probe.reply && self.is_good(probe.cookie))?;
+        let probe = Probe::decode(bytes).filter(|probe| !probe.reply && self.is_valid(probe.cookie))?;
         let reply = Probe {
             reply: true,
             ttl_left: ttl_left.unwrap_or(0),
@@ -62,13 +63,13 @@ impl Cookies {
     }
 }
 
-/// A bound on replies: a bucket that fills with time.
-struct Bucket {
+/// A token bucket that limits the rate of replies.
+struct TokenBucket {
     tokens: f64,
     at: Instant,
 }
 
-impl Bucket {
+impl TokenBucket {
     fn new(now: Instant) -> Self {
         Self {
             tokens: f64::from(REPLIES_PER_SECOND),
@@ -77,44 +78,45 @@ impl Bucket {
     }
 
     fn take(&mut self, now: Instant) -> bool {
-        let most = f64::from(REPLIES_PER_SECOND);
-        let came = now.duration_since(self.at).as_secs_f64() * most;
-        self.tokens = (self.tokens + came).min(most);
+        let rate = f64::from(REPLIES_PER_SECOND);
+        let refill = now.duration_since(self.at).as_secs_f64() * rate;
+        self.tokens = (self.tokens + refill).min(rate);
         self.at = now;
-        let any = self.tokens >= 1.0;
-        if any {
+        let available = self.tokens >= 1.0;
+        if available {
             self.tokens -= 1.0;
         }
-        any
+        available
     }
 }
 
-/// Answers probes until it is dropped.
+/// Responds to probes until the future is dropped.
 pub(crate) async fn respond_forever(datagrams: Box<dyn Datagrams>, cookies: Arc<Cookies>) {
-    // One byte more than a probe has, so that what is longer is seen to be.
+    // One byte longer than a probe, so that oversized datagrams are detected.
     let mut buffer = [0; PROBE_BYTES + 1];
-    let mut bucket = Bucket::new(Instant::now());
-    let mut well = true;
+    let mut bucket = TokenBucket::new(Instant::now());
+    let mut healthy = true;
     loop {
-        let Received { bytes, from, ttl } = match datagrams.receive(&mut buffer).await {
+        let ReceivedDatagram { bytes, from, ttl } = match datagrams.receive(&mut buffer).await {
             Ok(received) => received,
             Err(error) => {
-                // An earlier reply may come back as an error of the socket: that is no fault of it.
-                if std::mem::take(&mut well) {
+                // An earlier reply can cause an error on the socket, which does not mean that the socket is
+                // broken.
+                if std::mem::take(&mut healthy) {
                     tracing::debug!(%error, "cannot receive path probes");
                 }
-                sleep(FAULT_PAUSE).await;
+                sleep(ERROR_DELAY).await;
                 continue;
             }
         };
-        well = true;
+        healthy = true;
         let Some(reply) = cookies.reply(&buffer[..bytes], ttl) else {
             continue;
         };
         if bucket.take(Instant::now())
             && let Err(error) = datagrams.send(&reply, from).await
         {
-            tracing::debug!(%error, %from, "cannot answer a path probe");
+            tracing::debug!(%error, %from, "cannot respond to a path probe");
         }
     }
 }
@@ -125,21 +127,21 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     #[derive(Default)]
-    struct Hand(AtomicU64);
+    struct ManualClock(AtomicU64);
 
-    impl MonotonicClock for Hand {
+    impl MonotonicClock for ManualClock {
         fn now_ms(&self) -> u64 {
             self.0.load(Ordering::Relaxed)
         }
     }
 
     #[test]
-    fn a_cookie_is_good_for_its_time_and_only_where_it_was_made() {
-        let clock = Arc::new(Hand::default());
-        let of_key = |key| Cookies::new([key; 32], Arc::clone(&clock) as Arc<dyn MonotonicClock>);
-        let (cookies, others) = (of_key(1), of_key(2));
-        let made_at = 5 * COOKIE_MS + COOKIE_MS / 3;
-        clock.0.store(made_at, Ordering::Relaxed);
+    fn cookie_expires_and_is_valid_only_at_its_issuer() {
+        let clock = Arc::new(ManualClock::default());
+        let with_key = |key| Cookies::new([key; 32], Arc::clone(&clock) as Arc<dyn MonotonicClock>);
+        let (cookies, others) = (with_key(1), with_key(2));
+        let issued_at = 5 * COOKIE_MS + COOKIE_MS / 3;
+        clock.0.store(issued_at, Ordering::Relaxed);
         let cookie = cookies.cookie();
         let probe = |cookie| {
             let probe = Probe {
@@ -150,16 +152,16 @@ mod tests {
             };
             probe.encode()
         };
-        for (later, good) in [(0, true), (COOKIE_MS, true), (2 * COOKIE_MS, false)] {
-            clock.0.store(made_at + later, Ordering::Relaxed);
+        for (later, valid) in [(0, true), (COOKIE_MS, true), (2 * COOKIE_MS, false)] {
+            clock.0.store(issued_at + later, Ordering::Relaxed);
             let reply = cookies.reply(&probe(cookie), Some(61));
-            assert_eq!(reply.is_some(), good, "{later} ms later");
+            assert_eq!(reply.is_some(), valid, "{later} ms later");
             if let Some(reply) = reply.and_then(|reply| Probe::decode(&reply)) {
                 assert_eq!((reply.reply, reply.ttl_left, reply.nonce), (true, 61, 7));
                 assert_eq!(
                     reply.cookie,
                     ProbeCookie([0; 16]),
-                    "a reply cannot be sent on as a probe"
+                    "a reply must not be reusable as a probe"
                 );
             }
             assert_eq!(others.reply(&probe(cookie), None), None);
@@ -173,8 +175,8 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn replies_are_bounded_in_time() {
-        let mut bucket = Bucket::new(Instant::now());
+    async fn rate_limits_replies() {
+        let mut bucket = TokenBucket::new(Instant::now());
         let taken = (0..10_000).filter(|_| bucket.take(Instant::now())).count();
         assert_eq!(taken, REPLIES_PER_SECOND as usize);
         tokio::time::advance(Duration::from_millis(500)).await;

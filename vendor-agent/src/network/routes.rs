@@ -1,7 +1,8 @@
-//! How a chunk gets to another vendor: directly at its address, or relayed by a gateway's vendor port.
+//! Chooses the route of a chunk to another vendor: directly to its address, or relayed through a gateway's
+//! vendor port.
 //!
-//! A gateway relays to vendors that have no address because they are outbound-only, and to vendors whose address this
-//! agent cannot reach, such as one in the cluster's private network.
+//! A gateway relays to vendors that have no address because they are outbound-only, and to vendors whose
+//! address this agent cannot reach, such as one in the cluster's private network.
 
 use crate::sync::{Shared, lock};
 use std::collections::BTreeMap;
@@ -11,20 +12,20 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 use ullage_model::fat::rows::OUTBOUND_ONLY_ADDRESS;
 use ullage_model::ids::VendorId;
-use ullage_protocol::chunk::ChunkRefusal;
+use ullage_protocol::chunk::ChunkRejection;
 use ullage_transport::client::Target;
 use ullage_transport::identity::{Expect, Identity};
 
-/// How long a vendor's address is waited for: two heartbeats.
+/// How long to wait for a vendor's address: two heartbeats.
 const ADDRESS_WAIT: Duration = Duration::from_secs(2);
-/// How long any route is waited for. A new leader needs a few seconds to learn the gateways' ports.
+/// How long to wait for any route. A new leader needs a few seconds to learn the gateways' ports.
 const ROUTE_WAIT: Duration = Duration::from_secs(4);
 /// For this long after a failure, a route is tried after the others.
 const AVOID_FOR: Duration = Duration::from_secs(60);
-/// Routes that are tried for one copy.
+/// The maximum number of routes to try for one copy.
 const ROUTES_MAX: usize = 3;
-/// Connections for chunks are shared with nothing else.
-const LANE: u8 = 0;
+/// Chunks do not share their connections with other traffic.
+const CHUNK_CHANNEL: u8 = 0;
 
 #[derive(Default)]
 pub(super) struct Routes {
@@ -33,10 +34,10 @@ pub(super) struct Routes {
     /// Wakes waiting transfers in a fixed order. A `watch` channel wakes them in random order, which a simulation
     /// cannot replay.
     changed: Notify,
-    /// When each route last failed, by its destination and the address that was called.
+    /// The time of each route's last failure, by destination and by the address that was called.
     failures: Shared<BTreeMap<(VendorId, String), Instant>>,
-    /// Spreads relayed copies over the gateways.
-    turn: AtomicUsize,
+    /// Distributes relayed copies over the gateways in round-robin order.
+    next_gateway: AtomicUsize,
 }
 
 impl Routes {
@@ -59,29 +60,30 @@ impl Routes {
         self.gateways.subscribe()
     }
 
-    /// The direct route. A gateway may learn of a new vendor before this agent does, so this waits briefly.
-    pub(super) async fn direct(&self, vendor: VendorId) -> Result<Target, ChunkRefusal> {
+    /// Returns the direct route. A gateway may learn of a new vendor before this agent does, so this waits
+    /// briefly.
+    pub(super) async fn direct(&self, vendor: VendorId) -> Result<Target, ChunkRejection> {
         // After a timeout there is no address, which is reported below.
         let _ = timeout(ADDRESS_WAIT, self.wait_until(|| self.has_address(vendor))).await;
-        let unknown = || ChunkRefusal::Link(format!("the address of {vendor} is not known"));
+        let unknown = || ChunkRejection::Link(format!("the address of {vendor} is not known"));
         self.direct_now(vendor).ok_or_else(unknown)
     }
 
-    /// The route to try last, and those to try before it, in order.
-    pub(super) async fn all(&self, vendor: VendorId) -> Result<(Target, Vec<Target>), ChunkRefusal> {
+    /// Returns the route to try last, and the routes to try before it, in order.
+    pub(super) async fn all(&self, vendor: VendorId) -> Result<(Target, Vec<Target>), ChunkRejection> {
         let has_route = || self.has_address(vendor) || !self.gateways.borrow().is_empty();
         // After a timeout there is no route, which is reported below.
         let _ = timeout(ROUTE_WAIT, self.wait_until(has_route)).await;
         let mut gateways = self.gateways.borrow().clone();
         let first = self
-            .turn
+            .next_gateway
             .fetch_add(1, Ordering::Relaxed)
             .checked_rem(gateways.len());
         gateways.rotate_left(first.unwrap_or(0));
         let relayed = gateways.into_iter().map(|address| Target {
             address,
             expect: Expect::AnyGateway,
-            lane: LANE,
+            channel: CHUNK_CHANNEL,
         });
         let mut routes: Vec<Target> = self.direct_now(vendor).into_iter().chain(relayed).collect();
         let mut failures = lock(&self.failures);
@@ -89,14 +91,14 @@ impl Routes {
         routes.sort_by_key(|route| failures.get(&(vendor, route.address.clone())).copied());
         routes.truncate(ROUTES_MAX);
         let last = routes.pop().ok_or_else(|| {
-            ChunkRefusal::Link(format!(
+            ChunkRejection::Link(format!(
                 "the address of {vendor} is not known, and no gateway has vendor_listen to relay the chunk"
             ))
         })?;
         Ok((last, routes))
     }
 
-    /// Records that `route` did not lead to `vendor`.
+    /// Records that `vendor` could not be reached through `route`.
     pub(super) fn failed(&self, vendor: VendorId, route: &Target) {
         lock(&self.failures).insert((vendor, route.address.clone()), Instant::now());
     }
@@ -119,18 +121,18 @@ impl Routes {
         Some(Target {
             address: lock(&self.vendors).get(&vendor)?.clone(),
             expect: Expect::Exactly(Identity::Vendor(vendor)),
-            lane: LANE,
+            channel: CHUNK_CHANNEL,
         })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{AVOID_FOR, ChunkRefusal, Routes, VendorId};
+    use super::{AVOID_FOR, ChunkRejection, Routes, VendorId};
 
     const VENDOR: VendorId = VendorId(1);
 
-    async fn order(routes: &Routes) -> Result<Vec<String>, ChunkRefusal> {
+    async fn order(routes: &Routes) -> Result<Vec<String>, ChunkRejection> {
         let (last, others) = routes.all(VENDOR).await?;
         Ok(others
             .into_iter()
@@ -140,7 +142,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_direct_route_comes_first_unless_it_failed_recently() -> Result<(), ChunkRefusal> {
+    async fn prefers_direct_route_unless_it_failed_recently() -> Result<(), ChunkRejection> {
         let routes = Routes::default();
         assert!(order(&routes).await.is_err());
         routes.learn_gateways(vec!["g1:1".to_owned(), "g2:1".to_owned()]);

@@ -1,10 +1,10 @@
-//! The owner's requests to the metadata service. They use the certificate in the data directory and take no lock, so
-//! they work whether or not the agent runs.
+//! The owner's requests to the metadata service. They use the certificate in the data directory and take no
+//! lock, so they work whether or not the agent is running.
 
 use super::OwnerError;
 use crate::config::Config;
 use crate::environment::{RunEnvironment, random_u64};
-use crate::membership::enrol::Entry;
+use crate::membership::enrol::EnrolmentState;
 use crate::network::NetworkMetad;
 use crate::storage::device::data_dir::DataDir;
 use futures::future::BoxFuture;
@@ -13,31 +13,31 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::codec::Versioned;
-use ullage_model::fat::account::EarningsPage;
-use ullage_protocol::metad::{Done, MetadError};
+use ullage_model::fat::ledger::EarningsPage;
+use ullage_protocol::metad::{EmptyMessage, MetadError};
 use ullage_protocol::owner::{DepartureRequest, EarningsRequest, OwnStatus};
 use ullage_protocol::routes;
 use ullage_transport::client::{Client, ClientLimits};
 use ullage_transport::credentials::Credentials;
 
-/// For one request with all its attempts.
+/// The timeout for one request, including retries.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 const RATE_LIMIT_PAUSE: Duration = Duration::from_millis(500);
 
-/// A client of the metadata service that acts as one vendor.
+/// A metadata service client that authenticates as one vendor.
 pub struct OwnerClient {
     metad: NetworkMetad,
     pub(super) credentials: Credentials,
 }
 
 impl OwnerClient {
-    /// The client of the vendor whose data directory `config` names.
+    /// Creates a client from the credentials in the data directory of `config`.
     ///
     /// # Errors
-    /// When the directory has no valid certificate.
+    /// Fails if the directory has no valid certificate.
     pub fn open(config: &Config, environment: &RunEnvironment) -> Result<Self, OwnerError> {
         let stored = DataDir::read_credentials(&config.data)?.ok_or(OwnerError::NotJoined)?;
-        let entry = Entry::new(config, Some(stored), None, None)?;
+        let entry = EnrolmentState::new(config, Some(stored), None, None)?;
         let credentials = entry.valid_credentials(&environment.wall);
         let credentials = credentials.ok_or(OwnerError::CertificateExpired)?;
         let network = Arc::clone(&environment.network);
@@ -62,35 +62,27 @@ impl OwnerClient {
         }
     }
 
-    /// The vendor's status.
-    ///
-    /// # Errors
-    /// When the metadata service refuses or does not respond.
+    /// Returns the vendor's status.
     pub fn status(&self) -> BoxFuture<'_, Result<OwnStatus, MetadError>> {
-        Box::pin(self.call(routes::OWN_STATUS, &Done))
+        Box::pin(self.call(routes::OWN_STATUS, &EmptyMessage))
     }
 
-    /// Starts or cancels the vendor's departure, and returns its status afterwards.
-    ///
-    /// # Errors
-    /// When the metadata service refuses or does not respond.
+    /// Starts or cancels the vendor's departure, and returns its new status.
     pub fn set_leaving(&self, leave: bool) -> BoxFuture<'_, Result<OwnStatus, MetadError>> {
         Box::pin(async move { self.call(routes::DEPARTURE, &DepartureRequest { leave }).await })
     }
 
-    /// When each of the vendor's accounts opened, and its amount in millionths of the currency.
-    ///
-    /// # Errors
-    /// When the metadata service refuses or does not respond.
+    /// Returns the opening time of each of the vendor's ledger periods, with the amount earned in millionths
+    /// of the currency unit.
     pub fn earnings(&self) -> BoxFuture<'_, Result<Vec<(WallTime, u64)>, MetadError>> {
         Box::pin(async move {
-            let (mut accounts, mut next) = (Vec::new(), Some(WallTime(0)));
+            let (mut periods, mut next) = (Vec::new(), Some(WallTime(0)));
             while let Some(from) = next {
                 let page: EarningsPage = self.call(routes::OWN_EARNINGS, &EarningsRequest { from }).await?;
-                accounts.extend(page.accounts);
+                periods.extend(page.accounts);
                 next = page.next;
             }
-            Ok(accounts)
+            Ok(periods)
         })
     }
 }

@@ -1,8 +1,9 @@
-//! Finds out whether gateways can connect to this machine, before the agent starts and registers an address.
+//! Checks whether gateways can connect to this machine, before the agent starts and registers an address.
 //!
-//! The probe listens on the agent's port with the vendor's certificate and responds to everything with 503, which is
-//! enough for the gateways' check. The candidates are the address from which the metadata service sees this machine,
-//! which works with port forwarding, and the address of the listener if it names one interface.
+//! The probe listens on the agent's port with the vendor's certificate and responds to every request with
+//! 503, which is enough for the gateways' check. There are two candidate addresses: the one from which the
+//! metadata service sees this machine, which works with port forwarding, and the listener's own address if it
+//! is bound to a specific interface.
 
 use super::OwnerClient;
 use crate::environment::{RunEnvironment, random_u64};
@@ -16,17 +17,18 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use ullage_protocol::address_check::{AddressCheck, AddressCheckResult, ObservedAddress, ReachedBy};
-use ullage_protocol::metad::{Done, MetadError};
+use ullage_protocol::metad::{EmptyMessage, MetadError};
 use ullage_protocol::routes;
-use ullage_transport::api::{Api, text};
+use ullage_transport::api::{Api, text_response};
 use ullage_transport::network::Listener;
 use ullage_transport::server::{ServerLimits, serve};
 
-/// Longer than the leader waits for a gateway that has stopped.
+/// Longer than the leader waits for an unresponsive gateway.
 const RESULT_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Each candidate address with the gateways that reached it, the preferred one first; `None` if the gateways did not report.
+/// Each candidate address with the gateways that reached it, in order of preference. `None` if the gateways
+/// did not report.
 pub type ProbeResult = Option<Vec<(String, ReachedBy)>>;
 
 /// The agent's port, bound for one check.
@@ -40,7 +42,7 @@ impl AddressProbe {
     /// Binds `listen`.
     ///
     /// # Errors
-    /// When the agent could not use the address: it needs the port for both TCP and UDP.
+    /// Fails if the agent could not use the address. It needs the port for both TCP and UDP.
     pub fn bind(listen: String, environment: RunEnvironment) -> BoxFuture<'static, Result<Self, AgentError>> {
         let (network, id) = (environment.network, random_u64(&environment.random));
         Box::pin(async move {
@@ -59,16 +61,16 @@ impl AddressProbe {
         })
     }
 
-    /// The bound address.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Has the gateways check `advertise`, or else the likely addresses of this machine, and releases the port.
+    /// Requests that the gateways check `advertise`, or the likely addresses of this machine if it is `None`,
+    /// and then releases the port.
     ///
     /// # Errors
-    /// When the metadata service refuses or does not respond.
+    /// Fails if the metadata service rejects the request or does not respond.
     pub fn run(
         self,
         client: &OwnerClient,
@@ -83,13 +85,18 @@ impl AddressProbe {
             let addresses = match advertise {
                 Some(advertise) => vec![advertise],
                 None => {
-                    let observed: ObservedAddress = client.call(routes::OBSERVED_ADDRESS, &Done).await?;
+                    let observed: ObservedAddress =
+                        client.call(routes::OBSERVED_ADDRESS, &EmptyMessage).await?;
                     candidates(address, observed.ip.parse().ok())
                 }
             };
             let api = ROUTES.iter().fold(Api::new(()), |api, route| {
                 api.stream(*route, |(), _, _| {
-                    std::future::ready(text(StatusCode::SERVICE_UNAVAILABLE, "the agent is starting")).boxed()
+                    std::future::ready(text_response(
+                        StatusCode::SERVICE_UNAVAILABLE,
+                        "the agent is starting",
+                    ))
+                    .boxed()
                 })
             });
             let limits = ServerLimits {
@@ -140,7 +147,7 @@ mod tests {
     use super::candidates;
 
     #[test]
-    fn candidates_are_the_observed_address_and_the_bound_interface() {
+    fn candidates_are_observed_address_and_bound_interface() {
         let of = |bound: &str, observed: &str| candidates(bound.parse().unwrap(), observed.parse().ok());
         assert_eq!(of("[::]:7", "203.0.113.5"), ["203.0.113.5:7"]);
         assert_eq!(of("[::]:7", "2001:db8::1"), ["[2001:db8::1]:7"]);

@@ -1,5 +1,5 @@
-//! What `ullage vendor` needs besides a running agent: enrolment as a step of its own, the owner's requests to the
-//! metadata service, and the check whether the vendor is reachable.
+//! Support for `ullage vendor` that does not need a running agent: enrolment as a separate step, the owner's
+//! requests to the metadata service, and the reachability check.
 
 mod client;
 mod connectivity;
@@ -10,7 +10,7 @@ pub use connectivity::{AddressProbe, ProbeResult};
 use crate::config::Config;
 use crate::environment::RunEnvironment;
 use crate::error::AgentError;
-use crate::membership::enrol::Entry;
+use crate::membership::enrol::EnrolmentState;
 use crate::storage::device::data_dir::DataDir;
 use crate::storage::device::mounts::Mounts;
 use crate::storage::opening;
@@ -20,13 +20,13 @@ use std::sync::Arc;
 use ullage_protocol::enrol::JoinToken;
 use ullage_protocol::metad::MetadError;
 
-/// Why an owner's request failed.
+/// An error from a vendor owner's request.
 #[derive(Debug, thiserror::Error)]
 pub enum OwnerError {
     /// The cause is on this machine.
     #[error(transparent)]
     Local(#[from] AgentError),
-    /// The metadata service refused the request or did not respond.
+    /// The metadata service rejected the request or did not respond.
     #[error(transparent)]
     Metad(#[from] MetadError),
     /// The data directory has no credentials.
@@ -37,21 +37,23 @@ pub enum OwnerError {
     CertificateExpired,
 }
 
-/// Whether the vendor with the data directory `data` has joined a cluster.
+/// Returns whether the vendor with the data directory `data` has joined a cluster.
 ///
 /// # Errors
-/// When its credentials cannot be read.
+/// Fails if its credentials cannot be read.
 pub fn has_joined(data: &Path) -> Result<bool, AgentError> {
     Ok(DataDir::read_credentials(data)?.is_some())
 }
 
-/// Makes one attempt to give the vendor of `config` a valid certificate, unless it has one. A new vendor needs `token`.
+/// Makes one attempt to obtain a valid certificate for the vendor in `config`, unless it already has one. A
+/// new vendor needs `token`.
 ///
-/// The vendor is registered as outbound-only and without devices, so that nothing is sent to it before its agent starts.
+/// The vendor is registered as outbound-only and without devices, so that nothing is sent to it before its
+/// agent starts.
 ///
 /// # Errors
-/// When a directory cannot be used, the token belongs to another cluster, or the metadata service refuses or does not
-/// respond. A refusal does not use up the token.
+/// Fails if a directory cannot be used, the token belongs to another cluster, or the metadata service rejects
+/// the request or does not respond. A rejection does not consume the token.
 pub fn enrol(
     mut config: Config,
     token: Option<JoinToken>,
@@ -76,7 +78,7 @@ pub fn enrol(
             .as_ref()
             .filter(|_| stored.is_none())
             .map(|token| token.secret);
-        let entry = Entry::new(&config, stored, token, None)?;
+        let entry = EnrolmentState::new(&config, stored, token, None)?;
         if entry.valid_credentials(&wall).is_some() {
             return Ok(());
         }
@@ -92,9 +94,12 @@ pub fn enrol(
     })
 }
 
-/// Opens the data directory. A new vendor's devices are created too, so that an unsuitable disk does not cost the token.
+/// Opens the data directory. A new vendor's devices are created too, so that an unsuitable disk is detected
+/// before the token is consumed.
 fn open(config: &Config, seed: [u8; 32]) -> Result<DataDir, AgentError> {
-    let mut data_dir = DataDir::open(&config.data, |known| opening::who(config, known, || seed))?;
+    let mut data_dir = DataDir::open(&config.data, |known| {
+        opening::choose_identity(config, known, || seed)
+    })?;
     if data_dir.identity()?.is_none() {
         opening::open_devices(&config.name, &config.device, &mut data_dir, &Mounts::default())?;
     }

@@ -1,23 +1,24 @@
-//! How much space a device offers, and how much of that is free.
+//! Computes the capacity of a device and how much of it is free.
 //!
-//! A device offers the least of its configured capacity and what it stores plus what its file system can still take.
-//! Other files on the file system therefore lower its capacity, and never count as used.
+//! The capacity is the smaller of the configured capacity and the sum of what the device stores and what its
+//! file system can still hold. Other files on the file system therefore lower the capacity, and never count
+//! as used space.
 
 use crate::storage::device::{Fault, Space};
 use ullage_model::fair_share;
 use ullage_model::ids::DeviceId;
-use ullage_model::limits::{DEVICE_BYTES_MAX, SEGMENTS_IN_HAND};
+use ullage_model::limits::{DEVICE_BYTES_MAX, RESERVED_SEGMENTS};
 use ullage_protocol::disks::DeviceDisk;
 
-/// One in this many bytes of a device is not offered: the index needs space too.
+/// One in this many bytes of a device is not offered for records, because the index needs space too.
 const INDEX_SHARE: u64 = 64;
 
 /// The space of one device, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Figures {
-    /// What the device offers for records.
+pub(crate) struct SpaceUsage {
+    /// The space that the device offers for records.
     pub(crate) capacity: u64,
-    /// What new records may still take.
+    /// The space that is still available for new records.
     pub(crate) free: u64,
     /// See [`DeviceDisk::available`].
     available: u64,
@@ -25,8 +26,8 @@ pub(crate) struct Figures {
     constrained: bool,
 }
 
-impl Figures {
-    /// What the leader needs to know about the file system of `device`.
+impl SpaceUsage {
+    /// Returns the report for the leader about the file system of `device`.
     pub(crate) fn disk(self, device: DeviceId, space: &Space) -> DeviceDisk {
         DeviceDisk {
             device,
@@ -40,34 +41,34 @@ impl Figures {
     }
 }
 
-/// The figures of a device that holds `live` bytes of records. `all` includes `space` itself.
-pub(crate) fn figures<'a>(
+/// Computes the space of a device that holds `live` bytes of records. `all` includes `space` itself.
+pub(crate) fn space_usage<'a>(
     space: &Space,
     all: impl Iterator<Item = &'a Space> + Clone,
     segment_bytes: u64,
     live: u64,
-) -> Figures {
-    let in_hand = SEGMENTS_IN_HAND * segment_bytes;
+) -> SpaceUsage {
+    let headroom = RESERVED_SEGMENTS * segment_bytes;
     let own = own_capacity(space, all.clone());
     let offered = own
-        .saturating_sub(in_hand)
+        .saturating_sub(headroom)
         .saturating_sub(own / INDEX_SHARE)
         .min(DEVICE_BYTES_MAX);
     let by_capacity = offered.saturating_sub(live);
     let accepts_data = |it: &Space| it.fault.is_none() && !it.owner.offloading;
-    // Garbage and preallocated bytes come back when they are needed, so they count as free too.
+    // Garbage and preallocated bytes can be reclaimed when needed, so they count as free too.
     let reclaimable = space.allocated.saturating_sub(live);
     let usable = |blocks: u64| match accepts_data(space) {
-        true => blocks.saturating_add(reclaimable).saturating_sub(in_hand),
+        true => blocks.saturating_add(reclaimable).saturating_sub(headroom),
         false => 0,
     };
     let unallocated = space.file_system_free.saturating_sub(space.owner.keep_free);
     let sharers = all
         .clone()
         .filter(|it| it.share == space.share && accepts_data(it));
-    let wanted = sharers.map(|it| own_capacity(it, all.clone()).saturating_sub(it.allocated));
-    let free = by_capacity.min(usable(unallocated.min(fair_share::limit(unallocated, wanted))));
-    Figures {
+    let demands = sharers.map(|it| own_capacity(it, all.clone()).saturating_sub(it.allocated));
+    let free = by_capacity.min(usable(unallocated.min(fair_share::limit(unallocated, demands))));
+    SpaceUsage {
         capacity: offered - (by_capacity - free),
         free,
         available: usable(unallocated),
@@ -75,32 +76,32 @@ pub(crate) fn figures<'a>(
     }
 }
 
-/// Bytes of its file system that are a device's own: what several devices have together counts once, and less what others
-/// there were given in the settings.
+/// Returns a device's share of its file system, in bytes. Devices without a configured capacity split the
+/// file system equally, after the configured capacities of the other devices on it are subtracted.
 fn own_capacity<'a>(space: &Space, all: impl Iterator<Item = &'a Space>) -> u64 {
-    if !space.whole {
+    if !space.uses_whole_file_system {
         return space.capacity;
     }
-    let beside = all.filter(|it| it.share == space.share && !matches!(it.fault, Some(Fault::Gone(_))));
-    let (mut together, mut given) = (0, 0);
-    for other in beside {
-        match other.whole {
-            true => together += 1,
-            false => given += other.capacity,
+    let neighbours = all.filter(|it| it.share == space.share && !matches!(it.fault, Some(Fault::Gone(_))));
+    let (mut sharing, mut configured) = (0, 0);
+    for other in neighbours {
+        match other.uses_whole_file_system {
+            true => sharing += 1,
+            false => configured += other.capacity,
         }
     }
-    space.capacity.saturating_sub(given) / together.max(1)
+    space.capacity.saturating_sub(configured) / sharing.max(1)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Fault, Space, figures, own_capacity};
+    use super::{Fault, Space, own_capacity, space_usage};
     use crate::storage::device::OwnerSpace;
 
-    fn space(share: u64, whole: bool, capacity: u64) -> Space {
+    fn space(share: u64, uses_whole_file_system: bool, capacity: u64) -> Space {
         Space {
             capacity,
-            whole,
+            uses_whole_file_system,
             file_system_free: 0,
             allocated: 0,
             share,
@@ -110,15 +111,15 @@ mod tests {
     }
 
     #[test]
-    fn other_files_and_keep_free_lower_the_capacity() {
+    fn other_files_and_keep_free_reduce_capacity() {
         let mut device = Space {
             file_system_free: 500,
             allocated: 100,
             ..space(1, true, 6400)
         };
         let of = |all: &[Space]| {
-            let found = figures(&all[0], all.iter(), 10, 100);
-            (found.capacity, found.free)
+            let usage = space_usage(&all[0], all.iter(), 10, 100);
+            (usage.capacity, usage.free)
         };
         assert_eq!(of(&[device.clone()]), (580, 480));
         device.owner.keep_free = 200;
@@ -134,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_system_counts_once_however_many_devices_lie_there() {
+    fn shared_file_system_is_counted_once() {
         let mut all = [
             space(1, true, 1000),
             space(1, true, 1000),
@@ -144,6 +145,6 @@ mod tests {
         let own = |all: &[Space]| -> Vec<u64> { all.iter().map(|it| own_capacity(it, all.iter())).collect() };
         assert_eq!(own(&all), [450, 450, 100, 700]);
         all[1].fault = Some(Fault::Gone(String::new()));
-        assert_eq!(own(&all)[0], 900, "the other one is gone");
+        assert_eq!(own(&all)[0], 900, "the other device is gone");
     }
 }

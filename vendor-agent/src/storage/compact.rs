@@ -1,17 +1,24 @@
-//! The compactor: one worker per device that gives room back. It punches out dead large records, removes
-//! segments in which nothing is needed, and writes again what is needed of segments that hold too much else.
+//! The compactor: one worker per device that reclaims the space of dead records. It punches holes where large
+//! dead records are, removes segments that contain nothing needed, and rewrites the needed records of
+//! segments that contain too much garbage.
 //!
-//! Garbage bound: at rest, a sealed segment holds at most a quarter of garbage ([`GARBAGE_SHARE`]), tombstones
-//! and other control records aside until [`REMOVALS_TO_RECHECK`] segments have gone since they were last
-//! looked at. Two more segments per device are in hand (one written to, one compacted). When a device runs
-//! short of its capacity any garbage is collected, at full speed.
+//! When the compactor is idle, at most a quarter of a sealed segment is garbage ([`GARBAGE_SHARE`]).
+//! Tombstones and other control records do not count as garbage until [`REMOVALS_TO_RECHECK`] segments have
+//! been removed since they were last checked. Each device needs two more segments as headroom: one for new
+//! writes and one for compaction. When a device is close to its capacity, the compactor also collects small
+//! amounts of garbage, and ignores its rate limit.
+//!
+//! Live pieces are rewritten through the device writer, and the old segment is removed only when the index
+//! has no live bytes left in it. A tombstone is rewritten as long as another segment with a record that it
+//! deletes may still exist. A segment with damage between its records is not removed, because the index may
+//! still refer to those bytes.
 
 use crate::error::{AgentError, DeviceError};
-use crate::storage::device::record::{ClosedState, ErasedItem, HEADER_BYTES, PieceHeader, RecordBody};
+use crate::storage::device::record::{ClosedState, HEADER_BYTES, PieceHeader, RecordBody, Tombstone};
 use crate::storage::device::scan::ScannedBody;
 use crate::storage::device::{Device, Location, SegmentInfo, Wait};
-use crate::storage::lane::{Job, Lane, MovedPiece};
-use crate::storage::local_fat::{Applied, LocalFat};
+use crate::storage::local_fat::{IndexUpdate, LocalFat};
+use crate::storage::writer::{DeviceWriter, MovedPiece, WriteJob};
 use crate::sync::{Shared, lock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,20 +30,20 @@ use ullage_model::ids::{CopyId, DeviceId};
 
 /// One in this many bytes of a sealed segment may be garbage.
 pub const GARBAGE_SHARE: u64 = 4;
-/// Less garbage than this in a segment is not worth a look.
+/// A segment with less garbage than this is not compacted.
 const GARBAGE_BYTES_MIN: u64 = 16 * 1024;
-/// Control records are looked at again after so many segments have gone.
+/// The control records of a segment are rechecked after this many segments have been removed.
 pub const REMOVALS_TO_RECHECK: u64 = 8;
-/// Bytes moved in one step.
+/// The number of bytes to move in one step.
 const MOVE_BYTES: usize = 1024 * 1024;
-/// Dead locations waiting; beyond that the rest waits for compaction.
+/// The maximum number of dead records queued for hole punching. Any others are left to compaction.
 const DEAD_MAX: usize = 1 << 16;
-/// How often the compactor looks by itself.
-const PERIOD: Duration = Duration::from_secs(1);
+/// How often the compactor runs if it is not woken.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Whether a segment of some device of this vendor may still exist.
+/// Checks whether a segment on any of this vendor's devices may still exist.
 pub trait SegmentsExist: Send + Sync + 'static {
-    /// True unless the device is here and the segment is not on it.
+    /// Returns false only if the device is online and does not have the segment.
     fn may_exist(&self, device: DeviceId, segment: u64) -> bool;
 }
 
@@ -46,10 +53,10 @@ struct Work {
     woken: bool,
 }
 
-/// Gives back room of one device.
+/// Reclaims space on one device.
 pub struct Compactor {
     device: Arc<dyn Device>,
-    lane: Arc<Lane>,
+    writer: Arc<DeviceWriter>,
     fat: Arc<LocalFat>,
     exists: Arc<dyn SegmentsExist>,
     rate_bytes: u64,
@@ -58,29 +65,30 @@ pub struct Compactor {
     stopping: AtomicBool,
 }
 
-/// What the compactor remembers between rounds; rebuilt by looking.
+/// The compactor's state between rounds. It is not persisted, and is rebuilt by examining the segments.
 #[derive(Default)]
-struct Memory {
+struct CompactorState {
     removals: u64,
     checked: BTreeMap<u64, u64>,
-    /// Segments with bytes that no header explains: left alone, for something may refer to them.
+    /// Segments with bytes that belong to no valid record. They are left untouched, because something may
+    /// refer to them.
     pinned: BTreeSet<u64>,
     sealed: usize,
 }
 
 impl Compactor {
-    /// A compactor that moves at most `rate_bytes` per second when there is no hurry.
+    /// Creates a compactor that moves at most `rate_bytes` per second, unless the device is short of space.
     #[must_use]
     pub fn new(
         device: Arc<dyn Device>,
-        lane: Arc<Lane>,
+        writer: Arc<DeviceWriter>,
         fat: Arc<LocalFat>,
         exists: Arc<dyn SegmentsExist>,
         rate_bytes: u64,
     ) -> Self {
         Self {
             device,
-            lane,
+            writer,
             fat,
             exists,
             rate_bytes: rate_bytes.max(1),
@@ -90,8 +98,8 @@ impl Compactor {
         }
     }
 
-    /// Queues dead records whose room may be given back.
-    pub fn died(&self, locations: impl IntoIterator<Item = Location>) {
+    /// Queues dead records whose space can be reclaimed.
+    pub fn queue_dead(&self, locations: impl IntoIterator<Item = Location>) {
         let mut work = lock(&self.work);
         work.dead.extend(locations);
         work.dead.truncate(DEAD_MAX);
@@ -100,35 +108,36 @@ impl Compactor {
         self.wake.notify_one();
     }
 
-    /// Looks now.
+    /// Starts a round immediately.
     pub fn kick(&self) {
         lock(&self.work).woken = true;
         self.wake.notify_one();
     }
 
-    /// Ends [`Compactor::run`] soon.
+    /// Signals [`Compactor::run`] to return.
     pub fn stop(&self) {
         self.stopping.store(true, Ordering::Relaxed);
         self.wake.notify_one();
     }
 
-    /// Works until [`Compactor::stop`]; for a worker of its own.
+    /// Runs until [`Compactor::stop`] is called. It needs a dedicated worker.
     pub async fn run(&self) {
-        let mut memory = Memory::default();
+        let mut state = CompactorState::default();
         while let Some(dead) = self.next_dead().await {
-            if let Err(error) = self.round(&mut memory, &dead).await {
-                tracing::warn!(device = %self.device.id(), %error, "cannot give room back");
-                // The device's own state tells everybody else; try again when the next period has passed.
-                sleep(PERIOD.min(Duration::from_millis(200))).await;
+            if let Err(error) = self.round(&mut state, &dead).await {
+                tracing::warn!(device = %self.device.id(), %error, "compaction cannot reclaim space");
+                // Other components learn of the failure from the device's state. Retry after a delay.
+                sleep(POLL_INTERVAL.min(Duration::from_millis(200))).await;
             }
         }
     }
 
-    /// What has died since the last round, when it is time for another; `None` when there will be none.
+    /// Waits for the next round, and returns the records that have become dead since the last one. Returns
+    /// `None` once the compactor is stopped.
     async fn next_dead(&self) -> Option<Vec<Location>> {
         if !lock(&self.work).woken && !self.stopping.load(Ordering::Relaxed) {
-            // Woken or not: the period is over then, and it is time to look.
-            let _ = timeout(PERIOD, self.wake.notified()).await;
+            // A round is due after either a wakeup or the timeout.
+            let _ = timeout(POLL_INTERVAL, self.wake.notified()).await;
         }
         if self.stopping.load(Ordering::Relaxed) {
             return None;
@@ -138,37 +147,39 @@ impl Compactor {
         Some(std::mem::take(&mut work.dead))
     }
 
-    async fn round(&self, memory: &mut Memory, dead: &[Location]) -> Result<(), AgentError> {
+    async fn round(&self, state: &mut CompactorState, dead: &[Location]) -> Result<(), AgentError> {
         self.device.release(dead)?;
-        self.flush_index(memory);
+        self.flush_index(state);
         while !self.stopping.load(Ordering::Relaxed) {
             let segments = self.device.segments();
-            // The rows are read last: they have all that was written to segments before this one.
+            // Read the position before the rows, so that the rows include everything written to segments
+            // before `indexed`.
             let indexed = self.fat.position(self.device.id())?.unwrap_or_default().segment;
             let rows = self.fat.segment_rows(self.device.id());
             for info in segments.iter().filter(|info| info.sealed) {
-                if memory.pinned.contains(&info.segment) {
+                if state.pinned.contains(&info.segment) {
                     continue;
                 }
                 let row = rows.get(&info.segment).copied().unwrap_or_default();
                 if row.live == 0 && row.control == 0 && info.segment < indexed {
-                    self.remove(memory, info.segment)?;
+                    self.remove(state, info.segment)?;
                 }
             }
-            // Without those that have just gone.
+            // List the segments again, without those that were just removed.
             let segments = self.device.segments();
-            let urgent = self.is_short(&segments);
-            let Some(victim) = self.victim(memory, &segments, urgent) else {
+            let urgent = self.is_short_of_space(&segments);
+            let Some(victim) = self.victim(state, &segments, urgent) else {
                 break;
             };
-            // What the lane wrote to a segment last may not be in the index yet: it must not pass for garbage.
+            // The latest writes to the segment may not be in the index yet, and must not be mistaken for
+            // garbage.
             if victim >= indexed {
-                self.wait_for_lane().await?;
-                if self.victim(memory, &segments, urgent) != Some(victim) {
+                self.wait_for_writer().await?;
+                if self.victim(state, &segments, urgent) != Some(victim) {
                     continue;
                 }
             }
-            self.compact(memory, victim, urgent).await?;
+            self.compact(state, victim, urgent).await?;
             // Punching holes frees space at once, so it does not wait for the remaining segments.
             let dead = std::mem::take(&mut lock(&self.work).dead);
             self.device.release(&dead)?;
@@ -176,37 +187,38 @@ impl Compactor {
         Ok(())
     }
 
-    /// A start replays what was written since the last flush: after each sealed segment there is a flush.
-    fn flush_index(&self, memory: &mut Memory) {
+    /// Flushes the index after each sealed segment, because startup replays everything written since the last
+    /// flush.
+    fn flush_index(&self, state: &mut CompactorState) {
         let sealed = self.device.segments().iter().filter(|info| info.sealed).count();
-        if sealed > memory.sealed {
+        if sealed > state.sealed {
             self.fat.flush();
         }
-        memory.sealed = sealed;
+        state.sealed = sealed;
     }
 
-    fn is_short(&self, segments: &[SegmentInfo]) -> bool {
+    fn is_short_of_space(&self, segments: &[SegmentInfo]) -> bool {
         let allocated: u64 = segments.iter().map(|info| info.allocated).sum();
         let space = self.device.space();
-        let in_hand = 2 * self.device.segment_bytes();
-        allocated + in_hand > space.capacity
-            || space.file_system_free.saturating_sub(space.owner.keep_free) < in_hand
+        let headroom = 2 * self.device.segment_bytes();
+        allocated + headroom > space.capacity
+            || space.file_system_free.saturating_sub(space.owner.keep_free) < headroom
             || space.owner.offloading
             || space.fault.is_some()
     }
 
-    fn victim(&self, memory: &mut Memory, segments: &[SegmentInfo], urgent: bool) -> Option<u64> {
+    fn victim(&self, state: &mut CompactorState, segments: &[SegmentInfo], urgent: bool) -> Option<u64> {
         let rows = self.fat.segment_rows(self.device.id());
         let mut best = None;
         for info in segments.iter().filter(|info| info.sealed) {
-            let seen = *memory.checked.entry(info.segment).or_insert(memory.removals);
-            if memory.pinned.contains(&info.segment) {
+            let last_checked = *state.checked.entry(info.segment).or_insert(state.removals);
+            if state.pinned.contains(&info.segment) {
                 continue;
             }
             let row = rows.get(&info.segment).copied().unwrap_or_default();
             // While the index is degraded, compaction keeps every tombstone, so rewriting them frees nothing.
             let recheck = !self.fat.is_degraded()
-                && memory.removals >= seen + if urgent { 1 } else { REMOVALS_TO_RECHECK };
+                && state.removals >= last_checked + if urgent { 1 } else { REMOVALS_TO_RECHECK };
             let needed = row.live + if recheck { 0 } else { row.control };
             let garbage = info.allocated.saturating_sub(needed);
             let share = if urgent { 64 } else { GARBAGE_SHARE };
@@ -220,22 +232,27 @@ impl Compactor {
         best.map(|(_, segment)| segment)
     }
 
-    async fn compact(&self, memory: &mut Memory, segment: u64, urgent: bool) -> Result<(), AgentError> {
-        let mut found = Vec::new();
+    async fn compact(
+        &self,
+        compactor_state: &mut CompactorState,
+        segment: u64,
+        urgent: bool,
+    ) -> Result<(), AgentError> {
+        let mut records = Vec::new();
         let summary = self.device.scan_segment(segment, &mut |scanned| {
-            found.push((scanned.location, scanned.body));
+            records.push((scanned.location, scanned.body));
             Ok(())
         })?;
-        memory.checked.insert(segment, memory.removals);
+        compactor_state.checked.insert(segment, compactor_state.removals);
         if summary.damaged_bytes > 0 {
-            tracing::error!(device = %self.device.id(), segment, bytes = summary.damaged_bytes, "segment is damaged between its records; it is left as it is");
-            memory.pinned.insert(segment);
+            tracing::error!(device = %self.device.id(), segment, bytes = summary.damaged_bytes, "segment has damaged bytes between its records and will not be compacted");
+            compactor_state.pinned.insert(segment);
             return Ok(());
         }
         let mut moved = Vec::new();
         let mut bytes = 0;
         let mut dead = Vec::new();
-        for (location, body) in found {
+        for (location, body) in records {
             if self.stopping.load(Ordering::Relaxed) {
                 return Ok(());
             }
@@ -258,9 +275,9 @@ impl Compactor {
                         payload,
                     });
                 }
-                ScannedBody::Erased(items) => self.keep_erased(location, items).await?,
-                ScannedBody::Kept(copies) => self.keep_kept(copies).await?,
-                ScannedBody::Closed(state) => self.keep_closed(location, state).await?,
+                ScannedBody::Deleted(items) => self.rewrite_tombstones(location, items).await?,
+                ScannedBody::Kept(copies) => self.rewrite_keep_marks(copies).await?,
+                ScannedBody::Closed(state) => self.rewrite_closed_leases(location, state).await?,
             }
             if bytes >= MOVE_BYTES {
                 self.move_pieces(std::mem::take(&mut moved)).await?;
@@ -278,11 +295,11 @@ impl Compactor {
             .unwrap_or_default()
             .live;
         if live > 0 {
-            tracing::error!(device = %self.device.id(), segment, live, "segment has pieces that were not found; it is left as it is");
-            memory.pinned.insert(segment);
+            tracing::error!(device = %self.device.id(), segment, live, "segment has live pieces that the scan did not find and will not be removed");
+            compactor_state.pinned.insert(segment);
             return Ok(());
         }
-        self.remove(memory, segment)
+        self.remove(compactor_state, segment)
     }
 
     fn is_live(&self, header: &PieceHeader, location: Location) -> Result<bool, AgentError> {
@@ -297,11 +314,11 @@ impl Compactor {
             }))
     }
 
-    async fn keep_erased(&self, location: Location, items: Vec<ErasedItem>) -> Result<(), AgentError> {
+    async fn rewrite_tombstones(&self, location: Location, items: Vec<Tombstone>) -> Result<(), AgentError> {
         let own = |device: DeviceId, segment: u64| device == self.device.id() && segment == location.segment;
         // The files of a degraded index still list the deleted pieces. After a restart only these tombstones remove them.
         let keep_all = self.fat.is_degraded();
-        let (needed, done): (Vec<ErasedItem>, Vec<ErasedItem>) = items.into_iter().partition(|item| {
+        let (needed, done): (Vec<Tombstone>, Vec<Tombstone>) = items.into_iter().partition(|item| {
             keep_all
                 || item
                     .killed
@@ -309,14 +326,14 @@ impl Compactor {
                     .any(|&(device, segment)| !own(device, segment) && self.exists.may_exist(device, segment))
         });
         if !needed.is_empty() {
-            let applied = Applied::MovedErased(needed.clone(), location);
-            self.control(RecordBody::Erased(needed), applied).await?;
+            let applied = IndexUpdate::MovedTombstones(needed.clone(), location);
+            self.control(RecordBody::Deleted(needed), applied).await?;
         }
         let copies: Vec<CopyId> = done.iter().map(|item| item.copy).collect();
-        self.fat.drop_erased(self.device.id(), location, &copies)
+        self.fat.drop_tombstones(self.device.id(), location, &copies)
     }
 
-    async fn keep_kept(&self, copies: Vec<CopyId>) -> Result<(), AgentError> {
+    async fn rewrite_keep_marks(&self, copies: Vec<CopyId>) -> Result<(), AgentError> {
         let mut needed = Vec::new();
         for copy in copies {
             let entry = self.fat.lookup(copy, Wait::ForMedium)?;
@@ -327,23 +344,27 @@ impl Compactor {
         if needed.is_empty() {
             return Ok(());
         }
-        self.control(RecordBody::Kept(needed.clone()), Applied::Kept(needed))
+        self.control(RecordBody::Kept(needed.clone()), IndexUpdate::Kept(needed))
             .await
     }
 
-    async fn keep_closed(&self, location: Location, state: ClosedState) -> Result<(), AgentError> {
+    async fn rewrite_closed_leases(&self, location: Location, state: ClosedState) -> Result<(), AgentError> {
         let newest = self.fat.closed_row(self.device.id())?;
         if newest.is_some_and(|row| (row.segment, row.offset) == (location.segment, location.offset)) {
-            self.control(RecordBody::Closed(state.clone()), Applied::Closed(state))
+            self.control(RecordBody::Closed(state.clone()), IndexUpdate::Closed(state))
                 .await?;
         }
         Ok(())
     }
 
-    async fn control(&self, body: RecordBody, applied: Applied) -> Result<(), AgentError> {
-        let (done, told) = oneshot::channel();
-        self.lane.submit(Job::Control { body, applied, done });
-        self.wait(told).await
+    async fn control(&self, body: RecordBody, applied: IndexUpdate) -> Result<(), AgentError> {
+        let (done, completion) = oneshot::channel();
+        self.writer.submit(WriteJob::Control {
+            body,
+            update: applied,
+            done,
+        });
+        self.wait(completion).await
     }
 
     async fn move_pieces(&self, pieces: Vec<MovedPiece>) -> Result<(), AgentError> {
@@ -353,23 +374,23 @@ impl Compactor {
         self.submit_move(pieces).await
     }
 
-    /// Returns when all that was submitted before is durable and in the index, or has failed.
-    async fn wait_for_lane(&self) -> Result<(), AgentError> {
+    /// Waits until all previously submitted jobs are durable and in the index, or have failed.
+    async fn wait_for_writer(&self) -> Result<(), AgentError> {
         self.submit_move(Vec::new()).await
     }
 
     async fn submit_move(&self, pieces: Vec<MovedPiece>) -> Result<(), AgentError> {
-        let (done, told) = oneshot::channel();
-        self.lane.submit(Job::Move { pieces, done });
-        self.wait(told).await
+        let (done, completion) = oneshot::channel();
+        self.writer.submit(WriteJob::Move { pieces, done });
+        self.wait(completion).await
     }
 
-    async fn wait(&self, told: oneshot::Receiver<Result<(), DeviceError>>) -> Result<(), AgentError> {
-        match told.await {
+    async fn wait(&self, completion: oneshot::Receiver<Result<(), DeviceError>>) -> Result<(), AgentError> {
+        match completion.await {
             Ok(result) => Ok(result?),
             Err(_) => Err(DeviceError::Gone {
                 device: self.device.id(),
-                reason: "its lane has ended".to_owned(),
+                reason: "its writer has stopped".to_owned(),
             }
             .into()),
         }
@@ -382,10 +403,10 @@ impl Compactor {
         }
     }
 
-    fn remove(&self, memory: &mut Memory, segment: u64) -> Result<(), AgentError> {
+    fn remove(&self, state: &mut CompactorState, segment: u64) -> Result<(), AgentError> {
         self.device.remove_segment(segment)?;
-        memory.removals += 1;
-        memory.checked.remove(&segment);
+        state.removals += 1;
+        state.checked.remove(&segment);
         self.fat.forget_segment(self.device.id(), segment)
     }
 }

@@ -1,7 +1,9 @@
-//! Devices that come and go while the agent runs: a directory that vanishes (unmounted, pulled) takes its device
-//! away at once; when it is back with its marker, the device is opened anew, replayed and in use again. Settings
-//! that are read again bring and take away devices the same way. A device whose mount hung returns once its blocked
-//! calls have ended.
+//! Handles devices that are added and removed while the agent runs.
+//!
+//! When a device's directory disappears, because it was unmounted or the disk was pulled, the device goes
+//! offline immediately. When the directory is back with its marker, the device is reopened, replayed and
+//! returned to service. A configuration reload adds and removes devices in the same way. A device whose mount
+//! hung is reopened only after its blocked calls have returned.
 
 use super::Storage;
 use crate::config::{Config, DeviceConfig};
@@ -11,7 +13,7 @@ use crate::metrics::Metrics;
 use crate::storage::device::data_dir::{self, DataDir};
 use crate::storage::device::monitor::unresponsive;
 use crate::storage::device::mounts::Mounts;
-use crate::storage::devices::ToStart;
+use crate::storage::devices::DeviceToStart;
 use crate::storage::local_fat::LocalFat;
 use crate::storage::opening::{identify, marker, open_devices, read_marker, replay_at};
 use crate::sync::lock;
@@ -21,57 +23,57 @@ use tokio::time::sleep;
 use ullage_model::fat::rows::DeviceState;
 use ullage_model::ids::DeviceId;
 
-/// How often the devices are looked at.
-const PERIOD: Duration = Duration::from_secs(1);
+/// How often the devices are checked.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A device of the settings.
-pub(crate) struct Configured {
+/// A device that is listed in the settings.
+pub(crate) struct ConfiguredDevice {
     config: DeviceConfig,
     id: DeviceId,
-    /// The last reason why it did not come back, so that each is logged once.
-    said: Option<String>,
+    /// The last error from reopening the device, so that each error is logged only once.
+    last_error: Option<String>,
 }
 
-impl Configured {
-    /// Opens and replays the devices of `config` at the start. Blocks.
+impl ConfiguredDevice {
+    /// Opens and replays the devices in `config` at startup. Blocks.
     pub(crate) fn open_all(
         config: &Config,
         data_dir: &mut DataDir,
         mounts: &Mounts,
         fat: &Arc<LocalFat>,
         metrics: &Arc<Metrics>,
-    ) -> Result<(Vec<Self>, Vec<ToStart>), AgentError> {
+    ) -> Result<(Vec<Self>, Vec<DeviceToStart>), AgentError> {
         let opened = open_devices(&config.name, &config.device, data_dir, mounts)?;
         let both = config.device.iter().zip(&opened);
         let all: Vec<Self> = both
             .map(|(device, start)| Self::new(device.clone(), start.id))
             .collect();
-        Self::show(&all, metrics);
+        Self::export_paths(&all, metrics);
         let both = config.device.iter().zip(opened);
         let replayed = both.map(|(device, start)| replay_at(&device.path, mounts, fat, start, metrics));
         Ok((all, replayed.collect()))
     }
 
-    /// Shows where `all` of them are.
-    fn show(all: &[Self], metrics: &Metrics) {
-        metrics.show_paths(all.iter().map(|known| (known.id, &known.config)));
+    /// Exports the paths of `all` devices as metrics.
+    fn export_paths(all: &[Self], metrics: &Metrics) {
+        metrics.set_device_paths(all.iter().map(|known| (known.id, &known.config)));
     }
 
     fn new(config: DeviceConfig, id: DeviceId) -> Self {
         Self {
             config,
             id,
-            said: None,
+            last_error: None,
         }
     }
 }
 
-/// Keeps the devices that are in service in line with the settings and with their mounts.
+/// Keeps the set of devices in service consistent with the settings and with the state of their mounts.
 pub(crate) struct ConfiguredDevices {
     storage: Arc<Storage>,
     vendor_name: String,
-    /// The devices of the settings; held while devices are opened or closed.
-    wanted: tokio::sync::Mutex<Vec<Configured>>,
+    /// The configured devices. The lock is held while devices are opened or closed.
+    configured: tokio::sync::Mutex<Vec<ConfiguredDevice>>,
     mounts: Mounts,
 }
 
@@ -79,65 +81,70 @@ impl ConfiguredDevices {
     pub(crate) fn new(
         storage: Arc<Storage>,
         vendor_name: String,
-        wanted: Vec<Configured>,
+        configured: Vec<ConfiguredDevice>,
         mounts: Mounts,
     ) -> Self {
         Self {
             storage,
             vendor_name,
-            wanted: tokio::sync::Mutex::new(wanted),
+            configured: tokio::sync::Mutex::new(configured),
             mounts,
         }
     }
 
-    /// Takes over the devices of settings that were read again: what is not named any more is gone, what is new
-    /// is made or opened, what has other settings is opened anew. What fails leaves the others as they are to
-    /// be.
+    /// Applies reloaded device settings. Devices that are not listed any more are removed, new ones are
+    /// created or opened, and those with changed settings are reopened. A failure on one device does not
+    /// affect the others.
     ///
     /// # Errors
-    /// The first that went wrong.
+    /// Returns the first error.
     pub(crate) async fn set(&self, devices: Vec<DeviceConfig>) -> Result<(), AgentError> {
         check_devices(&devices)?;
-        let mut wanted = self.wanted.lock().await;
-        let (mut kept, changed): (Vec<Configured>, Vec<Configured>) = wanted
+        let mut configured = self.configured.lock().await;
+        let (mut active, changed): (Vec<ConfiguredDevice>, Vec<ConfiguredDevice>) = configured
             .drain(..)
             .partition(|known| devices.contains(&known.config));
         let mut outcome = Ok(());
         for known in &changed {
-            tracing::info!(device = %known.id, path = %known.config.path.display(), "device is taken out");
-            // Whatever comes of it, the others are still watched.
-            outcome = outcome.and(self.storage.end(self.storage.devices.retire(known.id)).await);
-            // One that is only set otherwise is known until it is opened anew.
+            tracing::info!(device = %known.id, path = %known.config.path.display(), "taking device out of service");
+            // Continue after an error, so that the other devices are still monitored.
+            outcome = outcome.and(
+                self.storage
+                    .join_workers(self.storage.devices.retire(known.id))
+                    .await,
+            );
+            // A device whose settings have only changed stays registered until it is reopened.
             if devices.iter().all(|config| config.path != known.config.path) {
                 self.storage.devices.forget(known.id);
             }
         }
         for config in devices {
-            if kept.iter().any(|known| known.config == config) {
+            if active.iter().any(|known| known.config == config) {
                 continue;
             }
-            let taken = kept.iter().map(|known| known.id).collect();
-            match self.bring(config.clone(), taken).await {
-                Ok(id) => kept.push(Configured::new(config, id)),
+            let taken = active.iter().map(|known| known.id).collect();
+            match self.open_device(config.clone(), taken).await {
+                Ok(id) => active.push(ConfiguredDevice::new(config, id)),
                 Err(error) if outcome.is_ok() => outcome = Err(error),
-                Err(error) => tracing::error!(path = %config.path.display(), %error, "device is not taken"),
+                Err(error) => tracing::error!(path = %config.path.display(), %error, "cannot add device"),
             }
         }
-        Configured::show(&kept, &self.storage.metrics);
-        *wanted = kept;
+        ConfiguredDevice::export_paths(&active, &self.storage.metrics);
+        *configured = active;
         outcome
     }
 
-    /// Watches the devices until it is dropped, and calls `on_return` whenever one is back in service.
+    /// Monitors the devices until the future is dropped, and calls `on_return` whenever one is back in
+    /// service.
     pub(crate) async fn watch_forever(&self, on_return: impl Fn() + Send) {
         let mut before = Vec::new();
         loop {
-            sleep(PERIOD).await;
+            sleep(POLL_INTERVAL).await;
             self.recover_index().await;
-            // Held from the look on: what it saw still holds when it is acted upon.
-            let mut wanted = self.wanted.lock().await;
-            let looked = self.storage.device_reports().await;
-            let Ok(reports) = looked else { return };
+            // Lock before the check, so that its result is still valid when it is acted on.
+            let mut configured = self.configured.lock().await;
+            let result = self.storage.device_reports().await;
+            let Ok(reports) = result else { return };
             let states: Vec<(DeviceId, DeviceState)> = reports
                 .iter()
                 .map(|report| (report.device, report.state))
@@ -146,25 +153,25 @@ impl ConfiguredDevices {
                 self.storage.report.notify_one();
             }
             before = states;
-            for known in wanted.iter_mut() {
+            for known in configured.iter_mut() {
                 let gone = (known.id, DeviceState::Gone);
                 if !before.contains(&gone) {
                     continue;
                 }
-                match self.bring_back(known).await {
-                    Ok(is_back) => {
-                        if is_back {
+                match self.reopen(known).await {
+                    Ok(is_online) => {
+                        if is_online {
                             on_return();
                         }
-                        known.said = None;
+                        known.last_error = None;
                     }
-                    // Not in place yet; that it is gone was said when it went.
+                    // The device is still missing, which was logged when it went offline.
                     Err(AgentError::Device(DeviceError::Gone { .. }) | AgentError::Unresponsive(_)) => {}
                     Err(error) => {
                         let error = error.to_string();
-                        if known.said.as_ref() != Some(&error) {
-                            tracing::warn!(device = %known.id, error, "a device that is gone cannot be taken back");
-                            known.said = Some(error);
+                        if known.last_error.as_ref() != Some(&error) {
+                            tracing::warn!(device = %known.id, error, "cannot reopen offline device");
+                            known.last_error = Some(error);
                         }
                     }
                 }
@@ -183,33 +190,33 @@ impl ConfiguredDevices {
         }
     }
 
-    /// Opens a device that is gone anew, if it is in place again. Returns whether it is in service.
-    async fn bring_back(&self, known: &Configured) -> Result<bool, AgentError> {
+    /// Reopens an offline device if its directory is available again. Returns whether it is in service.
+    async fn reopen(&self, known: &ConfiguredDevice) -> Result<bool, AgentError> {
         let mounts = self.mounts.clone();
         let (path, id) = (known.config.path.clone(), known.id);
         if self.storage.devices.is_hung(id) {
-            self.storage.end(self.storage.devices.retire(id)).await?;
+            self.storage.join_workers(self.storage.devices.retire(id)).await?;
         }
         if self.storage.devices.is_blocked(id) {
             return Err(unresponsive(id).into());
         }
-        let in_place = move |storage: &Storage| {
+        let check_marker = move |storage: &Storage| {
             let expected = marker(id, &lock(&storage.data_dir));
             let checked = path.clone();
             mounts.run(&path, move || data_dir::check_device(&checked, &expected))
         };
-        self.storage.blocking(in_place).await??;
-        self.storage.end(self.storage.devices.retire(id)).await?;
-        self.bring(known.config.clone(), Vec::new()).await?;
-        let is_back = self.storage.devices.get(id).is_ok();
-        if is_back {
-            tracing::info!(device = %id, path = %known.config.path.display(), "device is back");
+        self.storage.blocking(check_marker).await??;
+        self.storage.join_workers(self.storage.devices.retire(id)).await?;
+        self.open_device(known.config.clone(), Vec::new()).await?;
+        let is_online = self.storage.devices.get(id).is_ok();
+        if is_online {
+            tracing::info!(device = %id, path = %known.config.path.display(), "device is back online");
         }
-        Ok(is_back)
+        Ok(is_online)
     }
 
-    /// Opens a device, replays it and puts it to use. Nothing else may have it open.
-    async fn bring(&self, config: DeviceConfig, taken: Vec<DeviceId>) -> Result<DeviceId, AgentError> {
+    /// Opens a device, replays it and puts it into service. It must not be open anywhere else.
+    async fn open_device(&self, config: DeviceConfig, taken: Vec<DeviceId>) -> Result<DeviceId, AgentError> {
         let (name, mounts) = (self.vendor_name.clone(), self.mounts.clone());
         let opening = move |storage: &Storage| {
             // The data directory is never locked while the device's file system is accessed.
@@ -218,7 +225,7 @@ impl ConfiguredDevices {
             let id = identified.id();
             let start = if storage.devices.is_blocked(id) {
                 let class = config.class.clone();
-                ToStart {
+                DeviceToStart {
                     id,
                     class,
                     device: None,

@@ -1,17 +1,18 @@
-//! The vendor's devices together: which take a piece, what each reports, and their workers. What lies on them
-//! is the local FAT's; when one comes or goes is seen elsewhere.
+//! The set of the vendor's devices: chooses devices for new pieces, reports their state, and runs their
+//! workers. The local FAT tracks their contents, and `configured_devices` detects when they are added or
+//! removed.
 
 use crate::error::{AgentError, DeviceError};
 use crate::metrics::Metrics;
 use crate::storage::capacity;
-use crate::storage::capacity::Figures;
+use crate::storage::capacity::SpaceUsage;
 use crate::storage::compact::{Compactor, SegmentsExist};
-use crate::storage::device::monitor::{Monitor, Retired};
+use crate::storage::device::monitor::{Monitor, RetiredDevice};
 use crate::storage::device::{Device, Fault, Location, Space};
-use crate::storage::lane::{Lane, LaneListener};
 use crate::storage::local_fat::LocalFat;
 use crate::storage::signer::Signer;
 use crate::storage::worker::Worker;
+use crate::storage::writer::{DeviceWriter, WriterListener};
 use crate::sync::{Shared, lock};
 use crate::workers::Workers;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,20 +23,20 @@ use ullage_model::fat::rows::{DeviceReport, DeviceState};
 use ullage_model::ids::DeviceId;
 use ullage_protocol::disks::DiskReport;
 
-/// A device with its workers, from when it came until it goes or the settings for it change.
+/// A device and its workers, from when it is added until it is removed or its settings change.
 struct Slot {
     id: DeviceId,
     class: String,
-    /// The device; `None` if it is not here.
-    opened: Option<Arc<Opened>>,
-    /// Bytes that pieces may still take, as of the last look, less what was sent to it since.
+    /// `None` if the device is offline.
+    opened: Option<Arc<OpenDevice>>,
+    /// The bytes available for pieces at the last poll, minus those sent to the device since.
     free: AtomicU64,
-    /// It took pieces at the last look.
+    /// The device accepted pieces at the last poll.
     usable: AtomicBool,
 }
 
 impl Slot {
-    fn new(id: DeviceId, class: String, opened: Option<Arc<Opened>>) -> Arc<Self> {
+    fn new(id: DeviceId, class: String, opened: Option<Arc<OpenDevice>>) -> Arc<Self> {
         Arc::new(Self {
             id,
             class,
@@ -46,30 +47,28 @@ impl Slot {
     }
 }
 
-/// A device that was opened.
-pub struct Opened {
-    /// The device. Calls that may block go through `monitor`.
+pub struct OpenDevice {
+    /// Calls that may block must use `monitor`.
     pub device: Arc<dyn Device>,
-    /// Its threads and its watchdog.
+    /// The device's threads and watchdog.
     pub monitor: Arc<Monitor>,
-    /// Its queue.
-    pub lane: Arc<Lane>,
-    /// Its compactor.
+    pub writer: Arc<DeviceWriter>,
     pub compactor: Arc<Compactor>,
     workers: Shared<Vec<Worker>>,
 }
 
-impl Opened {
-    /// The current space and state. Blocks briefly, even if the device hangs.
+impl OpenDevice {
+    /// Returns the current space and state. Blocks only briefly, even if the device hangs.
     fn space(&self) -> Space {
         self.monitor.query_space();
         self.monitor.space()
     }
 
-    /// Tells the workers to end when what is queued is written, and gives them to be waited for.
+    /// Signals the workers to stop after writing all queued records, and returns them so that the caller can
+    /// join them.
     fn stop(&self) -> Vec<Worker> {
         self.compactor.stop();
-        self.lane.stop();
+        self.writer.stop();
         std::mem::take(&mut *lock(&self.workers))
     }
 }
@@ -78,50 +77,48 @@ impl Opened {
 pub struct Devices {
     /// In the order in which they were configured.
     slots: Shared<Arc<Vec<Arc<Slot>>>>,
-    links: Arc<Links>,
-    turn: AtomicUsize,
+    links: Arc<DeviceLinks>,
+    round_robin: AtomicUsize,
     spaces: Shared<BTreeMap<DeviceId, Space>>,
-    retired: Shared<BTreeMap<DeviceId, Retired>>,
+    retired: Shared<BTreeMap<DeviceId, RetiredDevice>>,
     parts: DeviceParts,
 }
 
-/// A device to be started.
-pub struct ToStart {
-    /// Its id.
+/// A device whose workers have not been started yet.
+pub struct DeviceToStart {
     pub id: DeviceId,
-    /// Its class.
     pub class: String,
-    /// The device; `None` if it could not be opened: its copies are still known.
+    /// `None` if the device could not be opened. Its copies are still in the index.
     pub device: Option<Arc<dyn Device>>,
 }
 
-/// What ties lanes and compactors to each other and to the agent.
-struct Links {
-    /// Weak, because lanes and compactors hold this.
-    opened: Shared<BTreeMap<DeviceId, Weak<Opened>>>,
+/// Connects the device writers and compactors to each other and to the agent.
+struct DeviceLinks {
+    /// The references are weak, because the writers and compactors hold this struct.
+    opened: Shared<BTreeMap<DeviceId, Weak<OpenDevice>>>,
     signer: Arc<Signer>,
     report: Arc<Notify>,
 }
 
-impl Links {
-    fn opened(&self, device: DeviceId) -> Option<Arc<Opened>> {
+impl DeviceLinks {
+    fn opened(&self, device: DeviceId) -> Option<Arc<OpenDevice>> {
         lock(&self.opened).get(&device)?.upgrade()
     }
 }
 
-impl LaneListener for Links {
+impl WriterListener for DeviceLinks {
     fn group_ended(&self) {
         self.signer.wake();
     }
 
-    fn died(&self, locations: Vec<(DeviceId, Location)>) {
+    fn records_died(&self, locations: Vec<(DeviceId, Location)>) {
         let mut by_device: BTreeMap<DeviceId, Vec<Location>> = BTreeMap::new();
         for (device, location) in locations {
             by_device.entry(device).or_default().push(location);
         }
         for (device, locations) in by_device {
             if let Some(opened) = self.opened(device) {
-                opened.compactor.died(locations);
+                opened.compactor.queue_dead(locations);
             }
         }
     }
@@ -134,28 +131,25 @@ impl LaneListener for Links {
     }
 }
 
-impl SegmentsExist for Links {
+impl SegmentsExist for DeviceLinks {
     fn may_exist(&self, device: DeviceId, segment: u64) -> bool {
         self.opened(device)
             .is_none_or(|opened| opened.device.has_segment(segment))
     }
 }
 
-/// What the devices' workers need.
+/// The shared state that the devices' workers need.
 pub struct DeviceParts {
-    /// The index.
     pub fat: Arc<LocalFat>,
-    /// The epoch known now.
+    /// The current epoch.
     pub epoch: Arc<AtomicU16>,
-    /// Signs receipts when groups end.
+    /// Signs receipts after each group.
     pub signer: Arc<Signer>,
-    /// Asks for a heartbeat.
+    /// Requests a heartbeat.
     pub report: Arc<Notify>,
-    /// Metrics.
     pub metrics: Arc<Metrics>,
-    /// Bytes per second that compaction may move.
+    /// The rate limit for compaction, in bytes per second.
     pub compact_rate: u64,
-    /// What the workers are.
     pub workers: Workers,
 }
 
@@ -163,9 +157,9 @@ impl Devices {
     /// Starts the workers of the devices.
     ///
     /// # Errors
-    /// When a worker cannot be started.
-    pub fn start(devices: Vec<ToStart>, parts: DeviceParts) -> Result<Self, AgentError> {
-        let links = Arc::new(Links {
+    /// Fails if a worker cannot be started.
+    pub fn start(devices: Vec<DeviceToStart>, parts: DeviceParts) -> Result<Self, AgentError> {
+        let links = Arc::new(DeviceLinks {
             opened: Shared::default(),
             signer: Arc::clone(&parts.signer),
             report: Arc::clone(&parts.report),
@@ -173,25 +167,25 @@ impl Devices {
         let started = Self {
             slots: Shared::default(),
             links,
-            turn: AtomicUsize::new(0),
+            round_robin: AtomicUsize::new(0),
             spaces: Shared::default(),
             retired: Shared::default(),
             parts,
         };
-        // Compactors ask about each other's devices: what is not linked yet counts as being there.
+        // Compactors query each other's devices. The segments of a device that is not linked yet are assumed
+        // to exist.
         for start in devices {
             started.put(start)?;
         }
-        started.look();
+        started.poll();
         Ok(started)
     }
 
-    /// Starts the workers of a device, in the place of what was known under its id, which must have been
-    /// retired.
+    /// Starts the workers of a device. It replaces any device with the same id, which must have been retired.
     ///
     /// # Errors
-    /// When a worker cannot be started.
-    pub fn put(&self, start: ToStart) -> Result<(), AgentError> {
+    /// Fails if a worker cannot be started.
+    pub fn put(&self, start: DeviceToStart) -> Result<(), AgentError> {
         let opened = start.device.map(|device| self.open(device)).transpose()?;
         let link = opened.as_ref().map(Arc::downgrade);
         let slot = Slot::new(start.id, start.class, opened);
@@ -208,41 +202,44 @@ impl Devices {
         Ok(())
     }
 
-    fn open(&self, device: Arc<dyn Device>) -> Result<Arc<Opened>, AgentError> {
+    fn open(&self, device: Arc<dyn Device>) -> Result<Arc<OpenDevice>, AgentError> {
         let parts = &self.parts;
         let monitor = Monitor::new(Arc::clone(&device), parts.workers)?;
-        let (lane, writer) = Lane::start(
+        let (device_writer, writer) = DeviceWriter::start(
             Arc::clone(&device),
             Arc::clone(&monitor),
             Arc::clone(&parts.fat),
             Arc::clone(&parts.epoch),
-            Arc::clone(&self.links) as Arc<dyn LaneListener>,
+            Arc::clone(&self.links) as Arc<dyn WriterListener>,
             Arc::clone(&parts.metrics),
             parts.workers,
         )?;
-        let watched = Arc::downgrade(&lane);
+        let watched = Arc::downgrade(&device_writer);
         let abort = move || {
-            if let Some(lane) = watched.upgrade() {
-                lane.abort();
+            if let Some(device_writer) = watched.upgrade() {
+                device_writer.abort();
             }
         };
-        monitor.watch(abort).inspect_err(|_| lane.stop())?;
+        monitor.watch(abort).inspect_err(|_| device_writer.stop())?;
         let compactor = Arc::new(Compactor::new(
             Arc::clone(&device),
-            Arc::clone(&lane),
+            Arc::clone(&device_writer),
             Arc::clone(&parts.fat),
             Arc::clone(&self.links) as Arc<dyn SegmentsExist>,
             parts.compact_rate,
         ));
         let runner = Arc::clone(&compactor);
         let name = format!("compactor-{}", device.id().0);
-        let keeping = Worker::start(parts.workers, name, async move { runner.run().await });
-        let keeping = keeping.inspect_err(|_| lane.stop())?;
-        Ok(Arc::new(Opened {
+        let compactor_worker = Worker::start(parts.workers, name, async move { runner.run().await });
+        let compactor_worker = compactor_worker.inspect_err(|_| device_writer.stop())?;
+        Ok(Arc::new(OpenDevice {
             device,
-            lane,
+            writer: device_writer,
             compactor,
-            workers: Shared::new(vec![keeping.on_device(&monitor), writer.on_device(&monitor)]),
+            workers: Shared::new(vec![
+                compactor_worker.on_device(&monitor),
+                writer.on_device(&monitor),
+            ]),
             monitor,
         }))
     }
@@ -257,8 +254,8 @@ impl Devices {
         *slots = Arc::new(changed);
     }
 
-    /// Takes a device out: it counts as gone from now on. Its workers end when what is queued is written, or
-    /// has failed; nothing else may open it before.
+    /// Takes a device out of service, so that it counts as offline. Its workers stop once the queued records
+    /// are written or have failed, and it must not be reopened before then.
     pub fn retire(&self, id: DeviceId) -> Vec<Worker> {
         let Some(slot) = self.slot(id) else {
             return Vec::new();
@@ -274,22 +271,25 @@ impl Devices {
         opened.stop()
     }
 
-    /// Whether the device `id` is in service and has been declared hung.
+    /// Returns whether the device `id` is in service and has been declared hung.
     pub(crate) fn is_hung(&self, id: DeviceId) -> bool {
         self.get(id).is_ok_and(|opened| opened.monitor.is_hung())
     }
 
-    /// Whether calls on the retired device `id` are still blocked. It must not be opened again before they have returned.
+    /// Returns whether calls on the retired device `id` are still blocked. It must not be reopened before
+    /// they have returned.
     pub(crate) fn is_blocked(&self, id: DeviceId) -> bool {
-        lock(&self.retired).get(&id).is_some_and(Retired::is_blocked)
+        lock(&self.retired)
+            .get(&id)
+            .is_some_and(RetiredDevice::is_blocked)
     }
 
-    /// Whether the index can record new pieces of `opened`.
-    fn can_index(&self, opened: &Opened) -> bool {
-        opened.lane.index_failure().is_none() && !self.parts.fat.is_degraded()
+    /// Returns whether the index can record new pieces on `opened`.
+    fn can_index(&self, opened: &OpenDevice) -> bool {
+        opened.writer.index_failure().is_none() && !self.parts.fat.is_degraded()
     }
 
-    /// Says no more of a device that was retired. Copies that lie there are still known, and lost.
+    /// Stops reporting a retired device. Its copies remain in the index and count as lost.
     pub(crate) fn forget(&self, id: DeviceId) {
         let mut slots = lock(&self.slots);
         let others = slots.iter().filter(|slot| slot.id != id).cloned().collect();
@@ -307,51 +307,51 @@ impl Devices {
         self.slots().iter().find(|slot| slot.id == id).cloned()
     }
 
-    /// The device `id`, if it is here.
+    /// Returns the device `id`.
     ///
     /// # Errors
-    /// When it is not.
-    pub fn get(&self, id: DeviceId) -> Result<Arc<Opened>, DeviceError> {
+    /// Fails if the device is offline.
+    pub fn get(&self, id: DeviceId) -> Result<Arc<OpenDevice>, DeviceError> {
         let slot = self.slot(id);
         slot.and_then(|slot| slot.opened.clone())
             .ok_or_else(|| DeviceError::Gone {
                 device: id,
-                reason: "it is not in place".to_owned(),
+                reason: "it is not in service".to_owned(),
             })
     }
 
-    /// Devices of a class that take `bytes` more now, best first: fewest bytes waiting, then in turn. A device with a
-    /// stalled write is returned only if there is no other.
+    /// Returns the devices of `class` that can accept `bytes` more, best first: by fewest queued bytes, with
+    /// ties in round-robin order. A device with a stalled write is returned only if there is no other.
     #[must_use]
-    pub fn choose(&self, class: &str, bytes: u64, without: &[DeviceId]) -> Vec<DeviceId> {
-        let mut fit: Vec<(u64, DeviceId)> = self
+    pub fn choose(&self, class: &str, bytes: u64, excluded: &[DeviceId]) -> Vec<DeviceId> {
+        let mut candidates: Vec<(u64, DeviceId)> = self
             .slots()
             .iter()
-            .filter(|slot| slot.class == class && !without.contains(&slot.id))
+            .filter(|slot| slot.class == class && !excluded.contains(&slot.id))
             .filter_map(|slot| {
                 let opened = slot.opened.as_ref()?;
                 (slot.usable.load(Ordering::Relaxed) && slot.free.load(Ordering::Relaxed) >= bytes)
-                    .then(|| (opened.lane.queued_bytes(), slot.id))
+                    .then(|| (opened.writer.queued_bytes(), slot.id))
             })
             .collect();
-        let is_prompt =
+        let is_responsive =
             |(_, id): &(u64, DeviceId)| self.get(*id).is_ok_and(|opened| !opened.monitor.is_stalled());
-        let prompt: Vec<(u64, DeviceId)> = fit.iter().copied().filter(is_prompt).collect();
-        if !prompt.is_empty() {
-            fit = prompt;
+        let responsive: Vec<(u64, DeviceId)> = candidates.iter().copied().filter(is_responsive).collect();
+        if !responsive.is_empty() {
+            candidates = responsive;
         }
-        if !fit.is_empty() {
-            let turn = self.turn.fetch_add(1, Ordering::Relaxed) % fit.len();
-            fit.rotate_left(turn);
+        if !candidates.is_empty() {
+            let rotation = self.round_robin.fetch_add(1, Ordering::Relaxed) % candidates.len();
+            candidates.rotate_left(rotation);
         }
-        fit.sort_by_key(|(waiting, _)| *waiting);
-        fit.into_iter().map(|(_, id)| id).collect()
+        candidates.sort_by_key(|(waiting, _)| *waiting);
+        candidates.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// Notes that `bytes` more were sent to a device, until the next look counts what is there.
-    pub fn take(&self, id: DeviceId, bytes: u64) {
+    /// Subtracts `bytes` from a device's free space until the next poll measures it again.
+    pub fn debit(&self, id: DeviceId, bytes: u64) {
         if let Some(slot) = self.slot(id) {
-            // The closure always answers, so this cannot fail.
+            // The closure always returns `Some`, so this cannot fail.
             let _ = slot
                 .free
                 .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| {
@@ -360,7 +360,7 @@ impl Devices {
         }
     }
 
-    /// Devices that take control records now.
+    /// Returns the devices that currently accept control records.
     #[must_use]
     pub fn writable(&self) -> Vec<DeviceId> {
         let slots = self.slots();
@@ -370,7 +370,7 @@ impl Devices {
             .filter(|slot| {
                 slot.opened
                     .as_ref()
-                    .is_some_and(|opened| opened.lane.index_failure().is_none())
+                    .is_some_and(|opened| opened.writer.index_failure().is_none())
                     && matches!(
                         spaces.get(&slot.id).map(|space| &space.fault),
                         Some(None | Some(Fault::Full))
@@ -380,19 +380,19 @@ impl Devices {
             .collect()
     }
 
-    /// Devices of the settings that are not here, as of the last look.
+    /// Returns the configured devices that were offline at the last poll.
     #[must_use]
-    pub fn away(&self) -> BTreeSet<DeviceId> {
+    pub fn offline(&self) -> BTreeSet<DeviceId> {
         let slots = self.slots();
         let spaces = lock(&self.spaces);
-        let is_away = |id: &DeviceId| {
+        let is_offline = |id: &DeviceId| {
             let space = spaces.get(id);
             space.is_none_or(|space| matches!(space.fault, Some(Fault::Gone(_))))
         };
-        slots.iter().map(|slot| slot.id).filter(is_away).collect()
+        slots.iter().map(|slot| slot.id).filter(is_offline).collect()
     }
 
-    /// Devices that have pieces but are not here, as of the last look.
+    /// Returns the devices that have pieces but were offline at the last poll.
     #[must_use]
     pub fn gone(&self) -> BTreeSet<DeviceId> {
         let mut with_pieces = self.parts.fat.devices();
@@ -404,15 +404,16 @@ impl Devices {
         with_pieces
     }
 
-    /// The capacity and free space of the device in `opened`. `all` are the spaces of all devices, including its own.
-    fn figures<'a>(
+    /// Returns the capacity and free space of the device in `opened`. `all` covers all devices, including
+    /// this one.
+    fn space_usage<'a>(
         &self,
-        opened: &Opened,
+        opened: &OpenDevice,
         space: &Space,
         all: impl Iterator<Item = &'a Space> + Clone,
-    ) -> Figures {
+    ) -> SpaceUsage {
         let live = self.parts.fat.live_bytes(opened.device.id());
-        capacity::figures(space, all, opened.device.segment_bytes(), live)
+        capacity::space_usage(space, all, opened.device.segment_bytes(), live)
     }
 
     fn update(&self, slot: &Slot, space: Option<&Space>) {
@@ -420,16 +421,16 @@ impl Devices {
             return;
         };
         let free = self
-            .figures(opened, space, std::iter::once(space))
+            .space_usage(opened, space, std::iter::once(space))
             .free
-            .saturating_sub(opened.lane.queued_bytes());
+            .saturating_sub(opened.writer.queued_bytes());
         slot.free.store(free, Ordering::Relaxed);
         let usable = space.fault.is_none() && self.can_index(opened);
         slot.usable.store(usable, Ordering::Relaxed);
     }
 
-    /// Looks at every device now.
-    fn look(&self) -> BTreeMap<DeviceId, Space> {
+    /// Queries the space and state of every device.
+    fn poll(&self) -> BTreeMap<DeviceId, Space> {
         let slots = self.slots();
         // The queries run in parallel, so that slow devices delay the caller only once.
         for opened in slots.iter().filter_map(|slot| slot.opened.as_ref()) {
@@ -446,25 +447,25 @@ impl Devices {
         fresh
     }
 
-    /// The class of a device of the settings.
+    /// Returns the class of a configured device.
     pub(crate) fn class_of(&self, device: DeviceId) -> Option<String> {
         let slots = self.slots();
         let slot = slots.iter().find(|slot| slot.id == device);
         slot.map(|slot| slot.class.clone())
     }
 
-    /// Looks at every device now and says how each is, to the metrics too.
+    /// Polls every device, updates the metrics, and returns a report for each.
     #[must_use]
     pub fn reports(&self) -> Vec<DeviceReport> {
-        let reports = self.look_and_tell();
+        let reports = self.poll_reports();
         for report in &reports {
-            self.parts.metrics.show_device(report.device, report.state);
+            self.parts.metrics.set_device_state(report.device, report.state);
         }
         reports
     }
 
-    fn look_and_tell(&self) -> Vec<DeviceReport> {
-        let fresh = self.look();
+    fn poll_reports(&self) -> Vec<DeviceReport> {
+        let fresh = self.poll();
         self.slots()
             .iter()
             .map(|slot| {
@@ -483,15 +484,15 @@ impl Devices {
                     None if !self.can_index(opened) => DeviceState::ReadOnly,
                     None => DeviceState::Healthy,
                 };
-                let figures = self.figures(opened, space, fresh.values());
+                let usage = self.space_usage(opened, space, fresh.values());
                 let free = match state {
-                    DeviceState::Healthy => figures.free,
+                    DeviceState::Healthy => usage.free,
                     _ => 0,
                 };
                 DeviceReport {
                     device: slot.id,
                     class: slot.class.clone(),
-                    capacity: figures.capacity,
+                    capacity: usage.capacity,
                     free,
                     state,
                 }
@@ -499,23 +500,23 @@ impl Devices {
             .collect()
     }
 
-    /// The file systems below the devices, as of the last probe.
+    /// Returns the state of the devices' file systems as of the last poll.
     pub(crate) fn disks(&self) -> DiskReport {
         let spaces = lock(&self.spaces).clone();
         let disk = |slot: &Arc<Slot>| {
             let space = spaces
                 .get(&slot.id)
                 .filter(|it| !matches!(it.fault, Some(Fault::Gone(_))))?;
-            let figures = self.figures(slot.opened.as_ref()?, space, spaces.values());
-            Some(figures.disk(slot.id, space))
+            let usage = self.space_usage(slot.opened.as_ref()?, space, spaces.values());
+            Some(usage.disk(slot.id, space))
         };
         DiskReport {
             devices: self.slots().iter().filter_map(disk).collect(),
         }
     }
 
-    /// Notes at once that a device failed, so that nothing else is sent to it.
-    pub fn look_again(&self, id: DeviceId) {
+    /// Polls a device immediately after a failure, so that nothing more is sent to it.
+    pub fn poll_device(&self, id: DeviceId) {
         let Some(slot) = self.slot(id) else { return };
         let Some(opened) = &slot.opened else { return };
         let space = opened.space();
@@ -523,7 +524,8 @@ impl Devices {
         lock(&self.spaces).insert(id, space);
     }
 
-    /// Tells all workers to end when what is queued is written, and gives them to be waited for.
+    /// Signals all workers to stop after writing all queued records, and returns them so that the caller can
+    /// join them.
     pub fn stop(&self) -> Vec<Worker> {
         let slots = self.slots();
         let opened = slots.iter().filter_map(|slot| slot.opened.as_ref());

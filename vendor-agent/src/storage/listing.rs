@@ -1,40 +1,37 @@
-//! The local FAT as it is listed to operators and gateways.
+//! The format in which the local FAT is listed to operators and gateways.
 
 use super::local_fat::CopyEntry;
 use serde::{Deserialize, Serialize};
 use ullage_model::ids::{CopyId, DeviceId};
 
-/// A copy as the local FAT lists it.
+/// A copy in the listing of the local FAT.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalCopy {
-    /// The copy.
     pub copy: CopyId,
-    /// Plaintext bytes of its chunk.
+    /// The plaintext size of its chunk.
     pub plaintext_bytes: u64,
-    /// Every piece is there.
+    /// All pieces are present.
     pub complete: bool,
-    /// Its lease is closed and the FAT names it.
+    /// Its lease is closed and the FAT lists it.
     pub kept: bool,
-    /// An erasure of it has begun.
+    /// Its deletion has started.
     pub erased: bool,
-    /// Its pieces.
     pub pieces: Vec<LocalPiece>,
 }
 
-/// A piece as the local FAT lists it.
+/// A piece in the listing of the local FAT.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalPiece {
-    /// The device.
     pub device: DeviceId,
-    /// First frame of the chunk in it.
+    /// The index within the chunk of the piece's first frame.
     pub first_frame: u32,
-    /// Frames in it.
+    /// The number of frames in the piece.
     pub frames: u32,
-    /// The segment it lies in.
+    /// The segment that contains its record.
     pub segment: u64,
-    /// Offset of its record there.
+    /// The offset of its record in the segment.
     pub offset: u32,
-    /// Bytes of its record.
+    /// The size of its record.
     pub bytes: u32,
 }
 
@@ -45,7 +42,7 @@ impl From<CopyEntry> for LocalCopy {
             plaintext_bytes: entry.pieces.first().map_or(0, |(_, piece)| piece.plaintext_bytes),
             complete: entry.is_complete(),
             kept: !entry.kept.is_empty(),
-            erased: !entry.erased.is_empty(),
+            erased: !entry.tombstones.is_empty(),
             pieces: entry
                 .pieces
                 .into_iter()

@@ -1,24 +1,24 @@
-//! Everything that the vendor keeps on disk: the data directory, the devices with their segments, and the local FAT,
-//! which indexes the segments. Only [`device`] and [`local_fat`] access files.
+//! Everything that the vendor stores on disk: the data directory, the devices with their segments, and the
+//! local FAT, which indexes the segments. Only [`device`] and [`local_fat`] access files.
 //!
-//! Each device has a writer (`lane`) that makes a group of records durable, enters it in the index and only then
-//! acknowledges it, and a compactor (`compact`). The `signer` signs the receipts after each group. This layer knows
-//! neither the network nor the metadata service.
+//! Each device has a writer (`writer`) and a compactor (`compact`). The writer makes a group of records
+//! durable, adds it to the index and only then acknowledges it. The `signer` signs the receipts after each
+//! group. This layer does not use the network or the metadata service.
 
 mod capacity;
 mod compact;
 pub(crate) mod configured_devices;
 pub(crate) mod damage;
+pub(crate) mod delete;
 pub mod device;
 pub(crate) mod devices;
-pub(crate) mod erase;
-pub(crate) mod lane;
 pub(crate) mod listing;
 pub mod local_fat;
 pub(crate) mod opening;
 pub(crate) mod scrub_inbox;
 pub(crate) mod signer;
 mod worker;
+pub(crate) mod writer;
 
 use crate::error::{AgentError, DeviceError};
 use crate::metrics::Metrics;
@@ -28,9 +28,8 @@ use damage::Damage;
 use device::Wait;
 use device::data_dir::DataDir;
 use device::record::RecordBody;
-use devices::{DeviceParts, Devices, ToStart};
-use lane::Job;
-use local_fat::{Applied, CopyEntry, LocalFat, LookupError};
+use devices::{DeviceParts, DeviceToStart, Devices};
+use local_fat::{CopyEntry, IndexUpdate, LocalFat, LookupError};
 use signer::Signer;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,11 +37,12 @@ use std::sync::atomic::AtomicU16;
 use tokio::sync::{Notify, oneshot};
 use ullage_model::fat::rows::DeviceReport;
 use ullage_model::ids::{CopyId, DeviceId, LeaseId};
-use ullage_protocol::chunk::ChunkRefusal;
+use ullage_protocol::chunk::ChunkRejection;
 use worker::Worker;
+use writer::WriteJob;
 
-/// The open disks and their workers. Every task that needs a disk holds a reference to this, so the workers run and the
-/// data directory stays locked until the last such task has ended.
+/// The open disks and their workers. Every task that needs a disk holds a reference to this, so the workers
+/// keep running and the data directory stays locked until the last such task has finished.
 pub(crate) struct Storage {
     pub(crate) data_dir: Shared<DataDir>,
     pub(crate) fat: Arc<LocalFat>,
@@ -58,11 +58,12 @@ pub(crate) struct Storage {
 }
 
 impl Storage {
-    /// Starts the signer and the workers of `devices`, which have been replayed into `fat`. `report` requests a heartbeat.
+    /// Starts the signer and the workers of `devices`, which must already have been replayed into `fat`.
+    /// `report` requests a heartbeat.
     pub(crate) fn start(
         data_dir: DataDir,
         fat: Arc<LocalFat>,
-        devices: Vec<ToStart>,
+        devices: Vec<DeviceToStart>,
         compact_rate: u64,
         workers: Workers,
         report: Arc<Notify>,
@@ -72,7 +73,7 @@ impl Storage {
         if let Some((cluster, vendor)) = data_dir.identity()? {
             signer.set_identity(cluster, vendor);
         }
-        let epoch = Arc::new(AtomicU16::new(data_dir.life().epoch.0));
+        let epoch = Arc::new(AtomicU16::new(data_dir.incarnation().epoch.0));
         let parts = DeviceParts {
             fat: Arc::clone(&fat),
             epoch: Arc::clone(&epoch),
@@ -96,7 +97,7 @@ impl Storage {
         })
     }
 
-    /// Runs `work` where it may block.
+    /// Runs `work` in a context where it may block.
     pub(crate) async fn blocking<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> T + Send + 'static,
@@ -105,7 +106,7 @@ impl Storage {
         self.workers.blocking(move || work(&storage)).await
     }
 
-    /// Runs `write` on the locked data directory, where it may block.
+    /// Runs `write` on the locked data directory, in a context where it may block.
     pub(crate) async fn save(
         self: &Arc<Self>,
         write: impl FnOnce(&mut DataDir) -> Result<(), AgentError> + Send + 'static,
@@ -145,20 +146,20 @@ impl Storage {
             .await?
     }
 
-    /// What the local FAT knows of `copy`, without blocking the caller's thread.
-    pub(crate) async fn lookup(self: &Arc<Self>, copy: CopyId) -> Result<Option<CopyEntry>, ChunkRefusal> {
+    /// Returns the local FAT's entry for `copy` without blocking the caller's thread.
+    pub(crate) async fn lookup(self: &Arc<Self>, copy: CopyId) -> Result<Option<CopyEntry>, ChunkRejection> {
         match self.fat.lookup(copy, Wait::Never) {
             Ok(entry) => return Ok(entry),
             Err(LookupError::WouldWait) => {}
-            Err(error) => return Err(ChunkRefusal::Devices(error.to_string())),
+            Err(error) => return Err(ChunkRejection::Devices(error.to_string())),
         }
         match self
             .blocking(move |storage| storage.fat.lookup(copy, Wait::ForMedium))
             .await
         {
             Ok(Ok(entry)) => Ok(entry),
-            Ok(Err(error)) => Err(ChunkRefusal::Devices(error.to_string())),
-            Err(error) => Err(ChunkRefusal::Devices(error.to_string())),
+            Ok(Err(error)) => Err(ChunkRejection::Devices(error.to_string())),
+            Err(error) => Err(ChunkRejection::Devices(error.to_string())),
         }
     }
 
@@ -168,22 +169,23 @@ impl Storage {
         entry.map_err(|error| AgentError::Index(error.to_string()))
     }
 
-    /// Queues a record that is not a piece. Pass the result to [`wait_control`].
+    /// Queues a control record, which is any record other than a piece. Pass the result to [`wait_control`].
     pub(crate) fn submit_control(
         &self,
         device: DeviceId,
         body: RecordBody,
-        applied: Applied,
+        applied: IndexUpdate,
     ) -> Result<oneshot::Receiver<Result<(), DeviceError>>, AgentError> {
         let (done, written) = oneshot::channel();
-        self.devices
-            .get(device)?
-            .lane
-            .submit(Job::Control { body, applied, done });
+        self.devices.get(device)?.writer.submit(WriteJob::Control {
+            body,
+            update: applied,
+            done,
+        });
         Ok(written)
     }
 
-    /// Stops the workers after they have written what is queued, and flushes the index. Blocks.
+    /// Stops the workers after they have written all queued records, and flushes the index. Blocks.
     pub(crate) fn close(&self) {
         self.devices.stop().into_iter().for_each(Worker::join);
         self.signer.stop();
@@ -193,26 +195,26 @@ impl Storage {
         self.fat.flush();
     }
 
-    /// As [`Storage::close`], for callers that must not block.
-    pub(crate) async fn shut(self: &Arc<Self>) -> Result<(), AgentError> {
-        self.end(self.devices.stop()).await?;
+    /// Like [`Storage::close`], for callers that must not block.
+    pub(crate) async fn shut_down(self: &Arc<Self>) -> Result<(), AgentError> {
+        self.join_workers(self.devices.stop()).await?;
         self.signer.stop();
         let signer = lock(&self.signer_worker).take();
-        self.end(signer).await?;
+        self.join_workers(signer).await?;
         self.blocking(|storage| storage.fat.flush()).await
     }
 
-    /// Waits for workers that were told to end.
-    async fn end(&self, workers: impl IntoIterator<Item = Worker>) -> Result<(), AgentError> {
+    /// Waits for workers that have been signalled to stop.
+    async fn join_workers(&self, workers: impl IntoIterator<Item = Worker>) -> Result<(), AgentError> {
         let mut threads = Vec::new();
         for worker in workers {
-            threads.extend(worker.joined().await);
+            threads.extend(worker.join_if_task().await);
         }
         if threads.is_empty() {
             return Ok(());
         }
-        let joined = move || threads.into_iter().for_each(Worker::join);
-        self.workers.blocking(joined).await
+        let join_all = move || threads.into_iter().for_each(Worker::join);
+        self.workers.blocking(join_all).await
     }
 }
 
@@ -220,7 +222,7 @@ impl Drop for Storage {
     fn drop(&mut self) {
         match self.workers {
             Workers::Threads => self.close(),
-            // Dropped before it was shut, it has crashed: nothing more is written.
+            // A drop without a shutdown simulates a crash, so nothing more is written.
             Workers::Tasks { .. } => {
                 self.devices.stop();
                 self.signer.stop();
@@ -235,6 +237,6 @@ pub(crate) async fn wait_control(
 ) -> Result<(), AgentError> {
     match written.await {
         Ok(result) => Ok(result?),
-        Err(_) => Err(AgentError::Index("a device's lane has ended".to_owned())),
+        Err(_) => Err(AgentError::Index("the device writer has stopped".to_owned())),
     }
 }

@@ -1,4 +1,5 @@
-//! Opens devices and replays them into the local FAT, at the start and when a device is added while the agent runs.
+//! Opens devices and replays them into the local FAT, at startup and when a device is added to a running
+//! agent.
 
 use crate::config::{Config, DeviceConfig};
 use crate::error::{AgentError, DeviceError};
@@ -11,20 +12,21 @@ use crate::storage::device::files::hex_of;
 use crate::storage::device::key_copy;
 use crate::storage::device::key_copy::{Identity, KeyCopy};
 use crate::storage::device::mounts::Mounts;
-use crate::storage::devices::ToStart;
+use crate::storage::devices::DeviceToStart;
 use crate::storage::local_fat::LocalFat;
 use ed25519_dalek::SigningKey;
 use std::path::Path;
 use std::sync::Arc;
 use ullage_model::ids::DeviceId;
 
-/// Who the vendor of `config` is, whose data directory was never bound to an id: whoever its devices say, else the one
-/// with the key that is `known` from a start before, else a new one with a key from `seed`. A start before may have come
-/// before the disks were mounted.
+/// Chooses the identity for a data directory that has never been bound to a vendor id. In order of
+/// preference, that is the identity on the devices, the `known` key from an earlier startup, or a new key
+/// from `seed`. The devices come first because the earlier startup may have happened before the disks were
+/// mounted.
 ///
 /// # Errors
-/// As [`key_copy::find`], and when the file system of a device hangs.
-pub(crate) fn who(
+/// The same as [`key_copy::recover_identity`], and also if a device's file system hangs.
+pub(crate) fn choose_identity(
     config: &Config,
     known: Option<SigningKey>,
     seed: impl FnOnce() -> [u8; 32],
@@ -36,22 +38,24 @@ pub(crate) fn who(
         }
     }
     match known {
-        Some(key) if !key_copy::is_anothers(&key.verifying_key(), paths()) => Ok(Identity::from(key)),
-        _ => Ok(key_copy::find(&config.name, paths())?.unwrap_or_else(|| Identity::new(&seed()))),
+        Some(key) if !key_copy::belongs_to_other_vendor(&key.verifying_key(), paths()) => {
+            Ok(Identity::from(key))
+        }
+        _ => Ok(key_copy::recover_identity(&config.name, paths())?.unwrap_or_else(|| Identity::new(&seed()))),
     }
 }
 
 /// The result of reading a device's marker.
-pub(crate) type FoundMarker = Result<Option<DeviceMarker>, AgentError>;
+pub(crate) type MarkerResult = Result<Option<DeviceMarker>, AgentError>;
 
 /// Reads the marker in the directory of `config`, unless its file system hangs.
-pub(crate) fn read_marker(config: &DeviceConfig, mounts: &Mounts) -> FoundMarker {
+pub(crate) fn read_marker(config: &DeviceConfig, mounts: &Mounts) -> MarkerResult {
     let path = config.path.clone();
     mounts.run(&config.path, move || data_dir::read_marker(&path))
 }
 
-/// Reads all markers in parallel, so that several hung mounts delay a start only once.
-fn read_markers(configs: &[DeviceConfig], mounts: &Mounts) -> Vec<FoundMarker> {
+/// Reads all markers in parallel, so that several hung mounts delay startup only once.
+fn read_markers(configs: &[DeviceConfig], mounts: &Mounts) -> Vec<MarkerResult> {
     std::thread::scope(|scope| {
         let start = |config| scope.spawn(move || read_marker(config, mounts));
         let readers: Vec<_> = configs.iter().map(start).collect();
@@ -62,15 +66,15 @@ fn read_markers(configs: &[DeviceConfig], mounts: &Mounts) -> Vec<FoundMarker> {
     })
 }
 
-/// Opens the devices of the settings. One that is known and cannot be opened is started without: it counts as
-/// gone.
+/// Opens the configured devices. A known device that cannot be opened counts as offline, and the agent starts
+/// without it.
 pub(crate) fn open_devices(
     name: &str,
     configs: &[DeviceConfig],
     data_dir: &mut DataDir,
     mounts: &Mounts,
-) -> Result<Vec<ToStart>, AgentError> {
-    let mut devices: Vec<ToStart> = Vec::new();
+) -> Result<Vec<DeviceToStart>, AgentError> {
+    let mut devices: Vec<DeviceToStart> = Vec::new();
     for (config, found) in configs.iter().zip(read_markers(configs, mounts)) {
         let taken: Vec<DeviceId> = devices.iter().map(|start| start.id).collect();
         devices.push(identify(name, config, found, data_dir, &taken)?.open(mounts)?);
@@ -79,25 +83,25 @@ pub(crate) fn open_devices(
     Ok(devices)
 }
 
-/// A device with everything that is needed to open it without access to the data directory.
-pub(crate) struct Identified {
+/// Everything that is needed to open a device without access to the data directory.
+pub(crate) struct IdentifiedDevice {
     config: DeviceConfig,
     marker: DeviceMarker,
     is_new: bool,
     key_copy: KeyCopy,
-    /// Why its marker could not be read.
+    /// The error from reading its marker, if any.
     failure: Option<AgentError>,
 }
 
-/// Determines which device of the vendor called `name` is at the path of `config`. It must be none of `taken`. The device's
-/// file system is not accessed.
+/// Determines which device of the vendor called `name` is at the path in `config`. Its id must not be in
+/// `taken`. The device's file system is not accessed.
 pub(crate) fn identify(
     name: &str,
     config: &DeviceConfig,
-    found: FoundMarker,
+    found: MarkerResult,
     data_dir: &mut DataDir,
     taken: &[DeviceId],
-) -> Result<Identified, AgentError> {
+) -> Result<IdentifiedDevice, AgentError> {
     let is_known = data_dir.known_device(&config.path).is_some();
     let (found, failure) = match found {
         Ok(found) => (found, None),
@@ -110,10 +114,10 @@ pub(crate) fn identify(
     if taken.contains(&id) {
         return Err(AgentError::Foreign {
             path: config.path.clone(),
-            reason: format!("it is {id}, and so is another path of the configuration"),
+            reason: format!("it is {id}, but another configured path is the same device"),
         });
     }
-    Ok(Identified {
+    Ok(IdentifiedDevice {
         config: config.clone(),
         marker: marker(id, data_dir),
         is_new,
@@ -122,13 +126,13 @@ pub(crate) fn identify(
     })
 }
 
-impl Identified {
+impl IdentifiedDevice {
     pub(crate) fn id(&self) -> DeviceId {
         self.marker.device
     }
 
-    /// Opens the device. A known one that cannot be opened is returned as gone.
-    pub(crate) fn open(self, mounts: &Mounts) -> Result<ToStart, AgentError> {
+    /// Opens the device. A known device that cannot be opened is returned as offline.
+    pub(crate) fn open(self, mounts: &Mounts) -> Result<DeviceToStart, AgentError> {
         let Self {
             config,
             marker,
@@ -139,9 +143,9 @@ impl Identified {
         let (id, path, class) = (marker.device, config.path.clone(), config.class.clone());
         let open = move || {
             let opened = open_directory(&config, marker, is_new)?;
-            // One that is full, or only read, serves all the same.
-            if let Err(error) = key_copy.keep(&config.path) {
-                tracing::warn!(device = %id, %error, "the device has no copy of the vendor's key");
+            // A device that is full or read-only can still serve reads.
+            if let Err(error) = key_copy.store(&config.path) {
+                tracing::warn!(device = %id, %error, "cannot store a copy of the vendor's key on the device");
             }
             Ok(Arc::new(opened) as Arc<dyn Device>)
         };
@@ -152,11 +156,11 @@ impl Identified {
             }
             Err(error) if is_new => return Err(error),
             Err(error) => {
-                tracing::error!(device = %id, path = %path.display(), %error, "device cannot be opened");
+                tracing::error!(device = %id, path = %path.display(), %error, "cannot open device");
                 None
             }
         };
-        Ok(ToStart { id, class, device })
+        Ok(DeviceToStart { id, class, device })
     }
 }
 
@@ -171,7 +175,7 @@ fn open_directory(
     })
 }
 
-/// What the marker of this vendor's device `id` says.
+/// Returns the expected marker of this vendor's device `id`.
 pub(crate) fn marker(id: DeviceId, data_dir: &DataDir) -> DeviceMarker {
     DeviceMarker {
         format: data_dir::FORMAT,
@@ -180,14 +184,14 @@ pub(crate) fn marker(id: DeviceId, data_dir: &DataDir) -> DeviceMarker {
     }
 }
 
-/// As [`replay`], for the device at `path`, which is also left out if its file system hangs.
+/// Like [`replay`], for the device at `path`. The device also counts as offline if its file system hangs.
 pub(crate) fn replay_at(
     path: &Path,
     mounts: &Mounts,
     fat: &Arc<LocalFat>,
-    start: ToStart,
+    start: DeviceToStart,
     metrics: &Arc<Metrics>,
-) -> ToStart {
+) -> DeviceToStart {
     if start.device.is_none() {
         return start;
     }
@@ -195,8 +199,8 @@ pub(crate) fn replay_at(
     let (fat, metrics) = (Arc::clone(fat), Arc::clone(metrics));
     let replayed = mounts.run(path, move || Ok(replay(&fat, start, &metrics)));
     replayed.unwrap_or_else(|error| {
-        tracing::error!(device = %id, %error, "device cannot be replayed");
-        ToStart {
+        tracing::error!(device = %id, %error, "cannot replay device");
+        DeviceToStart {
             id,
             class,
             device: None,
@@ -204,19 +208,19 @@ pub(crate) fn replay_at(
     })
 }
 
-/// Brings the index up to date; a device that cannot be read is left out, as gone.
-pub(crate) fn replay(fat: &LocalFat, mut start: ToStart, metrics: &Metrics) -> ToStart {
+/// Brings the index up to date with a device. A device that cannot be read counts as offline.
+pub(crate) fn replay(fat: &LocalFat, mut start: DeviceToStart, metrics: &Metrics) -> DeviceToStart {
     let Some(device) = &start.device else { return start };
     match fat.replay(device.as_ref()) {
         Ok(summary) => {
-            tracing::info!(device = %start.id, records = summary.records, "replayed");
+            tracing::info!(device = %start.id, records = summary.records, "replayed device");
             if summary.damaged_bytes > 0 {
                 metrics.replay_damaged_bytes.inc_by(summary.damaged_bytes);
-                tracing::error!(device = %start.id, bytes = summary.damaged_bytes, "bytes between records are damaged");
+                tracing::error!(device = %start.id, bytes = summary.damaged_bytes, "replay found damaged bytes between records");
             }
         }
         Err(error) => {
-            tracing::error!(device = %start.id, %error, "device cannot be replayed");
+            tracing::error!(device = %start.id, %error, "cannot replay device");
             start.device = None;
         }
     }

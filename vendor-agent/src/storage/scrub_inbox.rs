@@ -1,4 +1,5 @@
-//! The reasons for urgent scrubs: damage that a read has found, and the leader's orders. The scrub task collects them.
+//! Collects the triggers for urgent scrubs: damage that a read has detected, and the leader's orders. The
+//! scrub task consumes them.
 
 use crate::sync::{Shared, lock};
 use std::collections::BTreeSet;
@@ -6,11 +7,11 @@ use tokio::sync::Notify;
 use ullage_model::ids::{CopyId, DeviceId, LeaseId};
 use ullage_protocol::scrub::{DAMAGED_PER_ORDER, ScrubOrders};
 
-/// Damaged copies that may wait for the scrub task. Further ones are dropped.
+/// The maximum number of damaged copies waiting for the scrub task. Any more are dropped.
 const WAITING_MAX: usize = 1024;
 
 /// Damaged copies, with the device if it is known.
-type Damaged = BTreeSet<(CopyId, Option<DeviceId>)>;
+type DamagedCopies = BTreeSet<(CopyId, Option<DeviceId>)>;
 
 #[derive(Default)]
 pub(crate) struct ScrubInbox {
@@ -21,7 +22,7 @@ pub(crate) struct ScrubInbox {
 
 #[derive(Default)]
 struct Inbox {
-    damaged: Damaged,
+    damaged: DamagedCopies,
     orders: ScrubOrders,
     next_lease: LeaseId,
 }
@@ -36,28 +37,28 @@ impl ScrubInbox {
         self.work.notify_one();
     }
 
-    /// Takes the leader's orders from a heartbeat response.
-    pub(crate) fn ordered(&self, mut orders: ScrubOrders, next_lease: LeaseId) {
+    /// Stores the leader's orders from a heartbeat response.
+    pub(crate) fn set_orders(&self, mut orders: ScrubOrders, next_lease: LeaseId) {
         orders.damaged.truncate(DAMAGED_PER_ORDER);
         let mut inbox = lock(&self.inbox);
         inbox.next_lease = next_lease;
         inbox.orders = orders;
-        // Also without new orders: a device that has returned may have damaged records.
+        // Notify even without new orders, because a device that has returned may have damaged records.
         self.work.notify_one();
     }
 
-    /// No lease at or above this existed at the last heartbeat.
+    /// Returns the next lease id as of the last heartbeat. No lease with this or a higher id existed then.
     pub(crate) fn next_lease(&self) -> LeaseId {
         lock(&self.inbox).next_lease
     }
 
-    /// The number of the operator's latest request for a scrub of all devices.
+    /// Returns the number of the operator's latest request for a scrub of all devices.
     pub(crate) fn request(&self) -> u64 {
         lock(&self.inbox).orders.request
     }
 
     /// Removes and returns the damage that was found locally, and returns the damaged copies that the leader lists.
-    pub(crate) fn take_damage(&self) -> (Damaged, Vec<CopyId>) {
+    pub(crate) fn take_damage(&self) -> (DamagedCopies, Vec<CopyId>) {
         let mut inbox = lock(&self.inbox);
         (std::mem::take(&mut inbox.damaged), inbox.orders.damaged.clone())
     }

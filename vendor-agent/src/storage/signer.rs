@@ -1,5 +1,5 @@
-//! The signer: one worker that signs receipts, one signature per group and session, and hands the signed list
-//! to every upload that waits for it. What a receipt says is decided by the intake.
+//! The signer: one worker that signs receipts, with one signature per group and session, and passes the
+//! signed list to every upload that is waiting for it. The ingest path decides the contents of a receipt.
 
 use crate::error::{AgentError, DeviceError};
 use crate::metrics::Metrics;
@@ -16,48 +16,44 @@ use ullage_model::ids::{ClusterId, DeviceId, SessionId, VendorId};
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_protocol::chunk::{RECEIPTS_CONTEXT, Receipt, ReceiptList, SignedReceipts};
 
-/// Receipts in one signed list.
+/// The maximum number of receipts in one signed list.
 const RECEIPTS_PER_LIST: usize = 256;
 
-/// What became of the pieces of one copy.
+/// The outcome of writing the pieces of one copy.
 #[derive(Debug)]
-pub enum Written {
-    /// All are durable; the list names the copy.
+pub enum CopyWriteOutcome {
+    /// All pieces are durable, and the list includes the copy.
     Signed(SignedReceipts),
-    /// These pieces are not.
+    /// These pieces were not written.
     Failed(Vec<PieceFailure>),
 }
 
 /// A piece that was not written.
 #[derive(Clone, Debug)]
 pub struct PieceFailure {
-    /// Its index among the pieces of the copy.
+    /// The index of the piece within the copy.
     pub piece: usize,
-    /// On which device.
     pub device: DeviceId,
-    /// Why.
     pub error: DeviceError,
 }
 
 /// A receipt waiting for its signature.
-pub struct Pending {
-    /// Whose list it goes on.
+pub struct PendingReceipt {
+    /// The session whose list will include the receipt.
     pub session: SessionId,
-    /// The receipt.
     pub receipt: Receipt,
-    /// Told the signed list.
-    pub done: oneshot::Sender<Written>,
+    /// Receives the signed list.
+    pub done: oneshot::Sender<CopyWriteOutcome>,
 }
 
 #[derive(Default)]
 struct Queue {
-    pending: Vec<Pending>,
+    pending: Vec<PendingReceipt>,
     woken: bool,
     stopping: bool,
     identity: Option<(ClusterId, VendorId)>,
 }
 
-/// Signs receipts.
 pub struct Signer {
     key: SigningKey,
     queue: Shared<Queue>,
@@ -69,7 +65,7 @@ impl Signer {
     /// Starts the signer's worker.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// Fails if the worker cannot be started.
     pub fn start(
         key: SigningKey,
         metrics: Arc<Metrics>,
@@ -98,17 +94,17 @@ impl Signer {
         Signature(Bytes::copy_from_slice(&self.key.sign(&message).to_bytes()))
     }
 
-    /// Says in whose name to sign.
+    /// Sets the cluster and vendor on whose behalf receipts are signed.
     pub fn set_identity(&self, cluster: ClusterId, vendor: VendorId) {
         lock(&self.queue).identity = Some((cluster, vendor));
     }
 
-    /// Queues a receipt; it is signed after the next [`Signer::wake`].
-    pub fn push(&self, pending: Pending) {
+    /// Queues a receipt. It is signed after the next [`Signer::wake`].
+    pub fn push(&self, pending: PendingReceipt) {
         lock(&self.queue).pending.push(pending);
     }
 
-    /// Signs what is queued.
+    /// Wakes the worker to sign the queued receipts.
     pub fn wake(&self) {
         let mut queue = lock(&self.queue);
         if !queue.pending.is_empty() {
@@ -118,14 +114,15 @@ impl Signer {
         }
     }
 
-    /// Ends the worker.
+    /// Signals the worker to stop.
     pub fn stop(&self) {
         lock(&self.queue).stopping = true;
         self.wake.notify_one();
     }
 
-    /// What is to be signed now, and in whose name; `None` when there will be no more.
-    async fn next(&self) -> Option<(Vec<Pending>, Option<(ClusterId, VendorId)>)> {
+    /// Waits for the next receipts to sign, and returns them with the vendor's identity. Returns `None` once
+    /// the signer is stopped and the queue is empty.
+    async fn next(&self) -> Option<(Vec<PendingReceipt>, Option<(ClusterId, VendorId)>)> {
         loop {
             {
                 let mut queue = lock(&self.queue);
@@ -143,11 +140,11 @@ impl Signer {
 
     async fn run(&self) {
         while let Some((pending, identity)) = self.next().await {
-            // Before registration nothing is taken in, so nothing waits for a signature.
+            // No chunks are accepted before registration, so nothing is waiting for a signature.
             let Some((cluster, vendor)) = identity else {
                 continue;
             };
-            let mut sessions: BTreeMap<SessionId, Vec<Pending>> = BTreeMap::new();
+            let mut sessions: BTreeMap<SessionId, Vec<PendingReceipt>> = BTreeMap::new();
             for receipt in pending {
                 sessions.entry(receipt.session).or_default().push(receipt);
             }
@@ -161,8 +158,8 @@ impl Signer {
         }
     }
 
-    fn sign(&self, cluster: ClusterId, vendor: VendorId, session: SessionId, pending: Vec<Pending>) {
-        let (receipts, dones): (Vec<Receipt>, Vec<_>) = pending
+    fn sign(&self, cluster: ClusterId, vendor: VendorId, session: SessionId, pending: Vec<PendingReceipt>) {
+        let (receipts, senders): (Vec<Receipt>, Vec<_>) = pending
             .into_iter()
             .map(|pending| (pending.receipt, pending.done))
             .unzip();
@@ -176,9 +173,10 @@ impl Signer {
         });
         let signature = self.signature(RECEIPTS_CONTEXT, &body);
         let signed = SignedReceipts { body, signature };
-        for done in dones {
-            // An upload that was dropped meanwhile needs no receipt; its copy is judged when its lease closes.
-            let _ = done.send(Written::Signed(signed.clone()));
+        for done in senders {
+            // An upload that was dropped in the meantime needs no receipt. Its copy is evaluated when its
+            // lease closes.
+            let _ = done.send(CopyWriteOutcome::Signed(signed.clone()));
         }
     }
 }

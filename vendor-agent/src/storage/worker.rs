@@ -7,21 +7,21 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// How often the thread of a device is checked while it is awaited.
+/// How often a device's thread is checked while it is being joined.
 const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Work that goes on until it is told to end.
+/// A thread or task that runs until it is signalled to stop.
 pub(crate) enum Worker {
-    /// With the monitor of the device that it works on, if any.
+    /// Includes the monitor of the device that the thread works on, if any.
     Thread(String, JoinHandle<()>, Option<Arc<Monitor>>),
     Task(String, tokio::task::JoinHandle<()>),
 }
 
 impl Worker {
-    /// Starts `work`. On a thread it has a runtime of its own with a timer and nothing else.
+    /// Starts `work`. On a thread, it gets its own runtime with only the timer enabled.
     ///
     /// # Errors
-    /// When the thread or its runtime cannot be made.
+    /// Fails if the thread or its runtime cannot be created.
     pub(crate) fn start(
         workers: Workers,
         name: String,
@@ -53,7 +53,7 @@ impl Worker {
         }
     }
 
-    /// Waits for a thread to end. Blocks. A task ends by itself: whoever may not wait for it goes on.
+    /// Blocks until a thread has exited. Returns immediately for a task, which finishes on its own.
     pub(crate) fn join(self) {
         match self {
             Self::Thread(name, thread, monitor) => {
@@ -64,19 +64,19 @@ impl Worker {
                     std::thread::sleep(JOIN_POLL_INTERVAL);
                 }
                 if thread.join().is_err() {
-                    tracing::error!(name, "a worker's thread panicked");
+                    tracing::error!(name, "a worker thread panicked");
                 }
             }
             Self::Task(..) => {}
         }
     }
 
-    /// Waits for a task to end; gives a thread back, for which a thread must wait.
-    pub(crate) async fn joined(self) -> Option<Self> {
+    /// Waits for a task to finish. A thread is returned to the caller instead, because joining it blocks.
+    pub(crate) async fn join_if_task(self) -> Option<Self> {
         match self {
             Self::Task(name, task) => {
                 if task.await.is_err_and(|error| error.is_panic()) {
-                    tracing::error!(name, "a worker's task panicked");
+                    tracing::error!(name, "a worker task panicked");
                 }
                 None
             }

@@ -14,9 +14,9 @@ use ullage_model::ids::{CopyId, DeviceId};
 use ullage_vendor_agent::DeviceError;
 use ullage_vendor_agent::storage::device::memory::MemoryDevice;
 use ullage_vendor_agent::storage::device::record::Record;
-use ullage_vendor_agent::storage::device::scan::{ScanSummary, Scanned};
+use ullage_vendor_agent::storage::device::scan::{ScanSummary, ScannedRecord};
 use ullage_vendor_agent::storage::device::{
-    Device, Durable, Location, Position, Purpose, SegmentInfo, Space, Wait,
+    Device, DurableBatch, Location, Position, SegmentInfo, Space, Wait, WritePurpose,
 };
 
 /// A device that is slow to answer for groups that go on in another segment: long enough for compaction to
@@ -31,7 +31,7 @@ impl Device for SlowToAnswer {
         self.0.id()
     }
 
-    fn put_batch(&self, records: &[Record], purpose: Purpose) -> Result<Durable, DeviceError> {
+    fn put_batch(&self, records: &[Record], purpose: WritePurpose) -> Result<DurableBatch, DeviceError> {
         let durable = self.0.put_batch(records, purpose)?;
         if durable.locations.first().map(|first| first.segment) != Some(durable.end.segment) {
             std::thread::sleep(ANSWER_PAUSE);
@@ -56,7 +56,7 @@ impl Device for SlowToAnswer {
     fn scan(
         &self,
         from: Option<Position>,
-        each: &mut dyn FnMut(Scanned) -> Result<(), DeviceError>,
+        each: &mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>,
     ) -> Result<ScanSummary, DeviceError> {
         self.0.scan(from, each)
     }
@@ -64,7 +64,7 @@ impl Device for SlowToAnswer {
     fn scan_segment(
         &self,
         segment: u64,
-        each: &mut dyn FnMut(Scanned) -> Result<(), DeviceError>,
+        each: &mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>,
     ) -> Result<ScanSummary, DeviceError> {
         self.0.scan_segment(segment, each)
     }
@@ -164,7 +164,7 @@ async fn copies_stored_after_compaction_removed_the_newest_segment_survive_kills
     }
     // Erased while their device is away: the tombstones lie on the other, and nothing follows on this one.
     std::fs::rename(&device, dir.path().join("pulled")).unwrap();
-    running.agent.kick();
+    running.agent.trigger_heartbeat();
     metad
         .until("gone", |state| {
             let last = state.heartbeats.last();

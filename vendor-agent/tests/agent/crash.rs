@@ -9,7 +9,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use ullage_model::fat::rows::DeviceState;
 use ullage_model::ids::CopyId;
-use ullage_protocol::chunk::ChunkRefusal;
+use ullage_protocol::chunk::ChunkRejection;
 
 /// Not a test by itself: the process that [`acknowledged_copies_survive_kill_9`] kills. It prints the name of
 /// each copy when its receipt is there.
@@ -180,8 +180,11 @@ async fn a_full_file_system_refuses_puts_reads_on_erases_on_and_takes_puts_again
             }
         }
     }
-    assert!(matches!(refused, Some(ChunkRefusal::Full { .. })), "{refused:?}");
-    running.agent.kick();
+    assert!(
+        matches!(refused, Some(ChunkRejection::Full { .. })),
+        "{refused:?}"
+    );
+    running.agent.trigger_heartbeat();
     metad
         .until("reported full", |state| {
             state

@@ -11,13 +11,13 @@ use std::time::Duration;
 use tempfile::TempDir;
 use ullage_model::fat::rows::DeviceState;
 use ullage_model::ids::{CopyId, DeviceId, LeaseId};
-use ullage_protocol::chunk::ChunkRefusal;
+use ullage_protocol::chunk::ChunkRejection;
 use ullage_vendor_agent::DeviceError;
 use ullage_vendor_agent::storage::device::memory::MemoryDevice;
 use ullage_vendor_agent::storage::device::record::Record;
-use ullage_vendor_agent::storage::device::scan::{ScanSummary, Scanned};
+use ullage_vendor_agent::storage::device::scan::{ScanSummary, ScannedRecord};
 use ullage_vendor_agent::storage::device::{
-    Device, Durable, Location, Position, Purpose, SegmentInfo, Space, Wait,
+    Device, DurableBatch, Location, Position, SegmentInfo, Space, Wait, WritePurpose,
 };
 use ullage_vendor_agent::{Agent, Config};
 
@@ -255,7 +255,10 @@ async fn a_full_file_system_without_preallocation_rejects_writes_and_still_delet
     }
     disk.fill();
     let rejected = put(&running.agent, copy(1, 10), &stored(200_000, 1), 200_000, 1).await;
-    assert!(matches!(rejected, Err(ChunkRefusal::Full { .. })), "{rejected:?}");
+    assert!(
+        matches!(rejected, Err(ChunkRejection::Full { .. })),
+        "{rejected:?}"
+    );
     // The segment ends at a block boundary, so the tombstones need the reserve, as does moving the last copy.
     metad.erase_and_wait(&running.agent, &copies[..9]).await;
     until("compaction frees space", || disk.free() > MIB).await;
@@ -307,14 +310,14 @@ impl Sluggish {
     }
 }
 
-type Each<'a> = &'a mut dyn FnMut(Scanned) -> Result<(), DeviceError>;
+type Each<'a> = &'a mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>;
 
 impl Device for Sluggish {
     fn id(&self) -> DeviceId {
         self.inner.id()
     }
 
-    fn put_batch(&self, records: &[Record], purpose: Purpose) -> Result<Durable, DeviceError> {
+    fn put_batch(&self, records: &[Record], purpose: WritePurpose) -> Result<DurableBatch, DeviceError> {
         self.blocked_writes.fetch_add(1, Ordering::SeqCst);
         let medium = self.medium();
         self.blocked_writes.fetch_sub(1, Ordering::SeqCst);
@@ -408,7 +411,7 @@ async fn a_hung_device_releases_its_callers_and_a_slow_one_stays_in_service() {
 
     for reader in readers {
         let refused = reader.await.unwrap();
-        assert!(matches!(refused, Err(ChunkRefusal::Devices(_))), "{refused:?}");
+        assert!(matches!(refused, Err(ChunkRejection::Devices(_))), "{refused:?}");
     }
     let receipt = writing.await.unwrap();
     assert!(receipt.pieces.iter().all(|piece| piece.device != DeviceId(0)));

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use ullage_model::fat::rows::DeviceState;
 use ullage_model::ids::{CopyId, DeviceId, LeaseId};
 use ullage_protocol::agent::CommandOutcome;
-use ullage_protocol::chunk::ChunkRefusal;
+use ullage_protocol::chunk::ChunkRejection;
 use ullage_vendor_agent::storage::device::Device;
 use ullage_vendor_agent::storage::device::memory::{Faults, MemoryDevice};
 use ullage_vendor_agent::{AgentError, DeviceConfig};
@@ -105,7 +105,7 @@ async fn what_a_device_that_is_away_still_has_is_signed_for_when_it_is_back() {
         state.receipts.clone_from(&wanted);
         state.erase.clone_from(&copies);
     });
-    running.agent.kick();
+    running.agent.trigger_heartbeat();
     metad
         .until("the others", |state| state.erase == state.receipts)
         .await;
@@ -124,7 +124,7 @@ async fn what_a_device_that_is_away_still_has_is_signed_for_when_it_is_back() {
     assert_eq!(metad.with(|state| state.erase.clone()), wanted);
     for copy in &copies {
         let refused = read(&running.agent, *copy, 0, 1).await;
-        assert!(matches!(refused, Err(ChunkRefusal::NotFound(_))), "{refused:?}");
+        assert!(matches!(refused, Err(ChunkRejection::NotFound(_))), "{refused:?}");
     }
     std::fs::rename(&away, &here).unwrap();
     metad.until("the rest", |state| state.erase.is_empty()).await;
@@ -156,7 +156,7 @@ async fn a_device_that_is_not_there_at_the_start_is_used_when_it_comes() {
     let other = read(&running.agent, copy(1, 0), 6, 1).await;
     let refusals: Vec<_> = [refused, other].into_iter().filter_map(Result::err).collect();
     assert!(
-        matches!(refusals.as_slice(), [ChunkRefusal::Devices(_)]),
+        matches!(refusals.as_slice(), [ChunkRejection::Devices(_)]),
         "one half is away and no reader calls it damaged: {refusals:?}"
     );
     // A mount point without its device is not the device.
@@ -272,7 +272,7 @@ async fn settings_read_again_bring_devices_and_take_them_away() {
         .set_devices(vec![first, archive, third])
         .await
         .unwrap();
-    running.agent.kick();
+    running.agent.trigger_heartbeat();
     metad
         .until("another class", |state| {
             let last = state.heartbeats.last();

@@ -8,13 +8,13 @@ use ullage_model::fat::query::ClosedLeases;
 use ullage_model::fat::rows::DeviceState;
 use ullage_model::ids::{CopyId, DeviceId, LeaseId};
 use ullage_protocol::agent::CommandOutcome;
-use ullage_protocol::chunk::ChunkRefusal;
+use ullage_protocol::chunk::ChunkRejection;
 use ullage_vendor_agent::storage::device::Device;
 use ullage_vendor_agent::storage::device::memory::{Faults, MemoryDevice};
 
 fn no_room() -> Faults {
     Faults {
-        no_room: true,
+        completely_full: true,
         ..Faults::default()
     }
 }
@@ -62,9 +62,9 @@ async fn an_agent_whose_devices_are_full_at_start_serves_and_settles_when_there_
     check_copy(&running.agent, copy(20, 0), 5000).await;
     // What is closed is closed, persisted or not, and is not confirmed.
     let late = put(&running.agent, copy(1, 5), &stored(100, 1), 100, 1).await;
-    assert_eq!(late, Err(ChunkRefusal::LeaseClosed(LeaseId(1))));
+    assert_eq!(late, Err(ChunkRejection::LeaseClosed(LeaseId(1))));
     let refused = put(&running.agent, copy(20, 5), &stored(100, 1), 100, 1).await;
-    assert!(matches!(refused, Err(ChunkRefusal::Full { .. })), "{refused:?}");
+    assert!(matches!(refused, Err(ChunkRejection::Full { .. })), "{refused:?}");
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert!(metad.with(|state| state.outcomes.is_empty()));
     // Room again: the close is persisted and the copy that the FAT does not name is erased.
@@ -120,7 +120,7 @@ async fn the_copies_of_a_device_that_is_gone_are_reported_lost() {
         gone: true,
         ..Faults::default()
     });
-    running.agent.kick();
+    running.agent.trigger_heartbeat();
     let mut told = std::collections::BTreeSet::new();
     for _ in 0..2000 {
         metad.with(|state| {

@@ -10,7 +10,9 @@ use ullage_model::cluster_time::ClusterTime;
 use ullage_model::ids::{ClusterId, Digest, Epoch, LeaseId, SessionId, VendorId};
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::units;
-use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRefusal, GrantAction, GrantBody, Hop, HopReport};
+use ullage_protocol::chunk::{
+    AccessTokenBody, ChunkHeader, ChunkPart, ChunkRejection, Hop, HopReport, TokenAction,
+};
 use ullage_vendor_agent::Agent;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -80,16 +82,16 @@ async fn ranges_give_exactly_the_frames_asked_for() {
     for (first, frames) in [(0, 0), (41, 1), (40, 2), (u32::MAX, 2)] {
         let refused = read(&running.agent, name, first, frames).await;
         assert!(
-            matches!(refused, Err(ChunkRefusal::Header(_))),
+            matches!(refused, Err(ChunkRejection::Header(_))),
             "{first}+{frames}: {refused:?}"
         );
     }
     let unknown = read(&running.agent, copy(1, 9), 0, 1).await;
-    assert!(matches!(unknown, Err(ChunkRefusal::NotFound(_))));
+    assert!(matches!(unknown, Err(ChunkRejection::NotFound(_))));
     running.stop().await;
 }
 
-async fn refusal(agent: &Arc<Agent>, header: ChunkHeader) -> ChunkRefusal {
+async fn refusal(agent: &Arc<Agent>, header: ChunkHeader) -> ChunkRejection {
     let bytes = stored(header.plaintext_bytes.min(1 << 20), 1);
     let mut reports = agent.put_chunk(header, parts(&bytes, 4096)).await;
     match reports.next().await {
@@ -106,7 +108,7 @@ async fn bad_grants_are_refused_and_leave_nothing() {
     let running = start(dir.path(), 1, &metad).await;
     let agent = &running.agent;
     let vendor = VendorId(1);
-    let good = GrantBody {
+    let good = AccessTokenBody {
         epoch: Epoch(2),
         ..write_body(vendor, LeaseId(1))
     };
@@ -121,50 +123,50 @@ async fn bad_grants_are_refused_and_leave_nothing() {
     let bodies = [
         (
             "cluster",
-            GrantBody {
+            AccessTokenBody {
                 cluster: ClusterId(1),
                 ..good.clone()
             },
         ),
         (
             "epoch",
-            GrantBody {
+            AccessTokenBody {
                 epoch: Epoch(1),
                 ..good.clone()
             },
         ),
         (
             "session",
-            GrantBody {
+            AccessTokenBody {
                 session: SessionId(6),
                 ..good.clone()
             },
         ),
         (
             "vendor",
-            GrantBody {
+            AccessTokenBody {
                 vendor: VendorId(2),
                 ..good.clone()
             },
         ),
         (
             "deadline",
-            GrantBody {
+            AccessTokenBody {
                 deadline: ClusterTime(999_999),
                 ..good.clone()
             },
         ),
         (
             "action",
-            GrantBody {
-                action: GrantAction::Read,
+            AccessTokenBody {
+                action: TokenAction::Read,
                 ..good.clone()
             },
         ),
         (
             "lease",
-            GrantBody {
-                action: GrantAction::Write {
+            AccessTokenBody {
+                action: TokenAction::Write {
                     lease: LeaseId(2),
                     device_class: "ssd".into(),
                     bytes: 1 << 30,
@@ -174,8 +176,8 @@ async fn bad_grants_are_refused_and_leave_nothing() {
         ),
         (
             "cap",
-            GrantBody {
-                action: GrantAction::Write {
+            AccessTokenBody {
+                action: TokenAction::Write {
                     lease: LeaseId(1),
                     device_class: "ssd".into(),
                     bytes: 100,
@@ -186,18 +188,18 @@ async fn bad_grants_are_refused_and_leave_nothing() {
     ];
     for (what, body) in bodies {
         let refused = refusal(agent, with(grant_of(&body, &issuer()))).await;
-        assert!(matches!(refused, ChunkRefusal::Grant(_)), "{what}: {refused:?}");
+        assert!(matches!(refused, ChunkRejection::Grant(_)), "{what}: {refused:?}");
     }
     let stranger = ed25519_dalek::SigningKey::from_bytes(&[4; 32]);
     assert!(matches!(
         refusal(agent, with(grant_of(&good, &stranger))).await,
-        ChunkRefusal::Grant(_)
+        ChunkRejection::Grant(_)
     ));
     let mut forged = grant_of(&good, &stranger);
     forged.issuer = grant_of(&good, &issuer()).issuer;
     assert!(matches!(
         refusal(agent, with(forged)).await,
-        ChunkRefusal::Grant(_)
+        ChunkRejection::Grant(_)
     ));
     // A signature already seen does not vouch for another body.
     let known = grant_of(&good, &issuer());
@@ -211,7 +213,7 @@ async fn bad_grants_are_refused_and_leave_nothing() {
     ));
     let mut changed = known.clone();
     changed.body = grant_of(
-        &GrantBody {
+        &AccessTokenBody {
             deadline: ClusterTime(u64::MAX),
             ..good.clone()
         },
@@ -220,7 +222,7 @@ async fn bad_grants_are_refused_and_leave_nothing() {
     .body;
     assert!(matches!(
         refusal(agent, with(changed)).await,
-        ChunkRefusal::Grant(_)
+        ChunkRejection::Grant(_)
     ));
     // Time goes on: what was good is not good for ever.
     metad.with(|state| state.time = 3_000_000);
@@ -229,7 +231,7 @@ async fn bad_grants_are_refused_and_leave_nothing() {
         chunk: copy(1, 2).chunk,
         ..with(known)
     };
-    assert!(matches!(refusal(agent, late).await, ChunkRefusal::Grant(_)));
+    assert!(matches!(refusal(agent, late).await, ChunkRejection::Grant(_)));
     assert_eq!(agent.list_copies(None, 10).await.unwrap().len(), 1);
     running.stop().await;
 }
@@ -278,7 +280,7 @@ async fn lying_headers_and_bytes_are_refused_and_leave_nothing() {
     for header in headers {
         let refused = refusal(agent, header.clone()).await;
         assert!(
-            matches!(refused, ChunkRefusal::Header(_)),
+            matches!(refused, ChunkRejection::Header(_)),
             "{header:?}: {refused:?}"
         );
     }
@@ -296,13 +298,13 @@ async fn lying_headers_and_bytes_are_refused_and_leave_nothing() {
         Ok(ChunkPart::Data(bytes.clone())),
     ];
     let cut = vec![Ok(ChunkPart::Data(bytes.slice(..100)))];
-    let failed = vec![Ok(ChunkPart::Data(bytes.slice(..100))), Err(ChunkRefusal::Cut)];
+    let failed = vec![Ok(ChunkPart::Data(bytes.slice(..100))), Err(ChunkRejection::Cut)];
     for (list, expected) in [
-        (wrong_digest, ChunkRefusal::Damaged),
-        (short, ChunkRefusal::Damaged),
-        (long, ChunkRefusal::Damaged),
-        (cut, ChunkRefusal::Cut),
-        (failed, ChunkRefusal::Cut),
+        (wrong_digest, ChunkRejection::Damaged),
+        (short, ChunkRejection::Damaged),
+        (long, ChunkRejection::Damaged),
+        (cut, ChunkRejection::Cut),
+        (failed, ChunkRejection::Cut),
     ] {
         let reports: Vec<HopReport> = agent
             .put_chunk(good.clone(), futures::stream::iter(list).boxed())
@@ -323,7 +325,7 @@ async fn lying_headers_and_bytes_are_refused_and_leave_nothing() {
     let first = put(agent, copy(1, 1), &bytes, 50_000, 1).await.unwrap();
     assert_eq!(put(agent, copy(1, 1), &bytes, 50_000, 1).await.unwrap(), first);
     let other = put(agent, copy(1, 1), &stored(50_000, 2), 50_000, 1).await;
-    assert!(matches!(other, Err(ChunkRefusal::Header(_))), "{other:?}");
+    assert!(matches!(other, Err(ChunkRejection::Header(_))), "{other:?}");
     running.stop().await;
 }
 
@@ -333,9 +335,9 @@ async fn the_cap_of_a_lease_holds_in_room_and_over_a_restart() {
     let metad = FakeMetad::new(1);
     let running = start(dir.path(), 1, &metad).await;
     let vendor = VendorId(1);
-    let room = units::room(8192, 1);
-    let body = GrantBody {
-        action: GrantAction::Write {
+    let room = units::disk_space(8192, 1);
+    let body = AccessTokenBody {
+        action: TokenAction::Write {
             lease: LeaseId(1),
             device_class: "ssd".into(),
             bytes: room * 3 + 5,
@@ -366,7 +368,7 @@ async fn the_cap_of_a_lease_holds_in_room_and_over_a_restart() {
     assert!(matches!(
         report,
         Some(HopReport::Failed {
-            refusal: ChunkRefusal::Cut,
+            refusal: ChunkRejection::Cut,
             ..
         })
     ));
@@ -381,7 +383,7 @@ async fn the_cap_of_a_lease_holds_in_room_and_over_a_restart() {
     assert!(matches!(report, Some(HopReport::Stored { .. })));
     assert!(matches!(
         refusal(&running.agent, capped(4)).await,
-        ChunkRefusal::Grant(_)
+        ChunkRejection::Grant(_)
     ));
     running.stop().await;
 }
@@ -405,7 +407,7 @@ async fn memory_in_flight_is_bounded() {
     let _second = hanging(2).await;
     until("both are admitted", || running.agent.in_flight_bytes() > 2 << 20).await;
     let refused = refusal(&running.agent, header(vendor, copy(1, 3), 1 << 20, 1)).await;
-    assert_eq!(refused, ChunkRefusal::Overloaded);
+    assert_eq!(refused, ChunkRejection::Overloaded);
     assert!(
         running.agent.in_flight_bytes() < 3 << 20,
         "a refused chunk gives its memory back"
@@ -486,7 +488,7 @@ async fn when_the_middle_hop_dies_the_first_still_stores_and_the_link_is_named()
         report,
         HopReport::Failed {
             vendor: VendorId(2),
-            refusal: ChunkRefusal::Link(_),
+            refusal: ChunkRejection::Link(_),
             ..
         }
     )));
@@ -511,7 +513,7 @@ async fn a_chunk_cut_at_the_first_hop_is_stored_nowhere() {
     assert!(reports.iter().all(|report| matches!(
         report,
         HopReport::Failed {
-            refusal: ChunkRefusal::Cut,
+            refusal: ChunkRejection::Cut,
             ..
         }
     )));

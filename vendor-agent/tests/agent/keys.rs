@@ -221,7 +221,7 @@ async fn a_file_system_that_grows_or_shrinks_is_used_as_it_is() {
     let running = start(settings, 1, &metad).await;
     for (size, mib) in [("size=1g", 1024_u64), ("size=3g", 3072), ("size=2g", 2048)] {
         assert!(mount(&format!("remount,{size}"), &disk));
-        running.agent.kick();
+        running.agent.trigger_heartbeat();
         // Two devices have it together; some of it is in hand for each.
         let most = mib << 20;
         let wanted = most * 7 / 10..=most;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use ullage_model::fat::query::ClosedLeases;
 use ullage_model::ids::{CopyId, Digest, LeaseId, VendorId};
-use ullage_protocol::chunk::{ChunkHeader, ChunkRefusal, Hop};
-use ullage_protocol::upkeep::{SendOrder, Sent};
+use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, Hop};
+use ullage_protocol::repair::{SendOrder, SendResult};
 
 const BYTES: u64 = 300_000;
 /// The lease under which moved copies are placed.
@@ -54,10 +54,10 @@ impl Pair {
     }
 
     /// Orders copies sent, and what is told of them.
-    async fn send(&self, orders: Vec<SendOrder>) -> Vec<Sent> {
+    async fn send(&self, orders: Vec<SendOrder>) -> Vec<SendResult> {
         let count = orders.len();
         self.from.metad.with(|state| state.send = orders);
-        self.from.agent.kick();
+        self.from.agent.trigger_heartbeat();
         self.from
             .metad
             .until("copies are sent", |state| state.sent.len() >= count)
@@ -124,9 +124,9 @@ async fn what_does_not_verify_is_not_sent() {
     let mut told = pair.send(orders).await;
     told.sort_by_key(|sent| sent.copy);
     for (sent, name) in told.iter().zip([good, flipped]) {
-        assert_eq!(sent.result, Err(ChunkRefusal::CopyDamaged(name)));
+        assert_eq!(sent.result, Err(ChunkRejection::CopyDamaged(name)));
     }
-    assert_eq!(told[2].result, Err(ChunkRefusal::NotFound(copy(1, 9))));
+    assert_eq!(told[2].result, Err(ChunkRejection::NotFound(copy(1, 9))));
     assert_eq!(pair.to.agent.list_copies(None, 10).await.unwrap(), []);
     let metad = &pair.from.metad;
     metad
@@ -139,7 +139,7 @@ async fn what_does_not_verify_is_not_sent() {
     let digest = put_ok(&pair.from.agent, name, BYTES, 1).await.digest;
     let lost = pair.send(vec![pair.order(name, digest, VendorId(3))]).await;
     assert!(
-        matches!(lost[0].result, Err(ChunkRefusal::Link(_))),
+        matches!(lost[0].result, Err(ChunkRejection::Link(_))),
         "{:?}",
         lost[0].result
     );
@@ -165,7 +165,7 @@ async fn both_tables_are_brought_in_line_by_the_fats_word() {
             open: vec![],
         };
     });
-    running.agent.kick();
+    running.agent.trigger_heartbeat();
     let same = running.agent.compare_once().await.unwrap().unwrap();
     assert_eq!((same.copies, same.missing, same.erased), (40, 0, 0));
     // One that nothing refers to any more, one that is undecided, and one that was never here.

@@ -18,13 +18,13 @@ use tokio_util::sync::CancellationToken;
 use ullage_model::codec;
 use ullage_model::ids::{Digest, VendorId};
 use ullage_model::units;
-use ullage_protocol::chunk::{ChunkHeader, ChunkRefusal, HopReport, ListCopiesReply, ListCopiesRequest};
-use ullage_protocol::metad::Done;
+use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, HopReport, ListCopiesReply, ListCopiesRequest};
+use ullage_protocol::metad::EmptyMessage;
 use ullage_protocol::probe::{PROBE_BYTES, Probe, ProbeCookie};
 use ullage_protocol::routes;
-use ullage_transport::api::{Api, Route, StreamRequest, refusal};
+use ullage_transport::api::{Api, Route, StreamRequest, error_response};
 use ullage_transport::client::{Client, ClientLimits};
-use ullage_transport::credentials::{Credentials, LIFE};
+use ullage_transport::credentials::{CERTIFICATE_LIFETIME, Credentials};
 use ullage_transport::frame::{FrameReader, framed};
 use ullage_transport::identity::{Callers, Identity, Peer};
 use ullage_transport::network::{DATAGRAM_TTL, Network, TokioNetwork};
@@ -113,7 +113,7 @@ async fn a_chunk_goes_along_the_chain_and_every_hop_signs_for_it() {
         };
         let listed: ListCopiesReply = cluster
             .client
-            .call::<_, _, ChunkRefusal>(&running.target(), routes::COPIES, &request, DEADLINE)
+            .call::<_, _, ChunkRejection>(&running.target(), routes::COPIES, &request, DEADLINE)
             .await
             .unwrap();
         assert_eq!(listed.copies.len(), 1);
@@ -121,7 +121,7 @@ async fn a_chunk_goes_along_the_chain_and_every_hop_signs_for_it() {
         assert_eq!(listed.devices.len(), 1);
     }
     let missing = read(&cluster.client, &agents[0], copy(1, 8), 1).await;
-    assert_eq!(missing, Err(ChunkRefusal::NotFound(copy(1, 8))));
+    assert_eq!(missing, Err(ChunkRejection::NotFound(copy(1, 8))));
     for running in agents {
         running.end().await;
     }
@@ -149,13 +149,13 @@ async fn a_chunk_is_taken_only_from_gateways_and_vendors_of_this_cluster() {
     let (strange, _) = credentials_of(2, Identity::Gateway(1));
     let strange = Client::new(Arc::new(TokioNetwork), strange, ClientLimits::default());
     let refused = strange
-        .call::<Done, ProbeCookie, ChunkRefusal>(&to, routes::PROBE_COOKIE, &Done, DEADLINE)
+        .call::<EmptyMessage, ProbeCookie, ChunkRejection>(&to, routes::PROBE_COOKIE, &EmptyMessage, DEADLINE)
         .await;
     assert!(refused.is_err(), "another cluster's certificate");
     for path in [routes::PROBE_COOKIE, routes::COPIES, routes::CHUNK_READ] {
         let vendor = cluster.client_as(Identity::Vendor(VendorId(1)));
         let refused = vendor
-            .call::<Done, Done, ChunkRefusal>(&to, path, &Done, DEADLINE)
+            .call::<EmptyMessage, EmptyMessage, ChunkRejection>(&to, path, &EmptyMessage, DEADLINE)
             .await;
         assert_eq!(status(&refused.unwrap_err()), 403, "{path}");
     }
@@ -168,7 +168,7 @@ async fn a_chunk_is_taken_only_from_gateways_and_vendors_of_this_cluster() {
         .await;
     let shut_out = sent(cluster.client_as(Identity::Vendor(revoked))).await;
     assert!(
-        matches!(shut_out, Put::Refused(ChunkRefusal::Grant(_))),
+        matches!(shut_out, Put::Refused(ChunkRejection::Grant(_))),
         "{shut_out:?}"
     );
     assert!(
@@ -212,7 +212,7 @@ async fn a_next_hop_that_is_dead_or_silent_is_named_and_costs_the_first_copy_not
             panic!("{reports:?}")
         };
         assert_eq!(*from, Some(vendors[0]), "who says so");
-        assert!(matches!(refusal, ChunkRefusal::Link(_)), "{refusal}");
+        assert!(matches!(refusal, ChunkRejection::Link(_)), "{refusal}");
     };
     check(&send(1).await);
     assert!(begun.elapsed() < DEADLINE);
@@ -288,7 +288,7 @@ async fn a_hop_learns_nothing_of_those_before_it() {
             let mut reader = FrameReader::new(request.into_body());
             let header = reader.message(1 << 20).await.unwrap().unwrap();
             *seen.lock().unwrap() = header.to_vec();
-            refusal(&ChunkRefusal::Full { needed: 1 }, codec::FORMAT_LEVEL)
+            error_response(&ChunkRejection::Full { needed: 1 }, codec::FORMAT_LEVEL)
         }
         .boxed()
     };
@@ -312,7 +312,7 @@ async fn a_hop_learns_nothing_of_those_before_it() {
         reports[&VendorId(2)],
         HopReport::Failed {
             from: None,
-            refusal: ChunkRefusal::Full { .. },
+            refusal: ChunkRejection::Full { .. },
             ..
         }
     ));
@@ -381,7 +381,7 @@ async fn a_certificate_past_half_of_its_life_is_renewed_by_the_registered_key() 
     let books = Arc::clone(&cluster.books);
     let later = RunEnvironment {
         wall: Arc::new(move || match *books.enrolled.lock().unwrap() {
-            1 => SystemTime::now() + LIFE / 2 + Duration::from_secs(3600),
+            1 => SystemTime::now() + CERTIFICATE_LIFETIME / 2 + Duration::from_secs(3600),
             _ => SystemTime::now(),
         }),
         ..cluster::environment()
@@ -391,7 +391,7 @@ async fn a_certificate_past_half_of_its_life_is_renewed_by_the_registered_key() 
     assert_ne!(std::fs::read(&credentials).unwrap(), before, "it is kept");
     until("ready", || service.agent().is_ready()).await;
     stop.cancel();
-    service.ended().await.unwrap();
+    service.wait().await.unwrap();
     assert_eq!(*cluster.books.enrolled.lock().unwrap(), 2, "once is enough");
 }
 
@@ -406,7 +406,7 @@ async fn a_refusal_comes_before_the_bytes() {
     header.route[0].grant = routed(name, 1000, &ids(&agents)[1..]).route.remove(0).grant;
     let refused = put(&cluster.client, &agents[0].target(), &header, &bytes).await;
     assert!(
-        matches!(refused, Put::Refused(ChunkRefusal::Grant(_))),
+        matches!(refused, Put::Refused(ChunkRejection::Grant(_))),
         "{refused:?}"
     );
     // What the next hop refuses is its own word.
@@ -425,7 +425,7 @@ async fn a_refusal_comes_before_the_bytes() {
             refused,
             HopReport::Failed {
                 from: None,
-                refusal: ChunkRefusal::Grant(_),
+                refusal: ChunkRejection::Grant(_),
                 ..
             }
         ),
@@ -458,7 +458,7 @@ async fn without_memory_a_chunk_is_refused_before_its_bytes_are_taken() {
     let header = routed(copy(1, 2), plaintext, &[running.vendor()]);
     let refused = put(&cluster.client, &to, &header, &bytes).await;
     assert!(
-        matches!(refused, Put::Refused(ChunkRefusal::Overloaded)),
+        matches!(refused, Put::Refused(ChunkRejection::Overloaded)),
         "{refused:?}"
     );
     assert_eq!(running.service.agent().in_flight_bytes(), in_flight);
@@ -554,7 +554,7 @@ async fn a_probe_with_a_cookie_is_answered_with_what_is_left_of_its_life() {
     let to = agents[0].target();
     let cookie: ProbeCookie = cluster
         .client
-        .call::<_, _, ChunkRefusal>(&to, routes::PROBE_COOKIE, &Done, DEADLINE)
+        .call::<_, _, ChunkRejection>(&to, routes::PROBE_COOKIE, &EmptyMessage, DEADLINE)
         .await
         .unwrap();
     let socket = TokioNetwork.datagrams("127.0.0.1:0").await.unwrap();
@@ -614,7 +614,7 @@ async fn health_and_metrics_are_there_before_and_after_the_cluster_is() {
             .await
             .contains("ullage_agent_chunks_stored_total")
     );
-    running.service.agent().refuse();
+    running.service.agent().stop_accepting();
     assert!(get(address, "/health/ready").await.starts_with("HTTP/1.1 503"));
     running.end().await;
 }

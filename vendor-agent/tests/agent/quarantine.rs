@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 use ullage_model::fat::query::ClosedLeases;
-use ullage_model::fat::query::LackingChunk;
-use ullage_model::fat::rows::CopyPlace;
-use ullage_model::ids::{BlobId, CopyId, Epoch, LeaseId, Life};
-use ullage_protocol::chunk::{GrantBody, HopReport};
+use ullage_model::fat::query::UnderReplicatedChunk;
+use ullage_model::fat::rows::ChunkLocation;
+use ullage_model::ids::{BlobId, ClusterIncarnation, CopyId, Epoch, LeaseId};
+use ullage_protocol::chunk::{AccessTokenBody, HopReport};
 use ullage_vendor_agent::Agent;
 
 /// Whether a copy is here, all of it.
@@ -46,8 +46,8 @@ async fn copies_of_the_past_are_kept_aside_and_so_is_its_word() {
         state.named = [known, erased].into();
         state.undecided = [later].into();
         // `known` is not offered: it counts.
-        let lacking = |copy: CopyId| LackingChunk {
-            place: CopyPlace {
+        let lacking = |copy: CopyId| UnderReplicatedChunk {
+            place: ChunkLocation {
                 blob: BlobId::default(),
                 index: 0,
             },
@@ -87,7 +87,7 @@ async fn copies_of_the_past_are_kept_aside_and_so_is_its_word() {
     });
     let (data, answering) = (dir.path().to_path_buf(), Arc::clone(&metad));
     let starting = tokio::spawn(async move { start(&data, 2, &answering).await });
-    let life = Life {
+    let life = ClusterIncarnation {
         founded: 1000,
         epoch: Epoch(1),
     };
@@ -141,7 +141,7 @@ async fn after_a_restore_from_long_ago_grants_are_good_in_its_own_time() {
         .await;
     let (vendor, copy) = (running.agent.vendor().unwrap(), copy(Epoch(1).id(5), 1));
     let mut header = header(vendor, copy, 100_000, 1);
-    let body = GrantBody {
+    let body = AccessTokenBody {
         epoch: Epoch(1),
         ..write_body(vendor, copy.lease)
     };

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use ullage_model::ids::VendorId;
-use ullage_protocol::chunk::{ChunkHeader, ChunkRefusal, HopReport};
+use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, HopReport};
 use ullage_vendor_agent::Config;
 
 const BYTES: u64 = 100_000;
@@ -74,7 +74,7 @@ async fn refuses_client_writes_then_reads_then_moves_as_the_month_is_used_up() {
                 [HopReport::Stored { .. }] => true,
                 [
                     HopReport::Failed {
-                        refusal: ChunkRefusal::Full { .. },
+                        refusal: ChunkRejection::Full { .. },
                         ..
                     },
                 ] => false,
@@ -87,7 +87,7 @@ async fn refuses_client_writes_then_reads_then_moves_as_the_month_is_used_up() {
             check_copy(&running.agent, copy(1, 0), BYTES).await;
         } else {
             let read = support::read(&running.agent, copy(1, 0), 0, 1).await;
-            assert_eq!(read, Err(ChunkRefusal::Overloaded), "{percent} %");
+            assert_eq!(read, Err(ChunkRejection::Overloaded), "{percent} %");
         }
         running.stop().await;
     }

@@ -15,8 +15,8 @@ use ullage_model::codec;
 use ullage_model::fat::query::ClosedLeases;
 use ullage_model::fat::rows::DeviceState;
 use ullage_model::ids::{ClusterId, CopyId, DeviceId, LeaseId, VendorId};
-use ullage_protocol::agent::{CommandOutcome, ERASED_CONTEXT, ErasedList};
-use ullage_protocol::chunk::{ChunkPart, ChunkRefusal, HopReport};
+use ullage_protocol::agent::{CommandOutcome, DELETION_CONTEXT, DeletedCopies};
+use ullage_protocol::chunk::{ChunkPart, ChunkRejection, HopReport};
 use ullage_vendor_agent::storage::device::Device;
 use ullage_vendor_agent::storage::device::memory::{Faults, MemoryDevice};
 use ullage_vendor_agent::{Agent, AgentError};
@@ -47,24 +47,24 @@ async fn erase_orders_are_durable_signed_idempotent_and_give_the_room_back() {
         let CommandOutcome::Erased { copies, signature } = outcome else {
             panic!("{outcome:?}")
         };
-        let list = ErasedList {
+        let list = DeletedCopies {
             cluster: CLUSTER,
             vendor: VendorId(1),
             copies,
         };
         let signature: [u8; 64] = signature.0.as_ref().try_into().unwrap();
-        let message = [ERASED_CONTEXT, &codec::encode(&list)].concat();
+        let message = [DELETION_CONTEXT, &codec::encode(&list)].concat();
         key.verify_strict(&message, &ed25519_dalek::Signature::from_bytes(&signature))
             .unwrap();
     }
     assert!(matches!(
         read(&running.agent, copies[0], 0, 1).await,
-        Err(ChunkRefusal::NotFound(_))
+        Err(ChunkRejection::NotFound(_))
     ));
     check_copy(&running.agent, kept, 100_000).await;
     // A name that was erased does not come back.
     let again = put(&running.agent, copies[50], &stored(8192, 1), 8192, 1).await;
-    assert!(matches!(again, Err(ChunkRefusal::Header(_))), "{again:?}");
+    assert!(matches!(again, Err(ChunkRejection::Header(_))), "{again:?}");
     let bound = 2 * 2 * (64 << 20) + (8 << 20);
     until(&format!("less than {bound} of {full} bytes are taken"), || {
         du(dir.path()) < bound
@@ -109,7 +109,7 @@ async fn closing_a_lease_refuses_judges_erases_and_keeps_and_survives_the_index(
             .extend((0..600).step_by(2).map(|counter| copy(1, counter)))
     });
     // An upload in the middle of its body does not hold the close up for ever.
-    let (sender, receiver) = tokio::sync::mpsc::channel::<Result<ChunkPart, ChunkRefusal>>(1);
+    let (sender, receiver) = tokio::sync::mpsc::channel::<Result<ChunkPart, ChunkRejection>>(1);
     let body = futures::stream::unfold(receiver, |mut receiver| async move {
         Some((receiver.recv().await?, receiver))
     });
@@ -121,13 +121,13 @@ async fn closing_a_lease_refuses_judges_erases_and_keeps_and_survives_the_index(
     assert!(matches!(
         report,
         Some(HopReport::Failed {
-            refusal: ChunkRefusal::LeaseClosed(LeaseId(1)),
+            refusal: ChunkRejection::LeaseClosed(LeaseId(1)),
             ..
         })
     ));
     drop(sender);
     let late = put(&agent, copy(1, 1000), &stored(100, 1), 100, 1).await;
-    assert_eq!(late, Err(ChunkRefusal::LeaseClosed(LeaseId(1))));
+    assert_eq!(late, Err(ChunkRejection::LeaseClosed(LeaseId(1))));
     let here = async |agent: &Arc<Agent>| {
         let mut all = agent.list_copies(None, 2000).await.unwrap();
         // Compaction may move pieces on their device at any time.
@@ -154,7 +154,7 @@ async fn closing_a_lease_refuses_judges_erases_and_keeps_and_survives_the_index(
     let late = put(&running.agent, copy(1, 1000), &stored(100, 1), 100, 1).await;
     assert_eq!(
         late,
-        Err(ChunkRefusal::LeaseClosed(LeaseId(1))),
+        Err(ChunkRejection::LeaseClosed(LeaseId(1))),
         "the close is persisted"
     );
     assert!(
@@ -191,7 +191,7 @@ async fn a_vendor_that_was_away_is_reconciled_before_it_serves_and_leaves_the_un
     assert!(!agent.is_ready());
     assert_eq!(
         read(&agent, copy(1, 0), 0, 1).await.unwrap_err(),
-        ChunkRefusal::NotReady
+        ChunkRejection::NotReady
     );
     metad.with(|state| state.silent = false);
     until("the agent is ready", || agent.is_ready()).await;
@@ -211,7 +211,7 @@ async fn a_vendor_that_was_away_is_reconciled_before_it_serves_and_leaves_the_un
             state.erase.insert(copy(1, 0));
             state.answered
         });
-        agent.kick();
+        agent.trigger_heartbeat();
         metad
             .until("an answer from it", |state| state.answered >= heard + 2)
             .await;
@@ -219,7 +219,7 @@ async fn a_vendor_that_was_away_is_reconciled_before_it_serves_and_leaves_the_un
     }
     // Of a leader that does not tell its node only the term is known.
     metad.with(|state| state.leader = 0);
-    agent.kick();
+    agent.trigger_heartbeat();
     metad
         .until("an erased copy", |state| !state.erase.contains(&copy(1, 0)))
         .await;
@@ -304,7 +304,7 @@ async fn flipped_bytes_are_never_sent_and_are_reported() {
     // The first frame is good, the second is not.
     assert!(read(&running.agent, listed[4].copy, 0, 1).await.is_ok());
     let bad = read(&running.agent, listed[4].copy, 0, 4).await;
-    assert_eq!(bad, Err(ChunkRefusal::CopyDamaged(listed[4].copy)));
+    assert_eq!(bad, Err(ChunkRejection::CopyDamaged(listed[4].copy)));
     let name = listed[4].copy;
     metad
         .until("damage reported", |state| {
@@ -378,12 +378,15 @@ async fn a_piece_whose_device_fails_goes_to_another_and_the_device_is_reported()
     });
     let refused = put(&running.agent, copy(1, 50), &stored(8192, 1), 8192, 1).await;
     assert!(
-        matches!(refused, Err(ChunkRefusal::Devices(_) | ChunkRefusal::Full { .. })),
+        matches!(
+            refused,
+            Err(ChunkRejection::Devices(_) | ChunkRejection::Full { .. })
+        ),
         "{refused:?}"
     );
     // One device is away: that is no damage of the copy.
     let lost = read(&running.agent, copy(1, 3), 0, 7).await;
-    assert!(matches!(lost, Err(ChunkRefusal::Devices(_))), "{lost:?}");
+    assert!(matches!(lost, Err(ChunkRejection::Devices(_))), "{lost:?}");
     metad
         .until("gone", |state| {
             state
@@ -408,7 +411,7 @@ async fn a_pulled_directory_takes_its_device_away_and_nothing_else() {
         put_ok(&running.agent, copy(1, counter), 8192, 1).await;
     }
     std::fs::rename(dir.path().join("device-0"), dir.path().join("pulled")).unwrap();
-    running.agent.kick();
+    running.agent.trigger_heartbeat();
     metad
         .until("gone", |state| {
             state.heartbeats.last().is_some_and(|beat| {
@@ -585,7 +588,7 @@ async fn random_puts_erases_closes_and_restarts_agree_with_a_map() {
     }
     let live: u64 = model
         .values()
-        .map(|plaintext| ullage_model::units::room(*plaintext, 4))
+        .map(|plaintext| ullage_model::units::disk_space(*plaintext, 4))
         .sum();
     until(
         &format!("SEED={seed}: little more than {live} bytes are taken"),

@@ -1,5 +1,5 @@
-//! The document that `ullage admin apply` takes: what it may say, and that it is sound by itself. What the store makes of
-//! it is not known here.
+//! The format of the document that `ullage admin apply` reads, and the validation that does not need the
+//! store.
 
 use super::limits::Limits;
 use super::yaml::{self, Node};
@@ -13,23 +13,23 @@ use std::path::{Path, PathBuf};
 use ullage_gateway::config::Secret;
 use ullage_model::{text, units};
 
-/// What stands for standard input in the place of a file.
+/// The file name that means standard input.
 const STANDARD_INPUT: &str = "-";
-/// Policies of users that need no document.
+/// Built-in user policies, which need no policy document.
 const BUILT_IN: [&str; 3] = ["readwrite", "readonly", "none"];
 /// Keys that may be empty, because all their entries may be commented out.
 const HEADINGS: [&str; 7] = [
     "classes", "policies", "users", "buckets", "quota", "limits", "accounts",
 ];
 
-/// What a store should have. What it does not say stays as it is.
+/// The desired state of a store. Anything that it omits is left unchanged.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Document {
     /// Storage classes by name.
     #[serde(deserialize_with = "or_empty")]
     pub(super) classes: BTreeMap<String, Class>,
-    /// Policies that users and buckets name.
+    /// Named policies that users and buckets can refer to.
     #[serde(deserialize_with = "or_empty")]
     pub(super) policies: Vec<NamedPolicy>,
     #[serde(deserialize_with = "or_empty")]
@@ -38,12 +38,12 @@ pub(super) struct Document {
     pub(super) buckets: Vec<Bucket>,
     #[serde(deserialize_with = "or_empty")]
     pub(super) limits: Limits,
-    /// The text that was parsed, from which policies take their scalars.
+    /// The source text, from which policies take their scalars verbatim.
     #[serde(skip)]
     source: Secret,
 }
 
-/// A class, as `ullage admin class set` has it.
+/// A class, with the same settings as `ullage admin class set`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Class {
@@ -70,12 +70,11 @@ pub(super) struct Class {
     pub(super) max_copies_per_owner: Option<u32>,
 }
 
-/// A policy with a name.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NamedPolicy {
     name: String,
-    /// As in a policy's document; the names of their elements may be in lower case, and in the plural.
+    /// Statements as in a policy document, except that element names may be lower case or plural.
     statements: Vec<Node>,
 }
 
@@ -83,7 +82,7 @@ pub(super) struct NamedPolicy {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct User {
-    /// Without one, the access key is the name.
+    /// Defaults to the access key.
     name: Option<String>,
     #[serde(alias = "accessKey")]
     pub(super) access_key: String,
@@ -91,25 +90,23 @@ pub(super) struct User {
     secret_key: Option<String>,
     #[serde(alias = "secretKeyFile")]
     secret_key_file: Option<PathBuf>,
-    /// A built-in name, a name of `policies`, or a document.
+    /// The name of a built-in policy, the name of an entry in `policies`, or an inline policy document.
     policy: Option<Node>,
 }
 
-/// A bucket.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Bucket {
     pub(super) name: String,
-    /// Whether old versions are kept from now on.
+    /// Whether versioning is enabled.
     #[serde(default, deserialize_with = "versioning")]
     pub(super) versioning: Option<bool>,
-    /// A name of `policies`, or a document.
+    /// The name of an entry in `policies`, or an inline policy document.
     policy: Option<Node>,
     #[serde(default, deserialize_with = "or_empty")]
     pub(super) quota: Quota,
 }
 
-/// What a bucket may hold.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Quota {
@@ -120,10 +117,8 @@ pub(super) struct Quota {
 }
 
 impl Document {
-    /// Reads the document in `file`, `-` being standard input.
-    ///
-    /// # Errors
-    /// `BadConfiguration`, with the place of what is wrong.
+    /// Reads the document from `file`, or from standard input if `file` is `-`. Fails with a
+    /// `BadConfiguration` that gives the location of the problem.
     pub(super) fn read(file: &Path) -> anyhow::Result<Self> {
         let (name, text) = if file == Path::new(STANDARD_INPUT) {
             let mut bytes = Vec::new();
@@ -139,15 +134,16 @@ impl Document {
         Ok(document.map_err(|error| BadConfiguration(format!("{name}: {error}")))?)
     }
 
-    /// Reads YAML, of which JSON is a part.
+    /// Parses YAML, and therefore also JSON.
     fn parse(text: &str) -> Result<Self, String> {
-        // A template may have left nothing but comments.
+        // A rendered template may contain only comments.
         let Some(tree) = yaml::parse::<Node>(text)? else {
             return Ok(Self::default());
         };
         tree.reject_absorbed_secrets(text)?;
         let mut document: Self = yaml::parse(text)?.unwrap_or_default();
-        // This names keys, so it runs after unknown keys, which may be parts of a secret, have been rejected.
+        // These errors quote keys, so check this only after rejecting unknown keys, which may be fragments of
+        // a secret.
         tree.reject_empty_values(&HEADINGS)?;
         document.source = text.to_owned().into();
         document.check()?;
@@ -155,50 +151,56 @@ impl Document {
     }
 
     fn check(&self) -> Result<(), String> {
-        all_different("policy", self.policies.iter().map(|policy| policy.name.as_str()))?;
-        all_different("user", self.users.iter().map(User::name))?;
-        all_different(
+        check_unique("policy", self.policies.iter().map(|policy| policy.name.as_str()))?;
+        check_unique("user", self.users.iter().map(User::name))?;
+        check_unique(
             "access key",
             self.users.iter().map(|user| user.access_key.as_str()),
         )?;
-        all_different("bucket", self.buckets.iter().map(|bucket| bucket.name.as_str()))?;
+        check_unique("bucket", self.buckets.iter().map(|bucket| bucket.name.as_str()))?;
         for name in self.classes.keys() {
             check_name("class", name)?;
         }
         for policy in &self.policies {
             if BUILT_IN.contains(&policy.name.as_str()) {
-                return Err(format!("policy {:?}: this name is built in", policy.name));
+                return Err(format!(
+                    "policy {:?}: this name is reserved for a built-in policy",
+                    policy.name
+                ));
             }
             policy.document(self.source.expose())?;
         }
         for user in &self.users {
-            self.policy_of_user(user)?;
+            self.user_policy(user)?;
             if user.secret_key.is_some() && user.secret_key_file.is_some() {
                 return Err(format!(
-                    "user {:?}: both secret_key and secret_key_file",
+                    "user {:?}: set only one of secret_key and secret_key_file",
                     user.name()
                 ));
             }
         }
         for bucket in &self.buckets {
             check_name("bucket", &bucket.name)?;
-            self.policy_of_bucket(bucket)?;
+            self.bucket_policy(bucket)?;
         }
         Ok(())
     }
 
-    /// What a user may do, as the admin API takes it: a built-in name or a document.
-    pub(super) fn policy_of_user(&self, user: &User) -> Result<Option<Value>, String> {
+    /// Returns a user's policy in the form that the admin API accepts: a built-in name or a document.
+    pub(super) fn user_policy(&self, user: &User) -> Result<Option<Value>, String> {
         match self.as_json(user.policy.as_ref())? {
             Some(Value::String(name)) if BUILT_IN.contains(&name.as_str()) => Ok(Some(name.into())),
-            policy => self
-                .policy(policy)
-                .map_err(|error| format!("user {:?}: {error}, nor readwrite, readonly or none", user.name())),
+            policy => self.policy(policy).map_err(|error| {
+                format!(
+                    "user {:?}: {error}; the built-in policies are readwrite, readonly and none",
+                    user.name()
+                )
+            }),
         }
     }
 
-    /// The document of a bucket's policy.
-    pub(super) fn policy_of_bucket(&self, bucket: &Bucket) -> Result<Option<Value>, String> {
+    /// Returns a bucket's policy document.
+    pub(super) fn bucket_policy(&self, bucket: &Bucket) -> Result<Option<Value>, String> {
         let policy = self.policy(self.as_json(bucket.policy.as_ref())?);
         policy.map_err(|error| format!("bucket {:?}: {error}", bucket.name))
     }
@@ -214,15 +216,15 @@ impl Document {
             None | Some(Value::Object(_)) => Ok(given),
             Some(Value::String(name)) => match self.policies.iter().find(|policy| policy.name == name) {
                 Some(policy) => policy.document(self.source.expose()).map(Some),
-                None => Err(format!("policy {name:?} is not among `policies`")),
+                None => Err(format!("policy {name:?} is not defined in `policies`")),
             },
-            Some(_) => Err("the policy is neither a name nor a document".to_owned()),
+            Some(_) => Err("the policy must be a name or a policy document".to_owned()),
         }
     }
 }
 
 impl NamedPolicy {
-    /// Its document, as Amazon writes them.
+    /// Returns the policy as a standard AWS policy document.
     fn document(&self, source: &str) -> Result<Value, String> {
         let statement = |node: &Node| {
             let Value::Object(given) = node.to_json(source)? else {
@@ -230,9 +232,12 @@ impl NamedPolicy {
             };
             let mut statement = Map::new();
             for (name, value) in given {
-                let element = element(&name);
+                let element = canonical_element(&name);
                 if statement.insert(element.to_owned(), value).is_some() {
-                    return Err(format!("policy {:?}: a statement has {element} twice", self.name));
+                    return Err(format!(
+                        "policy {:?}: a statement contains {element} twice",
+                        self.name
+                    ));
                 }
             }
             Ok(Value::Object(statement))
@@ -242,8 +247,9 @@ impl NamedPolicy {
     }
 }
 
-/// An element of a statement by its name in documents. What is not known is refused by the gateway, by its name.
-fn element(name: &str) -> &str {
+/// Returns the canonical name of a statement element. Unknown names pass through, and the gateway rejects
+/// them by name.
+fn canonical_element(name: &str) -> &str {
     match name {
         "sid" => "Sid",
         "effect" => "Effect",
@@ -260,10 +266,8 @@ impl User {
         self.name.as_deref().unwrap_or(&self.access_key)
     }
 
-    /// Its secret key, if the document says it.
-    ///
-    /// # Errors
-    /// `BadConfiguration` when its file cannot be read, or may be read by others.
+    /// Returns the secret key, if the document specifies one. Fails with `BadConfiguration` if the key file
+    /// is unreadable or is readable by other users.
     pub(super) fn secret_key(&self) -> anyhow::Result<Option<String>> {
         let file = self.secret_key_file.as_deref();
         crate::service::secret("secret_key", self.secret_key.as_deref(), file)
@@ -279,48 +283,48 @@ impl std::fmt::Debug for User {
     }
 }
 
-fn all_different<'a>(what: &str, names: impl Iterator<Item = &'a str>) -> Result<(), String> {
+fn check_unique<'a>(kind: &str, names: impl Iterator<Item = &'a str>) -> Result<(), String> {
     let mut seen = BTreeSet::new();
     for name in names {
         if !seen.insert(name) {
-            return Err(format!("{what} {name:?} is there twice"));
+            return Err(format!("duplicate {kind} {name:?}"));
         }
     }
     Ok(())
 }
 
-/// Requires a name that can stand in the path of a request. What else names must be, the gateway says.
-fn check_name(what: &str, name: &str) -> Result<(), String> {
+/// Checks that a name is safe to use in a request path. The gateway enforces all other naming rules.
+fn check_name(kind: &str, name: &str) -> Result<(), String> {
     let valid = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     if name.is_empty() || !name.bytes().all(valid) || name.bytes().all(|byte| byte == b'.') {
         return Err(format!(
-            "{what} {name:?}: a name has letters, digits, `.`, `_` and `-`"
+            "invalid {kind} name {name:?}: use letters, digits, `.`, `_` and `-`"
         ));
     }
     Ok(())
 }
 
-/// What may be left empty: a heading whose entries are all commented out.
+/// Deserializes null as the default value, for a section whose entries are all commented out.
 pub(super) fn or_empty<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
     deserializer: D,
 ) -> Result<T, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
-/// A whole number, also as templates write large ones: `1e+06`.
+/// Deserializes an integer, including the `1e+06` notation that templates produce for large numbers.
 fn whole<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
     let Some(number) = Option::<Number>::deserialize(deserializer)? else {
         return Ok(None);
     };
-    // A float written out has no exponent, and no point if it is whole.
+    // Formatting a float produces no exponent, and no decimal point if the value is an integer.
     let written_out = || number.as_f64()?.to_string().parse().ok();
     let whole = number.as_u64().or_else(written_out);
     whole
         .map(Some)
-        .ok_or_else(|| D::Error::custom(format!("{number} is no whole number")))
+        .ok_or_else(|| D::Error::custom(format!("{number} is not a non-negative integer")))
 }
 
-/// `enabled`, `suspended` or `off`, or whether it is on.
+/// Accepts `enabled`, `suspended`, `off` or a boolean.
 fn versioning<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<bool>, D::Error> {
     match Option::<Value>::deserialize(deserializer)? {
         None => Ok(None),
@@ -330,7 +334,7 @@ fn versioning<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<bool>
             Ok(Some(false))
         }
         Some(other) => Err(D::Error::custom(format!(
-            "versioning is {other}: it is enabled or suspended"
+            "invalid versioning value {other}: expected enabled or suspended"
         ))),
     }
 }
@@ -340,7 +344,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_taken_as_people_and_templates_write_them() -> Result<(), String> {
+    fn accepts_handwritten_and_templated_value_formats() -> Result<(), String> {
         let document = Document::parse(
             "buckets:\n- name: a\n  versioning: Enabled\n  quota: {bytes: 1.5 GiB, objects: 1e+06}\n- name: b\n  versioning: false\n  \
              quota:\nclasses:\n  COLD: {maxPrice: 5.0, chunk_bytes: 8MiB}\nusers:\n",
@@ -353,33 +357,33 @@ mod tests {
         assert_eq!((b.quota.bytes, b.quota.objects), (None, None));
         let class = &document.classes["COLD"];
         assert_eq!((class.max_price, class.chunk_bytes), (Some(5), Some(8 << 20)));
-        for refused in [
+        for invalid in [
             "objects: 1.5",
             "objects: -1",
             "objects: many",
             "bytes: lots",
             "byte: 1",
         ] {
-            let text = format!("buckets:\n- name: a\n  quota: {{{refused}}}\n");
-            let error = Document::parse(&text).expect_err(refused);
+            let text = format!("buckets:\n- name: a\n  quota: {{{invalid}}}\n");
+            let error = Document::parse(&text).expect_err(invalid);
             assert!(error.contains("line 3"), "{error}");
         }
         Ok(())
     }
 
     #[test]
-    fn a_named_policy_becomes_a_document_as_amazon_writes_it() -> Result<(), String> {
+    fn named_policy_converts_to_aws_policy_document() -> Result<(), String> {
         let document = Document::parse(
             "policies:\n- name: p\n  statements: [{effect: Allow, actions: ['s3:*'], Resource: '*'}]\n\
              users: [{access_key: ann, policy: p}, {access_key: bob, policy: readonly}, {access_key: eve}]\n",
         )?;
-        let policies = document.users.iter().map(|user| document.policy_of_user(user));
+        let policies = document.users.iter().map(|user| document.user_policy(user));
         let policies: Result<Vec<_>, _> = policies.collect();
         let statement = json!({ "Effect": "Allow", "Action": ["s3:*"], "Resource": "*" });
         let expected = json!({ "Version": "2012-10-17", "Statement": [statement] });
         assert_eq!(policies?, [Some(expected), Some("readonly".into()), None]);
         let twice = "policies:\n- name: p\n  statements: [{action: a, Action: b}]\n";
-        let error = Document::parse(twice).expect_err("an element twice");
+        let error = Document::parse(twice).expect_err("a duplicate element must be rejected");
         assert!(error.contains("Action twice"), "{error}");
         Ok(())
     }

@@ -14,14 +14,14 @@ use ullage_admin_api::reservations::{self as api, ListReservationLimits, NewLimi
 use ullage_model::namespace::tenant_limits::ReservationLimit;
 use ullage_model::units::{as_share, percent};
 
-/// Limits that the document does not mention stay as they are.
+/// Limits that the document omits are left unchanged.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Limits {
-    /// The store's default.
+    /// The store-wide default reservation limit.
     #[serde(deserialize_with = "limit")]
     reservations: Option<ReservationLimit>,
-    /// By name or number.
+    /// Keyed by account name or number.
     #[serde(deserialize_with = "super::document::or_empty")]
     accounts: BTreeMap<String, AccountLimits>,
     #[serde(deserialize_with = "super::document::or_empty")]
@@ -48,7 +48,7 @@ struct UserLimits {
     reservations: Option<ReservationLimit>,
 }
 
-/// A number of bytes, or text as `ullage admin reserve limit` takes it.
+/// Deserializes a number of bytes, or a string in the format of `ullage admin reserve limit`.
 fn limit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<ReservationLimit>, D::Error> {
     let text = match Value::deserialize(deserializer)? {
         Value::String(text) => text,
@@ -64,24 +64,25 @@ fn quota<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Quota>, D:
         Ok(Some(ReservationLimit::Bytes(bytes))) => Ok(Some(Quota(Some(bytes)))),
         Ok(Some(ReservationLimit::Unlimited)) => Ok(Some(Quota(None))),
         _ => Err(D::Error::custom(
-            "an account's quota is a size, such as 2TiB, or none",
+            "an account's quota must be a size, such as 2TiB, or none",
         )),
     }
 }
 
 impl Limits {
-    /// The changes that the store still needs.
+    /// Returns the changes needed to make the store match these limits.
     pub(super) async fn changes(&self, client: &Client) -> anyhow::Result<Vec<Change>> {
         let mut changes = Vec::new();
-        let mut wanted = vec![("default", None, self.reservations)];
+        let mut desired = vec![("default", None, self.reservations)];
         if !self.accounts.is_empty() {
             let accounts = client.call(&ListAccounts {}).await?;
-            for (named, limits) in &self.accounts {
-                let is_named = |it: &&AccountUsage| {
-                    it.identity.account == *named || it.identity.name.eq_ignore_ascii_case(named)
+            for (name_or_number, limits) in &self.accounts {
+                let is_match = |it: &&AccountUsage| {
+                    it.identity.account == *name_or_number
+                        || it.identity.name.eq_ignore_ascii_case(name_or_number)
                 };
-                let account = accounts.iter().find(is_named).with_context(|| {
-                    format!("limits: there is no account {named:?}; create it first with `ullage admin account create`")
+                let account = accounts.iter().find(is_match).with_context(|| {
+                    format!("limits: account {name_or_number:?} does not exist; create it first with `ullage admin account create`")
                 })?;
                 let name = account.identity.name.as_str();
                 if let Some(Quota(bytes)) = limits.quota.filter(|it| it.0 != account.quota_bytes) {
@@ -91,19 +92,19 @@ impl Limits {
                     };
                     changes.push(Change::setting("account", name, "quota", request.encode()?));
                 }
-                wanted.push(("account", Some(name.to_owned()), limits.reservations));
+                desired.push(("account", Some(name.to_owned()), limits.reservations));
             }
         }
-        wanted.extend(
+        desired.extend(
             self.users
                 .iter()
                 .map(|(name, limits)| ("user", Some(name.clone()), limits.reservations)),
         );
-        if wanted.iter().any(|(_, _, limit)| limit.is_some()) {
-            let known = client.call(&ListReservationLimits {}).await?;
-            for (scope, name, limit) in wanted {
+        if desired.iter().any(|(_, _, limit)| limit.is_some()) {
+            let existing = client.call(&ListReservationLimits {}).await?;
+            for (scope, name, limit) in desired {
                 if let Some(limit) = limit {
-                    changes.extend(change_of_limit(&known, scope, name.as_deref(), limit)?);
+                    changes.extend(plan_limit_change(&existing, scope, name.as_deref(), limit)?);
                 }
             }
         }
@@ -111,8 +112,8 @@ impl Limits {
     }
 }
 
-fn change_of_limit(
-    known: &[api::ReservationLimit],
+fn plan_limit_change(
+    existing: &[api::ReservationLimit],
     scope: &'static str,
     name: Option<&str>,
     limit: ReservationLimit,
@@ -122,10 +123,10 @@ fn change_of_limit(
         ReservationLimit::Bytes(bytes) => (Some(bytes), None, bytes.to_string()),
         ReservationLimit::ShareOfFree(parts) => (None, Some(as_share(parts)), percent(parts)),
     };
-    let is_wanted = |it: &api::ReservationLimit| {
+    let is_desired = |it: &api::ReservationLimit| {
         it.scope == scope && it.name.as_deref() == name && it.bytes == bytes && it.share == share
     };
-    if known.iter().any(is_wanted) {
+    if existing.iter().any(is_desired) {
         return Ok(None);
     }
     let name_of = |kind: &str| name.filter(|_| scope == kind).map(str::to_owned);

@@ -1,37 +1,38 @@
-//! `ullage admin apply`: makes a store have what a document says. It creates and changes, and never deletes; what is there
-//! already is left alone, so that it can be run again and again.
+//! `ullage admin apply`: configures a store from a declarative document. It creates and updates, but never
+//! deletes. Anything that already matches the document is left unchanged, so the command is idempotent.
 
 mod document;
 mod limits;
 mod plan;
 mod yaml;
 
-use super::client::{Client, Refused, Unreachable};
+use super::client::{AdminApiError, Client, GatewayUnreachable};
 use super::print::{Printer, Table, ToCell as _};
 use crate::progress::{Measure, Progress};
 use clap::Args;
 use document::Document;
-use plan::Description;
+use plan::ChangeDescription;
 use reqwest::StatusCode;
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use ullage_model::units::parse_seconds;
 
-/// How long to wait before a store that did not answer is asked again.
-const PAUSE: Duration = Duration::from_secs(1);
-/// How often everything is looked at anew because somebody else changed it at the same time.
+/// How long to wait before retrying when the store is unavailable.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How many times to plan again after a conflict with a concurrent change.
 const CONFLICTS_MAX: u32 = 5;
 
 /// Options of `ullage admin apply`.
 #[derive(Debug, Args)]
 pub(super) struct Apply {
-    /// YAML or JSON with classes, policies, users, buckets and limits (docs/administration.md); - is standard input.
+    /// A YAML or JSON file with classes, policies, users, buckets and limits (docs/operating/administration.md). Use -
+    /// for standard input.
     file: PathBuf,
-    /// How long to wait for a store that does not answer yet; 0 = not at all.
+    /// How long to wait for the store to become available. 0 disables waiting.
     #[arg(long = "wait", value_name = "TIME", value_parser = parse_seconds, default_value = "5m")]
     wait_s: u64,
-    /// Show what would change, and change nothing.
+    /// Show what would change, without changing anything.
     #[arg(long)]
     dry_run: bool,
 }
@@ -39,8 +40,11 @@ pub(super) struct Apply {
 pub(super) async fn run(client: &Client, options: &Apply, out: Printer) -> anyhow::Result<()> {
     let changes = apply(client, options).await?;
     let (summary, table) = match (changes.is_empty(), options.dry_run) {
-        (true, _) => ("Nothing to change: the store has all of it.\n", Table::default()),
-        (false, true) => ("This would change:\n", table(&changes)),
+        (true, _) => (
+            "Nothing to change: the store already matches the document.\n",
+            Table::default(),
+        ),
+        (false, true) => ("Planned changes (dry run):\n", table(&changes)),
         (false, false) => ("Changed:\n", table(&changes)),
     };
     let json = json!({ "dry_run": options.dry_run, "changes": changes });
@@ -48,20 +52,20 @@ pub(super) async fn run(client: &Client, options: &Apply, out: Printer) -> anyho
 }
 
 /// Applies the document, and returns all changes.
-async fn apply(client: &Client, options: &Apply) -> anyhow::Result<Vec<Description>> {
+async fn apply(client: &Client, options: &Apply) -> anyhow::Result<Vec<ChangeDescription>> {
     let document = Document::read(&options.file)?;
     let deadline = Instant::now() + Duration::from_secs(options.wait_s);
-    let (mut changes, mut conflicts, mut waits) = (Vec::new(), 0, None);
+    let (mut changes, mut conflicts, mut wait_progress) = (Vec::new(), 0, None);
     while let Err(error) = attempt(client, &document, options.dry_run, &mut changes).await {
-        match Obstacle::of(&error) {
-            Obstacle::Conflict if conflicts < CONFLICTS_MAX => conflicts += 1,
-            Obstacle::Away if Instant::now() + PAUSE < deadline => {
-                let progress = waits.get_or_insert_with(|| {
-                    eprintln!("Waiting for the store: {}", crate::told(&error));
+        match ApplyFailure::classify(&error) {
+            ApplyFailure::Conflict if conflicts < CONFLICTS_MAX => conflicts += 1,
+            ApplyFailure::Unavailable if Instant::now() + RETRY_INTERVAL < deadline => {
+                let progress = wait_progress.get_or_insert_with(|| {
+                    eprintln!("Waiting for the store: {}", crate::format_error_chain(&error));
                     Progress::new("Waiting", Measure::Time)
                 });
-                progress.at(0);
-                tokio::time::sleep(PAUSE).await;
+                progress.set_position(0);
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
             _ => return Err(error),
         }
@@ -69,51 +73,54 @@ async fn apply(client: &Client, options: &Apply) -> anyhow::Result<Vec<Descripti
     Ok(changes)
 }
 
-/// Compares and changes. After an error it can be called again: what was done by then is not to be done any more, and
-/// stays among the `changes`.
+/// Compares the store with the document and applies the differences. It is safe to call again after an error:
+/// completed changes are not repeated, and they remain in `changes`.
 async fn attempt(
     client: &Client,
     document: &Document,
     dry_run: bool,
-    changes: &mut Vec<Description>,
+    changes: &mut Vec<ChangeDescription>,
 ) -> anyhow::Result<()> {
     for change in plan::changes(client, document).await? {
-        // One whose answer was lost may have been made all the same.
+        // Record the change first: it may take effect even if its response is lost.
         if !changes.contains(&change.description) {
             changes.push(change.description.clone());
         }
         if !dry_run {
-            change.make(client).await?;
+            change.execute(client).await?;
         }
     }
     Ok(())
 }
 
-/// What stands in the way, and whether it may pass.
-enum Obstacle {
-    /// The store does not answer, or not yet.
-    Away,
-    /// Somebody else made the same thing in between.
+/// Classifies an error by whether a retry can succeed.
+enum ApplyFailure {
+    /// The store is unreachable, or not ready yet.
+    Unavailable,
+    /// Another client created the same resource concurrently.
     Conflict,
-    Lasting,
+    Permanent,
 }
 
-impl Obstacle {
-    fn of(error: &anyhow::Error) -> Self {
-        match error.downcast_ref::<Refused>().map(|refused| refused.status) {
+impl ApplyFailure {
+    fn classify(error: &anyhow::Error) -> Self {
+        match error
+            .downcast_ref::<AdminApiError>()
+            .map(|api_error| api_error.status)
+        {
             Some(StatusCode::CONFLICT) => Self::Conflict,
-            Some(status) if status.is_server_error() => Self::Away,
-            None if error.is::<Unreachable>() || error.is::<reqwest::Error>() => Self::Away,
-            _ => Self::Lasting,
+            Some(status) if status.is_server_error() => Self::Unavailable,
+            None if error.is::<GatewayUnreachable>() || error.is::<reqwest::Error>() => Self::Unavailable,
+            _ => Self::Permanent,
         }
     }
 }
 
-fn table(changes: &[Description]) -> Table {
-    Table::rows::<Description>(
+fn table(changes: &[ChangeDescription]) -> Table {
+    Table::rows::<ChangeDescription>(
         changes,
         &[
-            ("WHAT", |it| it.kind.cell()),
+            ("KIND", |it| it.kind.cell()),
             ("NAME", |it| it.name.cell()),
             ("CHANGE", |it| it.change.cell()),
             ("SETTINGS", |it| it.settings.cell()),

@@ -1,8 +1,9 @@
-//! What has to be done so that a store has what a document says: nothing where it has it already.
+//! Computes the changes needed to make a store match a document. Anything that already matches produces no
+//! change.
 
 use super::document::{Bucket, Class, Document, User};
 use crate::BadConfiguration;
-use crate::admin::client::{Client, Refused};
+use crate::admin::client::{AdminApiError, Client};
 use crate::admin::credentials::Credentials;
 use anyhow::{Context, bail};
 use reqwest::StatusCode;
@@ -10,35 +11,35 @@ use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::to_raw_value;
 use ullage_admin_api::buckets::{
-    BucketDetails, BucketQuota, GetBucket, SetBucket, SetBucketQuota, WantedBucket, WantedVersioning,
+    BucketDetails, BucketQuota, BucketSettingsUpdate, GetBucket, SetBucket, SetBucketQuota, VersioningUpdate,
 };
 use ullage_admin_api::classes::{self, ClassRule, ListClasses, SetClass};
 use ullage_admin_api::fat::ListUserObjects;
 use ullage_admin_api::users::{
     self, AccessKey, CreateUser, GetUserPolicy, ListAccessKeys, ListUsers, NewPolicy, NewUser, SetUserPolicy,
 };
-use ullage_admin_api::{Encoded, Request as _};
+use ullage_admin_api::{EncodedRequest, Request as _};
 use ullage_model::fat::rows::majority;
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_model::units;
 
-/// What is done to one thing.
+/// A change to one resource, with the requests that apply it.
 pub(super) struct Change {
-    pub(super) description: Description,
-    requests: Vec<Encoded>,
+    pub(super) description: ChangeDescription,
+    requests: Vec<EncodedRequest>,
 }
 
 /// A change as the command prints it.
 #[derive(Clone, PartialEq, Serialize)]
-pub(super) struct Description {
+pub(super) struct ChangeDescription {
     /// `class`, `user`, `bucket`, `account` or `limits`.
     pub(super) kind: &'static str,
     pub(super) name: String,
-    /// `made` or `changed`.
+    /// `made` (created) or `changed`.
     pub(super) change: &'static str,
-    /// The settings that it gets; of a new one, all that the document names.
+    /// The settings that change. For a new resource, all settings that the document specifies.
     pub(super) settings: Vec<&'static str>,
-    /// The policy that a user gets, as `user list` names it.
+    /// The user's new policy, as `user list` shows it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) policy: Option<String>,
 }
@@ -49,9 +50,9 @@ impl Change {
         name: &str,
         is_new: bool,
         settings: Vec<&'static str>,
-        requests: Vec<Encoded>,
+        requests: Vec<EncodedRequest>,
     ) -> Self {
-        let description = Description {
+        let description = ChangeDescription {
             kind,
             name: name.to_owned(),
             change: if is_new { "made" } else { "changed" },
@@ -64,13 +65,18 @@ impl Change {
         }
     }
 
-    /// Changes one setting of something that exists.
-    pub(super) fn setting(kind: &'static str, name: &str, setting: &'static str, request: Encoded) -> Self {
+    /// Changes one setting of an existing resource.
+    pub(super) fn setting(
+        kind: &'static str,
+        name: &str,
+        setting: &'static str,
+        request: EncodedRequest,
+    ) -> Self {
         Self::new(kind, name, false, vec![setting], vec![request])
     }
 
-    pub(super) async fn make(self, client: &Client) -> anyhow::Result<()> {
-        let Description { kind, name, .. } = self.description;
+    pub(super) async fn execute(self, client: &Client) -> anyhow::Result<()> {
+        let ChangeDescription { kind, name, .. } = self.description;
         for request in self.requests {
             let sent = client.send(request).await;
             sent.with_context(|| format!("{kind} {name}"))?;
@@ -79,115 +85,130 @@ impl Change {
     }
 }
 
-/// All changes, in their order: buckets' policies name users.
+/// Returns all changes in dependency order: bucket policies refer to users, so users come first.
 pub(super) async fn changes(client: &Client, document: &Document) -> anyhow::Result<Vec<Change>> {
     let mut changes = Vec::new();
     let classes = client.call(&ListClasses {}).await?;
     for (name, class) in &document.classes {
-        let known = classes.iter().find(|known| known.name == *name);
-        changes.extend(change_of_class(name, class, known)?);
+        let existing = classes.iter().find(|existing| existing.name == *name);
+        changes.extend(plan_class_change(name, class, existing)?);
     }
     if !document.users.is_empty() {
         let users = client.call(&ListUsers {}).await?;
         let keys = client.call(&ListAccessKeys {}).await?;
         for user in &document.users {
-            changes.extend(change_of_user(client, document, user, &users, &keys).await?);
+            changes.extend(plan_user_change(client, document, user, &users, &keys).await?);
         }
     }
     for bucket in &document.buckets {
         let request = GetBucket {
             bucket: bucket.name.clone(),
         };
-        let known = match client.call(&request).await {
-            Err(error) if is_answered(&error, StatusCode::NOT_FOUND) => None,
-            known => Some(known?),
+        let existing = match client.call(&request).await {
+            Err(error) if has_status(&error, StatusCode::NOT_FOUND) => None,
+            existing => Some(existing?),
         };
-        let policy = document.policy_of_bucket(bucket).map_err(BadConfiguration)?;
-        changes.extend(change_of_bucket(bucket, policy, known.as_ref())?);
+        let policy = document.bucket_policy(bucket).map_err(BadConfiguration)?;
+        changes.extend(plan_bucket_change(bucket, policy, existing.as_ref())?);
     }
     changes.extend(document.limits.changes(client).await?);
     Ok(changes)
 }
 
-fn is_answered(error: &anyhow::Error, status: StatusCode) -> bool {
+fn has_status(error: &anyhow::Error, status: StatusCode) -> bool {
     error
-        .downcast_ref::<Refused>()
-        .is_some_and(|refused| refused.status == status)
+        .downcast_ref::<AdminApiError>()
+        .is_some_and(|api_error| api_error.status == status)
 }
 
-/// The names of the settings for which the document has another value than the store.
+/// The names of the settings whose value in the document differs from the store's.
 #[derive(Default)]
-struct Changed(Vec<&'static str>);
+struct ChangedSettings(Vec<&'static str>);
 
-impl Changed {
+impl ChangedSettings {
     /// Returns the document's value, or else the stored one. Records `name` if the value changes.
-    fn merge<T: PartialEq>(&mut self, name: &'static str, wanted: Option<T>, stored: Option<T>) -> Option<T> {
-        if wanted.is_some() && wanted != stored {
+    fn merge<T: PartialEq>(
+        &mut self,
+        name: &'static str,
+        desired: Option<T>,
+        stored: Option<T>,
+    ) -> Option<T> {
+        if desired.is_some() && desired != stored {
             self.0.push(name);
         }
-        wanted.or(stored)
+        desired.or(stored)
     }
 }
 
-/// A class is replaced whole: what the document does not say is sent as it is, or as it is by default.
-fn change_of_class(
+/// The API replaces a class as a whole, so settings that the document omits are sent with their stored or
+/// default values.
+fn plan_class_change(
     name: &str,
-    wanted: &Class,
-    known: Option<&classes::Class>,
+    desired: &Class,
+    existing: Option<&classes::Class>,
 ) -> anyhow::Result<Option<Change>> {
-    let mut changed = Changed::default();
-    let Some(copies) = changed.merge("copies", wanted.copies, known.map(|it| it.copies)) else {
+    let mut changed = ChangedSettings::default();
+    let Some(copies) = changed.merge("copies", desired.copies, existing.map(|it| it.copies)) else {
         bail!(BadConfiguration(format!(
-            "class {name} is new: the document must say its `copies`"
+            "class {name} does not exist yet, so the document must specify its `copies`"
         )));
     };
-    let least = changed.merge("least", wanted.least, known.map(|it| it.least));
-    // What follows from the number of copies goes on to do so.
-    let follows = wanted.least.is_none() && known.is_none_or(|it| it.least == majority(it.copies));
+    let write_quorum = changed.merge("least", desired.least, existing.map(|it| it.least));
+    // If the write quorum is the default majority, keep deriving it from the number of copies.
+    let use_default_quorum =
+        desired.least.is_none() && existing.is_none_or(|it| it.least == majority(it.copies));
     let body = ClassRule {
         copies,
-        least: least.filter(|_| !follows),
+        least: write_quorum.filter(|_| !use_default_quorum),
         zones: changed
-            .merge("zones", wanted.zones, known.map(|it| it.zones))
+            .merge("zones", desired.zones, existing.map(|it| it.zones))
             .unwrap_or(0),
         device_class: changed.merge(
             "device_class",
-            wanted.device_class.clone(),
-            known.and_then(|it| it.device_class.clone()),
+            desired.device_class.clone(),
+            existing.and_then(|it| it.device_class.clone()),
         ),
-        max_price: changed.merge("max_price", wanted.max_price, known.and_then(|it| it.max_price)),
+        max_price: changed.merge(
+            "max_price",
+            desired.max_price,
+            existing.and_then(|it| it.max_price),
+        ),
         pieces: changed
-            .merge("pieces", wanted.pieces, known.map(|it| it.pieces))
+            .merge("pieces", desired.pieces, existing.map(|it| it.pieces))
             .unwrap_or(1),
         chunk_bytes: changed
-            .merge("chunk_bytes", wanted.chunk_bytes, known.map(|it| it.chunk_bytes))
+            .merge(
+                "chunk_bytes",
+                desired.chunk_bytes,
+                existing.map(|it| it.chunk_bytes),
+            )
             .unwrap_or(CHUNK_BYTES_DEFAULT),
         regions: changed.merge(
             "regions",
-            wanted.regions.clone(),
-            known.map(|it| it.regions.clone()),
+            desired.regions.clone(),
+            existing.map(|it| it.regions.clone()),
         ),
         max_latency_ms: changed.merge(
             "max_latency_ms",
-            wanted.max_latency,
-            known.and_then(|it| it.max_latency_ms).map(u64::from),
+            desired.max_latency,
+            existing.and_then(|it| it.max_latency_ms).map(u64::from),
         ),
         min_availability: changed.merge(
             "min_availability",
-            wanted.min_availability.map(units::as_share),
-            known.and_then(|it| it.min_availability),
+            desired.min_availability.map(units::as_share),
+            existing.and_then(|it| it.min_availability),
         ),
         // Older gateways reject this field, so it is omitted if there is no limit.
         max_copies_per_owner: changed
             .merge(
                 "max_copies_per_owner",
-                wanted.max_copies_per_owner,
-                known.and_then(|it| it.max_copies_per_owner.flatten()),
+                desired.max_copies_per_owner,
+                existing.and_then(|it| it.max_copies_per_owner.flatten()),
             )
             .map(Some),
     };
-    let Changed(settings) = changed;
-    if known.is_some() && settings.is_empty() {
+    let ChangedSettings(settings) = changed;
+    if existing.is_some() && settings.is_empty() {
         return Ok(None);
     }
     let request = SetClass {
@@ -198,13 +219,13 @@ fn change_of_class(
     Ok(Some(Change::new(
         "class",
         name,
-        known.is_none(),
+        existing.is_none(),
         settings,
         requests,
     )))
 }
 
-async fn change_of_user(
+async fn plan_user_change(
     client: &Client,
     document: &Document,
     user: &User,
@@ -212,7 +233,7 @@ async fn change_of_user(
     keys: &[AccessKey],
 ) -> anyhow::Result<Option<Change>> {
     let (name, access_key) = (user.name(), user.access_key.as_str());
-    let policy = document.policy_of_user(user).map_err(BadConfiguration)?;
+    let policy = document.user_policy(user).map_err(BadConfiguration)?;
     let secret_key = user.secret_key()?;
     let policy_name = policy
         .as_ref()
@@ -227,13 +248,13 @@ async fn change_of_user(
         .iter()
         .find(|key| key.access_key == access_key)
         .map(|key| key.user);
-    let Some(known) = users.iter().find(|known| known.name == name) else {
+    let Some(existing) = users.iter().find(|existing| existing.name == name) else {
         if owner.is_some() {
-            bail!("user {name}: the access key {access_key} is another user's");
+            bail!("user {name}: access key {access_key} belongs to another user");
         }
         let secret_key = secret_key.ok_or_else(|| {
             BadConfiguration(format!(
-                "user {name} is new: the document must have its secret_key or secret_key_file"
+                "user {name} does not exist yet, so the document must specify its secret_key or secret_key_file"
             ))
         })?;
         let settings = policy.iter().map(|_| "policy").collect();
@@ -246,10 +267,10 @@ async fn change_of_user(
         };
         return Ok(change(settings, true, CreateUser { body }.encode()?));
     };
-    if owner != Some(known.user) {
+    if owner != Some(existing.user) {
         bail!(
-            "user {name} is there without the access key {access_key}. Users keep the keys that they were made with: give \
-             this one to a user of another name"
+            "user {name} already exists and does not have access key {access_key}. A user keeps the \
+             keys that it was created with; assign this key to a user with a different name"
         );
     }
     if let Some(secret_key) = secret_key {
@@ -269,23 +290,24 @@ async fn change_of_user(
 }
 
 /// Compares a stored policy with one from the document, in which every scalar is a string.
-fn is_same_policy(stored: &Value, wanted: &Value) -> bool {
-    match (stored, wanted) {
+fn is_same_policy(stored: &Value, desired: &Value) -> bool {
+    match (stored, desired) {
         (Value::Number(number), Value::String(text)) => number.to_string() == *text,
-        (Value::Bool(truth), Value::String(text)) => truth.to_string() == *text,
-        (Value::Array(stored), Value::Array(wanted)) => {
-            stored.len() == wanted.len() && stored.iter().zip(wanted).all(|(a, b)| is_same_policy(a, b))
+        (Value::Bool(flag), Value::String(text)) => flag.to_string() == *text,
+        (Value::Array(stored), Value::Array(desired)) => {
+            stored.len() == desired.len() && stored.iter().zip(desired).all(|(a, b)| is_same_policy(a, b))
         }
-        (Value::Object(stored), Value::Object(wanted)) => {
+        (Value::Object(stored), Value::Object(desired)) => {
             let is_same =
-                |(name, a): (&String, &Value)| wanted.get(name).is_some_and(|b| is_same_policy(a, b));
-            stored.len() == wanted.len() && stored.iter().all(is_same)
+                |(name, a): (&String, &Value)| desired.get(name).is_some_and(|b| is_same_policy(a, b));
+            stored.len() == desired.len() && stored.iter().all(is_same)
         }
-        _ => stored == wanted,
+        _ => stored == desired,
     }
 }
 
-/// Requires that an access key has this secret. The store never tells one, but takes what is signed with it.
+/// Checks that the access key has this secret. The store never reveals secrets, so this sends a request
+/// signed with it.
 async fn check_secret(
     client: &Client,
     name: &str,
@@ -302,49 +324,53 @@ async fn check_secret(
         after: Some("~/".to_owned()),
     };
     match client.signing_with(keys).call(&request).await {
-        Err(error) if is_answered(&error, StatusCode::FORBIDDEN) => bail!(
-            "user {name}: the access key {access_key} has another secret key than the document says. Secrets do not \
-             change: give a new pair of keys to a user of another name, and delete the old one with `ullage admin key delete`"
+        Err(error) if has_status(&error, StatusCode::FORBIDDEN) => bail!(
+            "user {name}: the secret key in the document does not match access key {access_key}. Secret \
+             keys cannot be changed; create a user with a different name and a new key pair, then \
+             delete the old key with `ullage admin key delete`"
         ),
-        answer => answer.map(drop),
+        result => result.map(drop),
     }
 }
 
-fn change_of_bucket(
-    wanted: &Bucket,
+fn plan_bucket_change(
+    desired: &Bucket,
     policy: Option<Value>,
-    known: Option<&BucketDetails>,
+    existing: Option<&BucketDetails>,
 ) -> anyhow::Result<Option<Change>> {
     let mut settings = Vec::new();
-    let mut body = WantedBucket::default();
-    let is_versioned = known.is_some_and(|known| known.bucket.versioning == "enabled");
-    if let Some(versioning) = wanted.versioning.filter(|wanted| *wanted != is_versioned) {
+    let mut body = BucketSettingsUpdate::default();
+    let is_versioned = existing.is_some_and(|existing| existing.bucket.versioning == "enabled");
+    if let Some(versioning) = desired.versioning.filter(|desired| *desired != is_versioned) {
         settings.push("versioning");
         body.versioning = Some(match versioning {
-            true => WantedVersioning::Enabled,
-            false => WantedVersioning::Suspended,
+            true => VersioningUpdate::Enabled,
+            false => VersioningUpdate::Suspended,
         });
     }
-    let stored = known.and_then(|known| known.policy.as_ref());
+    let stored = existing.and_then(|existing| existing.policy.as_ref());
     if let Some(policy) = policy.filter(|policy| stored.is_none_or(|stored| !is_same_policy(stored, policy)))
     {
         settings.push("policy");
         body.policy = Some(to_raw_value(&policy)?);
     }
     let mut requests = Vec::new();
-    if known.is_none() || !settings.is_empty() {
-        let bucket = wanted.name.clone();
+    if existing.is_none() || !settings.is_empty() {
+        let bucket = desired.name.clone();
         requests.push(SetBucket { bucket, body }.encode()?);
     }
-    let now = known.map_or((None, None), |it| {
+    let current_quota = existing.map_or((None, None), |it| {
         (it.bucket.quota_bytes, it.bucket.quota_objects)
     });
-    let (bytes, objects) = (wanted.quota.bytes.or(now.0), wanted.quota.objects.or(now.1));
-    if (bytes, objects) != now {
+    let (bytes, objects) = (
+        desired.quota.bytes.or(current_quota.0),
+        desired.quota.objects.or(current_quota.1),
+    );
+    if (bytes, objects) != current_quota {
         settings.push("quota");
-        let (bucket, body) = (wanted.name.clone(), BucketQuota { bytes, objects });
+        let (bucket, body) = (desired.name.clone(), BucketQuota { bytes, objects });
         requests.push(SetBucketQuota { bucket, body }.encode()?);
     }
     Ok((!requests.is_empty())
-        .then(|| Change::new("bucket", &wanted.name, known.is_none(), settings, requests)))
+        .then(|| Change::new("bucket", &desired.name, existing.is_none(), settings, requests)))
 }

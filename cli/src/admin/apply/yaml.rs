@@ -41,7 +41,7 @@ pub(super) struct Node(Spanned<Content>);
 
 #[derive(Debug)]
 enum Content {
-    /// Nothing, `~` or `null`.
+    /// An empty value, `~` or `null`.
     Empty,
     Text(String),
     Number,
@@ -87,8 +87,8 @@ fn cause(error: &Error) -> String {
             format!("unknown field, expected one of {}", expected.join(", "))
         }
         Error::DuplicateMappingKey { key, .. } => match key.as_deref().filter(|key| is_field_name(key)) {
-            Some(key) => format!("`{key}` is given twice"),
-            None => "this key is given twice".to_owned(),
+            Some(key) => format!("duplicate key `{key}`"),
+            None => "duplicate key".to_owned(),
         },
         Error::MultipleDocuments { .. } => {
             "a second YAML document starts here; apply one at a time".to_owned()

@@ -4,8 +4,8 @@
 //! All parts but the last have exactly the same size, because Cloudflare R2 rejects other uploads. The length of a backup is not
 //! known in advance, so the part size sets both the memory use and the largest backup.
 
-use super::name::Name;
-use super::prune::{Backups, Pruned};
+use super::name::BackupName;
+use super::prune::{Backups, PruneResult};
 use crate::BadConfiguration;
 use crate::admin::credentials::variable;
 use crate::admin::http;
@@ -13,19 +13,19 @@ use anyhow::{Context, ensure};
 use reqwest::{Method, Url};
 use std::time::Duration;
 use ullage_model::limits::{PART_BYTES_MAX, PART_BYTES_MIN, PARTS_PER_UPLOAD};
-use ullage_model::units::{in_words, parse_bytes};
+use ullage_model::units::{format_bytes, parse_bytes};
 use ullage_s3_client::{Client, Config, Payload, Request, Upload, UploadedPart};
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 const ATTEMPTS: u32 = 4;
-/// Enough for a page of a listing.
+/// Large enough for one page of a listing.
 const RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Parses the value of `--part-size`.
 pub(super) fn parse_part_size(text: &str) -> Result<usize, String> {
     let bytes = parse_bytes(text)?;
     if !(PART_BYTES_MIN..=PART_BYTES_MAX).contains(&bytes) {
-        return Err("S3 accepts parts from 5MiB to 5GiB".to_owned());
+        return Err("the part size must be between 5MiB and 5GiB".to_owned());
     }
     usize::try_from(bytes).map_err(|error| error.to_string())
 }
@@ -36,7 +36,7 @@ pub(super) struct Bucket {
     bucket: String,
     /// Empty, or ends with a slash.
     prefix: String,
-    name: Name,
+    name: BackupName,
     part_bytes: usize,
     /// Created with the first part.
     upload: Option<Upload>,
@@ -48,38 +48,42 @@ pub(super) struct Bucket {
 }
 
 impl Bucket {
-    /// Prepares the backup `backup` in the bucket that `target` names, if it names one.
-    pub(super) fn named(target: &str, backup: &Name, part_bytes: usize) -> anyhow::Result<Option<Self>> {
-        let Some(place) = target.strip_prefix("s3://") else {
+    /// Prepares to upload `backup` if `target` is an `s3://` URL. Returns `None` otherwise.
+    pub(super) fn from_target(
+        target: &str,
+        backup: &BackupName,
+        part_bytes: usize,
+    ) -> anyhow::Result<Option<Self>> {
+        let Some(location) = target.strip_prefix("s3://") else {
             return Ok(None);
         };
-        let (name, prefix) = place.split_once('/').unwrap_or((place, ""));
-        let wrong = |words: String| anyhow::Error::from(BadConfiguration(words));
+        let (name, prefix) = location.split_once('/').unwrap_or((location, ""));
+        let bad_config = |message: String| anyhow::Error::from(BadConfiguration(message));
         if name.is_empty() {
-            return Err(wrong(format!(
-                "{target} names no bucket: give s3://BUCKET/PREFIX"
+            return Err(bad_config(format!(
+                "{target} has no bucket name: expected s3://BUCKET/PREFIX"
             )));
         }
         let keys = variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY"));
         let (access_key, secret_key) = keys.ok_or_else(|| {
-            wrong("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY must be those of the store that is to have the backup".to_owned())
+            bad_config("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to the credentials of the store that receives the backup".to_owned())
         })?;
         let region = variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION"));
         let region = region.unwrap_or_else(|| "us-east-1".to_owned());
         let endpoint = variable("AWS_ENDPOINT_URL_S3").or_else(|| variable("AWS_ENDPOINT_URL"));
         let endpoint = endpoint.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
-        let url =
-            Url::parse(&endpoint).map_err(|error| wrong(format!("AWS_ENDPOINT_URL {endpoint}: {error}")))?;
+        let url = Url::parse(&endpoint)
+            .map_err(|error| bad_config(format!("invalid AWS_ENDPOINT_URL {endpoint}: {error}")))?;
         if !matches!(url.scheme(), "http" | "https") {
-            return Err(wrong(format!(
+            return Err(bad_config(format!(
                 "AWS_ENDPOINT_URL {endpoint} must start with http:// or https://"
             )));
         }
         let http = http::client(&url, None)?;
         let prefix = prefix.trim_end_matches('/');
         if prefix.split('/').any(|part| matches!(part, "." | "..")) {
-            return Err(wrong(format!(
-                "{target}: no part of the prefix can be . or .., which URLs leave out"
+            return Err(bad_config(format!(
+                "{target}: the prefix must not contain . or .. segments, because URL normalization removes them"
             )));
         }
         let config = Config {
@@ -93,7 +97,7 @@ impl Bucket {
             response_bytes_max: RESPONSE_BYTES_MAX,
         };
         Ok(Some(Self {
-            client: Client::new(http, config).context("cannot set up HTTP")?,
+            client: Client::new(http, config).context("cannot create the HTTP client")?,
             bucket: name.to_owned(),
             prefix: if prefix.is_empty() {
                 String::new()
@@ -110,7 +114,7 @@ impl Bucket {
     }
 
     fn key(&self) -> String {
-        format!("{}{}", self.prefix, self.name.whole)
+        format!("{}{}", self.prefix, self.name.file_name)
     }
 
     fn write_failure(&self) -> String {
@@ -121,7 +125,7 @@ impl Bucket {
     pub(super) async fn write(&mut self, mut bytes: &[u8]) -> anyhow::Result<()> {
         self.bytes += bytes.len() as u64;
         while !bytes.is_empty() {
-            // A full part is sent only when more follows, so the last part is never empty.
+            // A full part is sent only when more data follows, so the last part is never empty.
             if self.buffer.len() == self.part_bytes {
                 self.send_part().await.with_context(|| self.write_failure())?;
             }
@@ -138,8 +142,8 @@ impl Bucket {
         let number = self.uploaded.len() + 1;
         ensure!(
             number <= PARTS_PER_UPLOAD as usize,
-            "it needs more than {PARTS_PER_UPLOAD} parts of {}; raise --part-size",
-            in_words(self.part_bytes as u64)
+            "the backup needs more than {PARTS_PER_UPLOAD} parts of {}; increase --part-size",
+            format_bytes(self.part_bytes as u64)
         );
         let upload = match self.upload.take() {
             Some(upload) => upload,
@@ -183,7 +187,7 @@ impl Bucket {
         Ok(())
     }
 
-    /// Whether the object exists with all its bytes.
+    /// Returns whether the object exists with the expected length.
     async fn is_stored(&self) -> bool {
         let request = Request::new(Method::HEAD, &self.bucket, &self.key());
         let length = self.bytes.to_string();
@@ -191,19 +195,19 @@ impl Bucket {
         found.is_ok_and(|head| head.header("content-length") == Some(length.as_str()))
     }
 
-    pub(super) async fn give_up(&mut self) {
+    pub(super) async fn abort(&mut self) {
         if let Some(upload) = self.upload.take()
             && let Err(error) = self.client.abort_upload(&upload).await
         {
-            let (key, error) = (self.key(), crate::told(&error.into()));
+            let (key, error) = (self.key(), crate::format_error_chain(&error.into()));
             eprintln!(
-                "what was uploaded of {key} stays in s3://{}: {error}",
+                "cannot abort the multipart upload of {key}; its parts remain in s3://{}: {error}",
                 self.bucket
             );
         }
     }
 
-    pub(super) async fn tidy(&self, keep: u32) -> anyhow::Result<Pruned> {
+    pub(super) async fn prune(&self, keep: u32) -> anyhow::Result<PruneResult> {
         let backups = Backups {
             client: &self.client,
             bucket: &self.bucket,

@@ -12,13 +12,13 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::time::Duration;
 
-/// How long the gateway may send nothing.
+/// The download fails if the gateway sends nothing for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The gateway sees progress only after a few MiB of socket buffers have drained. This rate drains 7.5 MiB in two minutes.
 const READ_AHEAD_BYTES_PER_SECOND: u64 = 64 * 1024;
-/// More than an hour of reading ahead.
+/// Enough to read ahead for more than an hour.
 const READ_AHEAD_BYTES_MAX: usize = 256 << 20;
-/// Writes that are shorter than this need no reading ahead.
+/// Read-ahead starts only when a write takes longer than this.
 const READ_AHEAD_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) struct Download {
@@ -29,9 +29,12 @@ pub(super) struct Download {
 }
 
 impl Download {
-    pub(super) fn of(response: reqwest::Response) -> Self {
+    pub(super) fn from_response(response: reqwest::Response) -> Self {
         Self::new(stream::try_unfold(response, |mut response| async move {
-            let chunk = response.chunk().await.context("the backup broke off")?;
+            let chunk = response
+                .chunk()
+                .await
+                .context("the backup download was interrupted")?;
             anyhow::Ok(chunk.map(|bytes| (bytes, response)))
         }))
     }
@@ -51,7 +54,8 @@ impl Download {
             return Ok(Some(bytes));
         }
         let next = tokio::time::timeout(IDLE_TIMEOUT, self.source.next()).await;
-        next.context("the gateway sends nothing any more")?.transpose()
+        next.context("timed out waiting for backup data from the gateway")?
+            .transpose()
     }
 
     /// Passes `first` and then the rest of the backup to `write`.
@@ -102,7 +106,7 @@ mod tests {
     const CHUNKS_PER_WRITE: usize = 16;
 
     #[tokio::test(start_paused = true)]
-    async fn slow_write_keeps_the_download_alive_and_in_order() -> anyhow::Result<()> {
+    async fn slow_write_keeps_download_alive_and_in_order() -> anyhow::Result<()> {
         let (sender, mut receiver) = mpsc::channel(CHUNKS_PER_WRITE);
         let gateway = tokio::spawn(async move {
             for number in 1..=20_u8 {

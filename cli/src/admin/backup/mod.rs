@@ -1,4 +1,5 @@
-//! `ullage admin backup`: a backup of the metadata, from the gateway to a file, a directory or a bucket of another store.
+//! `ullage admin backup`: streams a metadata backup from the gateway to a file, a directory or a bucket in
+//! another store.
 
 mod bucket;
 mod download;
@@ -17,8 +18,8 @@ use bytes::Bytes;
 use clap::{Args, Subcommand};
 use download::Download;
 use file::NewFile;
-use name::Name;
-use prune::Pruned;
+use name::BackupName;
+use prune::PruneResult;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -26,24 +27,26 @@ use std::io::BufReader;
 use std::path::{Path, PathBuf};
 use ullage_admin_api::Request as _;
 use ullage_admin_api::backups::{CompletedBackup, GetBackup, RecordBackup};
-use ullage_metad::backup::{BackupError, Header, Reader, Tail};
+use ullage_metad::backup::{BackupError, Header, Reader, StreamVerifier};
 
-/// A header is no longer than this.
 const HEADER_BYTES_MAX: usize = 64 * 1024;
 /// Printed below the description of a new backup.
-const KEK_REMINDER: &str = "\nKeep the key-encryption key (KEK) as well, apart from this: without it nobody can read any object. It \
-                            is the file that gateways name with kek_file; in a standalone store, DIR/kek.\n";
+const KEK_REMINDER: &str = "\nAlso back up the key-encryption key (KEK), and store it separately from this backup: no object can \
+ be read without it. It is the file in the gateways' kek_file setting, or DIR/kek in a standalone \
+ store.\n";
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(super) struct Backup {
-    /// Where to: a file; a directory that is there, in which it gets a name with the time; or s3://BUCKET/PREFIX at another
-    /// store. That is the one that AWS_ENDPOINT_URL, AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
-    /// AWS_SESSION_TOKEN name; the keys and the region of this one come from flags, --data or a gateway's settings then.
+    /// The destination: a file, an existing directory (the backup gets a timestamped name), or
+    /// s3://BUCKET/PREFIX in another store. For s3://, the other store is configured by AWS_ENDPOINT_URL,
+    /// AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, and this store's
+    /// credentials and region come from flags, --data or a gateway's settings.
     #[arg(required = true)]
     target: Option<String>,
-    /// When it is complete, delete older backups of the same cluster in that directory or below that prefix, but for the
-    /// newest N, this one among them. In a versioned bucket their versions are deleted too, unless they are locked.
+    /// After the backup completes, keep only the newest N backups of this cluster, including this one, in the
+    /// directory or under the prefix. In a versioned bucket, the versions of older backups are deleted too,
+    /// unless they are locked.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
     /// For s3:// targets, the size of each part of the upload. One part is held in memory, and a backup can have 10,000 parts.
@@ -55,38 +58,41 @@ pub(super) struct Backup {
 
 #[derive(Debug, Subcommand)]
 enum BackupCommand {
-    /// Read a backup through, and say whose it is and whether it is whole. Asks no gateway.
+    /// Verify a backup file's integrity and show which cluster it belongs to. Does not contact a gateway.
     Verify {
-        /// The backup.
+        /// The backup file.
         file: PathBuf,
     },
 }
 
 impl Backup {
-    /// Whether the AWS variables name another store's keys.
-    pub(super) fn is_elsewhere(&self) -> bool {
+    /// Returns whether the backup is written to another S3 store, in which case the AWS environment variables
+    /// refer to that store.
+    pub(super) fn targets_other_store(&self) -> bool {
         self.target
             .as_deref()
             .is_some_and(|target| target.starts_with("s3://"))
     }
 
-    /// Does what needs no gateway; `None` if one is needed.
-    pub(super) fn offline(&self, out: Printer) -> Option<anyhow::Result<()>> {
+    /// Runs the subcommand if it needs no gateway. Returns `None` otherwise.
+    pub(super) fn run_offline(&self, out: Printer) -> Option<anyhow::Result<()>> {
         let BackupCommand::Verify { file } = self.command.as_ref()?;
-        Some(verify(file).and_then(|facts| out.report(&facts, "", &Table::facts(&facts), "\nIt is whole.\n")))
+        Some(
+            verify(file)
+                .and_then(|facts| out.report(&facts, "", &Table::facts(&facts), "\nThe backup is intact.\n")),
+        )
     }
 }
 
-/// Where a backup goes.
-enum Place {
+enum BackupDestination {
     File(NewFile),
     Bucket(Box<Bucket>),
 }
 
-impl Place {
+impl BackupDestination {
     fn open(target: &str, header: &Header, part_bytes: usize) -> anyhow::Result<Self> {
-        let name = Name::of(header)?;
-        Ok(match Bucket::named(target, &name, part_bytes)? {
+        let name = BackupName::from_header(header)?;
+        Ok(match Bucket::from_target(target, &name, part_bytes)? {
             Some(bucket) => Self::Bucket(Box::new(bucket)),
             None => Self::File(NewFile::create(Path::new(target), &name)?),
         })
@@ -99,7 +105,7 @@ impl Place {
         }
     }
 
-    /// Makes it appear under its name, and answers that.
+    /// Publishes the backup under its final name, and returns that name.
     async fn complete(&mut self) -> anyhow::Result<String> {
         match self {
             Self::File(file) => file.complete(),
@@ -107,27 +113,27 @@ impl Place {
         }
     }
 
-    async fn give_up(&mut self) {
+    async fn abort(&mut self) {
         match self {
-            Self::File(file) => file.give_up(),
-            Self::Bucket(bucket) => bucket.give_up().await,
+            Self::File(file) => file.abort(),
+            Self::Bucket(bucket) => bucket.abort().await,
         }
     }
 
-    /// Deletes all but the newest `keep` of the same cluster.
-    async fn tidy(&self, keep: u32) -> anyhow::Result<Pruned> {
+    /// Deletes all but the newest `keep` backups of the same cluster.
+    async fn prune(&self, keep: u32) -> anyhow::Result<PruneResult> {
         match self {
-            Self::File(file) => Ok(Pruned {
-                deleted: file.tidy(keep)?,
-                ..Pruned::default()
+            Self::File(file) => Ok(PruneResult {
+                deleted: file.prune(keep)?,
+                ..PruneResult::default()
             }),
-            Self::Bucket(bucket) => bucket.tidy(keep).await,
+            Self::Bucket(bucket) => bucket.prune(keep).await,
         }
     }
 }
 
 pub(super) async fn run(client: &Client, options: &Backup, out: Printer) -> anyhow::Result<()> {
-    let (mut facts, retained) = make(client, options).await?;
+    let (mut facts, retained) = create_backup(client, options).await?;
     let mut table = Table::facts(&facts);
     for (name, reason) in &retained {
         table.add_fact("retained", &json!(format!("{name}: {reason}")));
@@ -138,43 +144,49 @@ pub(super) async fn run(client: &Client, options: &Backup, out: Printer) -> anyh
     out.report(&facts, "", &table, KEK_REMINDER)
 }
 
-/// Makes a backup. Returns its description, and the older backups that could not be deleted, with the reason.
-async fn make(client: &Client, options: &Backup) -> anyhow::Result<(Value, BTreeMap<String, String>)> {
+/// Creates a backup. Returns its description, and the older backups that could not be deleted, with the
+/// reasons.
+async fn create_backup(
+    client: &Client,
+    options: &Backup,
+) -> anyhow::Result<(Value, BTreeMap<String, String>)> {
     let target = options.target.as_deref().unwrap_or_default();
-    if options.keep.is_some() && !options.is_elsewhere() && !Path::new(target).is_dir() {
-        let words = format!(
-            "--keep: {target} is no directory, so there are no older backups beside it to be counted"
-        );
-        return Err(crate::BadConfiguration(words).into());
+    if options.keep.is_some() && !options.targets_other_store() && !Path::new(target).is_dir() {
+        let message =
+            format!("--keep requires a directory or an s3:// prefix, but {target} is not a directory");
+        return Err(crate::BadConfiguration(message).into());
     }
-    let mut download = Download::of(client.stream(GetBackup {}.encode()?).await?);
+    let mut download = Download::from_response(client.stream(GetBackup {}.encode()?).await?);
     let mut first = Vec::new();
     let header = loop {
         match Reader::open(&first[..]) {
             Ok(reader) => break reader.header().clone(),
-            Err(BackupError::Truncated(_) | BackupError::Foreign) if first.len() < HEADER_BYTES_MAX => {}
-            Err(error) => return Err(anyhow::Error::from(error).context("what the gateway sends")),
+            Err(BackupError::Truncated(_) | BackupError::NotABackup) if first.len() < HEADER_BYTES_MAX => {}
+            Err(error) => {
+                return Err(anyhow::Error::from(error).context("the gateway sent an invalid backup header"));
+            }
         }
         let piece = download
             .next()
             .await?
-            .context("the backup ended before it began")?;
+            .context("the backup stream ended before its header was complete")?;
         first.extend_from_slice(&piece);
     };
-    let mut place = Place::open(target, &header, options.part_size)?;
+    let mut destination = BackupDestination::open(target, &header, options.part_size)?;
     let mut interrupts = Interrupts::listen()?;
-    let mut tail = Tail::default();
+    let mut tail = StreamVerifier::default();
     let mut progress = Progress::new("Saving", Measure::Bytes(None));
     let written = async {
         let write = async |bytes: Bytes| {
-            tail.pass(&bytes);
-            place.write(bytes).await?;
-            progress.at(tail.passed());
+            tail.update(&bytes);
+            destination.write(bytes).await?;
+            progress.set_position(tail.total_bytes());
             Ok(())
         };
         download.copy_to(first.into(), write).await?;
-        tail.finish().context("the backup did not come whole")?;
-        place.complete().await
+        tail.finish()
+            .context("the received backup is incomplete or corrupt")?;
+        destination.complete().await
     };
     let written = tokio::select! {
         written = written => written,
@@ -184,10 +196,10 @@ async fn make(client: &Client, options: &Backup) -> anyhow::Result<(Value, BTree
     let name = match written {
         Ok(name) => name,
         Err(error) => {
-            // Who is in a hurry says so again.
+            // A second interrupt skips the cleanup.
             tokio::select! {
-                () = place.give_up() => {}
-                () = interrupts.next() => eprintln!("interrupted again: what was written of the backup may be left"),
+                () = destination.abort() => {}
+                () = interrupts.next() => eprintln!("interrupted again: a partial backup may have been left behind"),
             }
             return Err(error);
         }
@@ -197,44 +209,45 @@ async fn make(client: &Client, options: &Backup) -> anyhow::Result<(Value, BTree
             time_ms: header.time_ms,
         };
         if let Err(error) = client.call(&RecordBackup { body }).await {
-            eprintln!("The backup is complete, but the store cannot note when it was made: {error:#}");
+            eprintln!("The backup is complete, but the store could not record its time: {error:#}");
         }
-        let mut answer = described(&name, &header, tail.passed());
+        let mut description = describe(&name, &header, tail.total_bytes());
         let Some(keep) = options.keep else {
-            return anyhow::Ok((answer, BTreeMap::new()));
+            return anyhow::Ok((description, BTreeMap::new()));
         };
-        let pruned = place.tidy(keep).await;
-        let pruned = pruned.with_context(|| format!("{name} is complete, but older ones are not deleted"))?;
-        answer["deleted"] = json!(pruned.deleted);
-        Ok((answer, pruned.retained))
+        let pruned = destination.prune(keep).await;
+        let pruned = pruned
+            .with_context(|| format!("backup {name} is complete, but older backups could not be deleted"))?;
+        description["deleted"] = json!(pruned.deleted);
+        Ok((description, pruned.retained))
     };
     tokio::select! {
         finished = finish => finished,
-        () = interrupts.next() => bail!("{name} is complete; interrupted before older ones were deleted"),
+        () = interrupts.next() => bail!("backup {name} is complete; interrupted before older backups were deleted"),
     }
 }
 
 fn verify(path: &Path) -> anyhow::Result<Value> {
-    let named = || path.display().to_string();
-    if named().starts_with("s3://") {
-        let words = format!(
-            "{}: only files are read through; fetch it first, as by `aws s3 cp {0} .`",
-            named()
+    let path_text = || path.display().to_string();
+    if path_text().starts_with("s3://") {
+        let message = format!(
+            "{}: only local files can be verified; download it first, for example with `aws s3 cp {0} .`",
+            path_text()
         );
-        return Err(BadConfiguration(words).into());
+        return Err(BadConfiguration(message).into());
     }
-    let file = File::open(path).with_context(|| format!("cannot open {}", named()))?;
-    let bytes = file.metadata().with_context(named)?.len();
+    let file = File::open(path).with_context(|| format!("cannot open {}", path_text()))?;
+    let bytes = file.metadata().with_context(path_text)?.len();
     // A pipe has no length.
-    let file = Progress::new("Verifying", Measure::Bytes((bytes > 0).then_some(bytes))).reading(file);
-    let reader = Reader::open(BufReader::with_capacity(1 << 20, file)).with_context(named)?;
-    let (header, summary) = reader.verify().with_context(named)?;
-    let mut answer = described(&named(), &header, summary.bytes);
-    answer["rows"] = json!(summary.rows);
-    Ok(answer)
+    let file = Progress::new("Verifying", Measure::Bytes((bytes > 0).then_some(bytes))).wrap_reader(file);
+    let reader = Reader::open(BufReader::with_capacity(1 << 20, file)).with_context(path_text)?;
+    let (header, summary) = reader.verify().with_context(path_text)?;
+    let mut description = describe(&path_text(), &header, summary.bytes);
+    description["rows"] = json!(summary.rows);
+    Ok(description)
 }
 
-fn described(name: &str, header: &Header, bytes: u64) -> Value {
+fn describe(name: &str, header: &Header, bytes: u64) -> Value {
     json!({
         "backup": name,
         "bytes": bytes,

@@ -1,42 +1,46 @@
-//! What backups are called: by their cluster and their time, so that they sort by age.
+//! Backup file names. They contain the cluster ID and a timestamp, so that they sort by age.
 
 use anyhow::ensure;
-use ullage_metad::backup::{FILE_ENDING, Header};
+use ullage_metad::backup::{FILE_EXTENSION, Header};
 use ullage_s3_protocol::time::UnixMs;
 
-/// A backup's name, and what those of its cluster have in common.
+/// A backup's file name, and the prefix that all backups of its cluster share.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Name {
+pub(super) struct BackupName {
     prefix: String,
-    pub(super) whole: String,
+    pub(super) file_name: String,
 }
 
-impl Name {
-    pub(super) fn of(header: &Header) -> anyhow::Result<Self> {
+impl BackupName {
+    pub(super) fn from_header(header: &Header) -> anyhow::Result<Self> {
         let cluster = &header.cluster;
-        // It becomes part of a path.
+        // The cluster ID becomes part of a path, so validate it.
         ensure!(
             cluster.len() == 32 && cluster.bytes().all(|byte| byte.is_ascii_hexdigit()),
-            "the backup names no cluster"
+            "the backup's header has an invalid cluster ID"
         );
         let prefix = format!("ullage-{cluster}-");
         let time = UnixMs(header.time_ms).amz_date();
-        let whole = format!("{prefix}{time}{FILE_ENDING}");
-        Ok(Self { prefix, whole })
+        let whole = format!("{prefix}{time}{FILE_EXTENSION}");
+        Ok(Self {
+            prefix,
+            file_name: whole,
+        })
     }
 
-    pub(super) fn is_of_same_cluster(&self, name: &str) -> bool {
+    pub(super) fn is_same_cluster(&self, name: &str) -> bool {
         let time = name.strip_prefix(&self.prefix);
-        let time = time.and_then(|time| time.strip_suffix(FILE_ENDING));
+        let time = time.and_then(|time| time.strip_suffix(FILE_EXTENSION));
         time.and_then(UnixMs::parse_amz_date).is_some()
     }
 
-    /// Those of `names` that are backups of the same cluster, but for this one and the newest of the others, `keep` in all.
-    /// This one stays whatever clock the others were named by. The result is sorted.
-    pub(super) fn older(&self, names: impl IntoIterator<Item = String>, keep: u32) -> Vec<String> {
+    /// Returns, in sorted order, the backups of this cluster among `names` that must be deleted so that
+    /// `keep` remain. This backup and the newest of the others are kept. This one is kept even if the others
+    /// have later timestamps because of clock skew.
+    pub(super) fn expired(&self, names: impl IntoIterator<Item = String>, keep: u32) -> Vec<String> {
         let mut ours: Vec<String> = names
             .into_iter()
-            .filter(|name| self.is_of_same_cluster(name) && *name != self.whole)
+            .filter(|name| self.is_same_cluster(name) && *name != self.file_name)
             .collect();
         ours.sort_unstable();
         ours.truncate(ours.len().saturating_sub((keep as usize).saturating_sub(1)));
@@ -46,10 +50,10 @@ impl Name {
 
 #[cfg(test)]
 mod tests {
-    use super::{Header, Name};
+    use super::{BackupName, Header};
 
-    fn name(cluster: u128, time_ms: u64) -> anyhow::Result<Name> {
-        Name::of(&Header {
+    fn name(cluster: u128, time_ms: u64) -> anyhow::Result<BackupName> {
+        BackupName::from_header(&Header {
             cluster: format!("{cluster:032x}"),
             epoch: 0,
             format_level: 1,
@@ -64,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn only_older_backups_of_the_same_cluster_are_counted() -> anyhow::Result<()> {
+    fn expires_only_older_backups_of_same_cluster() -> anyhow::Result<()> {
         const DAY: u64 = 86_400_000;
         let days = (1..=4)
             .map(|day| name(7, day * DAY))
@@ -73,30 +77,34 @@ mod tests {
             unreachable!()
         };
         assert_eq!(
-            first.whole,
+            first.file_name,
             "ullage-00000000000000000000000000000007-19700102T000000Z.ullage-backup"
         );
         let others = [
-            name(8, 1)?.whole,
-            format!("{}.new", first.whole),
+            name(8, 1)?.file_name,
+            format!("{}.new", first.file_name),
             "ullage-00000000000000000000000000000007-notes.ullage-backup".to_owned(),
             "holiday.jpg".to_owned(),
         ];
-        let there: Vec<String> = days
+        let existing: Vec<String> = days
             .iter()
             .rev()
-            .map(|name| name.whole.clone())
+            .map(|name| name.file_name.clone())
             .chain(others)
             .collect();
-        let older = |keep| fourth.older(there.clone(), keep);
-        assert_eq!(older(2), [first.whole.clone(), second.whole.clone()]);
+        let older = |keep| fourth.expired(existing.clone(), keep);
+        assert_eq!(older(2), [first.file_name.clone(), second.file_name.clone()]);
         assert_eq!(
             older(1),
-            [first.whole.clone(), second.whole.clone(), third.whole.clone()]
+            [
+                first.file_name.clone(),
+                second.file_name.clone(),
+                third.file_name.clone()
+            ]
         );
         assert!(older(4).is_empty() && older(9).is_empty());
-        // The clock of the node that made the others was ahead.
-        assert_eq!(first.older(there, 1).len(), 3);
+        // The other backups were created by a node whose clock was ahead.
+        assert_eq!(first.expired(existing, 1).len(), 3);
         Ok(())
     }
 }

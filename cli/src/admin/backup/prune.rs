@@ -1,20 +1,20 @@
 //! `--keep` for a bucket: deletes older backups so that their space is freed.
 //!
-//! In a versioned bucket a plain DELETE only adds a delete marker, so each version is deleted by its ID. If the store refuses that
-//! (Object Lock, or credentials without `s3:DeleteObjectVersion`), the backup gets a delete marker, so that a lifecycle rule for
-//! noncurrent versions can expire it, and is reported as retained. Later runs try such hidden backups again. A lock is never
-//! bypassed. Stores that cannot list versions in S3's format (R2, Google Cloud Storage) get plain DELETEs.
+//! In a versioned bucket a plain DELETE only adds a delete marker, so each version is deleted by its ID. If
+//! the store rejects that (Object Lock, or credentials without `s3:DeleteObjectVersion`), the backup gets a
+//! delete marker, so that a lifecycle rule for noncurrent versions can expire it, and is reported as
+//! retained. Later runs retry such hidden backups. A lock is never bypassed. Stores that cannot list versions
+//! in S3's format (R2, Google Cloud Storage) get plain DELETEs.
 
-use super::name::Name;
+use super::name::BackupName;
 use reqwest::Method;
 use std::collections::BTreeMap;
 use ullage_s3_client::{Client, Error, ObjectVersion, Request};
 
-/// What became of the older backups.
 #[derive(Default)]
-pub(super) struct Pruned {
+pub(super) struct PruneResult {
     pub(super) deleted: Vec<String>,
-    /// Backups that still take space, with the reason.
+    /// Backups that still use space, with the reason.
     pub(super) retained: BTreeMap<String, String>,
 }
 
@@ -23,12 +23,12 @@ pub(super) struct Backups<'a> {
     pub(super) client: &'a Client,
     pub(super) bucket: &'a str,
     pub(super) prefix: &'a str,
-    /// The backup that was just made.
-    pub(super) newest: &'a Name,
+    /// The backup that was just created.
+    pub(super) newest: &'a BackupName,
 }
 
 impl Backups<'_> {
-    pub(super) async fn prune(&self, keep: u32) -> Result<Pruned, Error> {
+    pub(super) async fn prune(&self, keep: u32) -> Result<PruneResult, Error> {
         let listed = self
             .client
             .list_versions(self.bucket, self.prefix, |key| self.is_backup(key));
@@ -41,10 +41,10 @@ impl Backups<'_> {
 
     fn is_backup(&self, key: &str) -> bool {
         let name = key.strip_prefix(self.prefix);
-        name.is_some_and(|name| self.newest.is_of_same_cluster(name))
+        name.is_some_and(|name| self.newest.is_same_cluster(name))
     }
 
-    async fn prune_keys(&self, keep: u32, listing_error: &Error) -> Result<Pruned, Error> {
+    async fn prune_keys(&self, keep: u32, listing_error: &Error) -> Result<PruneResult, Error> {
         let keys = self
             .client
             .list_keys(self.bucket, self.prefix, |key| self.is_backup(key));
@@ -52,8 +52,8 @@ impl Backups<'_> {
             .await?
             .into_iter()
             .map(|key| key[self.prefix.len()..].to_owned());
-        let mut pruned = Pruned::default();
-        for name in self.newest.older(names, keep) {
+        let mut pruned = PruneResult::default();
+        for name in self.newest.expired(names, keep) {
             if self.delete_current(&name).await? {
                 let reason = format!(
                     "only hidden by a delete marker, because versions cannot be listed: {listing_error}. Allow \
@@ -67,18 +67,18 @@ impl Backups<'_> {
         Ok(pruned)
     }
 
-    async fn prune_versions(&self, versions: Vec<ObjectVersion>, keep: u32) -> Result<Pruned, Error> {
+    async fn prune_versions(&self, versions: Vec<ObjectVersion>, keep: u32) -> Result<PruneResult, Error> {
         let mut backups = BTreeMap::<String, Vec<ObjectVersion>>::new();
         for version in versions {
             let name = version.key[self.prefix.len()..].to_owned();
             backups.entry(name).or_default().push(version);
         }
-        // A hidden backup does not count as one of those that are kept. It is left alone while it is among the newest, because
-        // the operator may still want to undo its deletion.
+        // A hidden backup does not count towards `keep`. It is left alone while it is among the newest,
+        // because the operator may still want to undo its deletion.
         let visible = backups.iter().filter(|(_, versions)| is_visible(versions));
-        let surplus = self.newest.older(visible.map(|(name, _)| name.clone()), keep);
-        let old = self.newest.older(backups.keys().cloned(), keep);
-        let mut pruned = Pruned::default();
+        let surplus = self.newest.expired(visible.map(|(name, _)| name.clone()), keep);
+        let old = self.newest.expired(backups.keys().cloned(), keep);
+        let mut pruned = PruneResult::default();
         for (name, versions) in backups {
             let expired = if is_visible(&versions) { &surplus } else { &old };
             if expired.binary_search(&name).is_err() {
@@ -99,7 +99,7 @@ impl Backups<'_> {
         mut versions: Vec<ObjectVersion>,
     ) -> Result<Option<String>, Error> {
         let was_visible = is_visible(&versions);
-        // The current version goes last, so that a refusal does not uncover an older one.
+        // Delete the current version last, so that a rejected delete does not expose an older version.
         versions.sort_by_key(|version| version.is_latest);
         for version in &versions {
             let request = self
@@ -126,7 +126,8 @@ impl Backups<'_> {
         Ok(response.header("x-amz-delete-marker") == Some("true"))
     }
 
-    /// Names the lock that protects a version, if the credentials may read it, and otherwise quotes the refusal.
+    /// Describes the lock that protects a version, if the credentials may read it. Otherwise quotes the
+    /// store's error.
     async fn explain(&self, name: &str, version: &ObjectVersion, refusal: &Error) -> String {
         let request = self
             .request(Method::HEAD, name)
@@ -139,7 +140,7 @@ impl Backups<'_> {
         }
         match header("x-amz-object-lock-retain-until-date") {
             Some(date) => format!(
-                "under Object Lock retention until {date}; after that date a backup deletes it, given s3:DeleteObjectVersion"
+                "under Object Lock retention until {date}; a backup after that date deletes it if the credentials have s3:DeleteObjectVersion"
             ),
             None => format!(
                 "its version cannot be deleted: {refusal}. Either Object Lock protects it, or the credentials lack \

@@ -16,7 +16,7 @@ pub(super) struct Document {
     pub(super) key: String,
     /// `erasing` or `done`.
     state: String,
-    /// The state in words.
+    /// A human-readable description of the state.
     pub(super) about: String,
     pub(super) vendors: Vec<Vendor>,
     receipts: Vec<Receipt>,
@@ -53,12 +53,13 @@ struct Receipt {
 }
 
 impl Document {
-    /// Whether all receipts have arrived.
+    /// Returns whether all receipts have arrived.
     pub(super) fn is_done(&self) -> bool {
         self.state == "done"
     }
 
-    /// Adds the earlier pages to this page. A copy that a vendor still had on any of them stays reported.
+    /// Merges the earlier pages into this page. If any page reports that a vendor still has a copy, the
+    /// result reports it too.
     pub(super) fn prepend(&mut self, mut earlier: Self) {
         earlier.receipts.append(&mut self.receipts);
         self.receipts = earlier.receipts;
@@ -82,7 +83,7 @@ impl Document {
 }
 
 impl Vendor {
-    /// Whether it returned a copy after signing that the copy was deleted.
+    /// Returns whether the vendor served a copy after signing that it had deleted the copy.
     pub(super) fn still_has_copy(&self) -> bool {
         self.asked_again.as_deref() == Some("still there")
     }

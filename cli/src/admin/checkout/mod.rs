@@ -1,8 +1,17 @@
-//! `ullage admin checkout`: an object is fetched to a file, and released when the file is whole on disk; the vendors that held
-//! copies sign that they are erased. It can be ended at any time and goes on where it was.
+//! `ullage admin checkout`: downloads an object to a file, and then releases it, which deletes it from the
+//! store. The vendors that stored its copies sign deletion receipts.
+//!
+//! The object must never be deleted unless an intact copy is on disk. The command first requests a release
+//! offer, which contains a token and names a digest algorithm. It downloads the object, syncs the file, and
+//! sends the token with the digest of the file on disk. The store deletes the object only if the digest
+//! matches and the object has not been replaced.
+//!
+//! The command can be interrupted at any point, and resumes from a checkpoint file next to the destination.
+//! If the object is replaced or arrives corrupt, the download restarts from the beginning. If the offer
+//! expires during the download, the command requests a new one.
 
 mod document;
-mod place;
+mod files;
 mod receipts;
 mod store;
 #[cfg(test)]
@@ -15,34 +24,36 @@ use crate::BadConfiguration;
 use crate::progress::{Measure, Progress};
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
-use place::{Found, Note, Place};
-use receipts::Outcome;
+use files::{CheckoutFiles, CheckoutStage, DownloadCheckpoint};
+use receipts::CheckoutOutcome;
 use std::fs::File;
 use std::io::{Read as _, Seek as _, Write as _};
 use std::path::PathBuf;
 use std::time::Duration;
-use store::{Object, Offered, Store};
+use store::{Object, ReleaseOffer, Store};
 use ullage_admin_api::status::GetStatus;
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher};
 
 pub(super) use receipts::{ReleaseCommand, status};
 
-/// How often a fetch is begun again that brings nothing.
-const TRIES: u32 = 8;
-/// How long is waited before.
-const PAUSE: Duration = Duration::from_secs(1);
-/// How often an object is fetched from the beginning because it was replaced, or arrived damaged.
-const BEGINNINGS: u32 = 3;
-/// Bytes of the file that are read at once.
+/// The maximum number of consecutive download attempts that make no progress.
+const MAX_STALLED_ATTEMPTS: u32 = 8;
+/// The delay before a retry, multiplied by the number of attempts without progress.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The maximum number of times that a download starts from the beginning. It restarts if the object was
+/// replaced or arrived corrupt.
+const MAX_FRESH_STARTS: u32 = 3;
+/// The buffer size for reading the local file.
 const READ_BYTES: usize = 1 << 20;
 
-/// Where S3 is.
+/// Options for connecting to the S3 API.
 #[derive(Debug, Args)]
-pub(super) struct S3Place {
-    /// Where S3 is: a URL or HOST:PORT [default: where the gateway that is asked serves it].
+pub(super) struct S3Options {
+    /// Address of the S3 API, as a URL or HOST:PORT [default: the address that the gateway reports].
     #[arg(long, value_name = "URL")]
     s3: Option<String>,
-    /// File with the certificate of the authority that made S3's, in PEM form [default: those that the system trusts].
+    /// PEM file with the CA certificate that issued the S3 endpoint's certificate [default: the system's
+    /// trusted CAs].
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
 }
@@ -50,32 +61,33 @@ pub(super) struct S3Place {
 /// Options of `ullage admin checkout`.
 #[derive(Debug, Args)]
 pub(super) struct Checkout {
-    /// BUCKET/KEY.
+    /// The object, as BUCKET/KEY.
     object: String,
-    /// A file that is not there yet, or a directory.
+    /// The destination: a file that does not exist yet, or a directory.
     file: PathBuf,
-    /// One of the object's old versions, or `null`; without it the current one.
+    /// A version ID of the object, or `null` [default: the current version].
     #[arg(long)]
     version: Option<String>,
-    /// Replace the file if it is there.
+    /// Overwrite the file if it exists.
     #[arg(long)]
     overwrite: bool,
-    /// Wait until every vendor has signed, however long that takes; without it half a minute.
+    /// Wait indefinitely until every vendor has signed its deletion receipt. By default, the command waits 30
+    /// seconds.
     #[arg(long)]
     wait: bool,
     #[command(flatten)]
-    place: S3Place,
+    place: S3Options,
 }
 
-impl S3Place {
-    /// A client of it.
+impl S3Options {
+    /// Creates an S3 client for the given or discovered endpoint.
     async fn store(&self, client: &Client) -> anyhow::Result<Store> {
         let url = match &self.s3 {
             Some(given) => given.clone(),
             None => {
-                // Who may not ask how the store does finds S3 at its usual port.
+                // If the user is not allowed to read the status, fall back to the default S3 port.
                 let status = client.call(&GetStatus {}).await.unwrap_or_default();
-                doctor::s3::beside(client.endpoint(), status.s3.as_deref())
+                doctor::s3::resolve_endpoint(client.endpoint(), status.s3.as_deref())
             }
         };
         Store::new(client, &url, self.ca.as_deref())
@@ -86,226 +98,277 @@ pub(super) async fn run(client: &Client, options: &Checkout, out: Printer) -> an
     check_out(client, options).await?.print(out)
 }
 
-/// Takes an object back.
-async fn check_out(client: &Client, options: &Checkout) -> anyhow::Result<Outcome> {
-    let (bucket, key) = super::named(&options.object)?;
+/// Downloads and releases the object, then waits for the deletion receipts and saves them.
+async fn check_out(client: &Client, options: &Checkout) -> anyhow::Result<CheckoutOutcome> {
+    let (bucket, key) = super::parse_object_path(&options.object)?;
     let is_dots = |part: &str| matches!(part, "." | "..");
     if key.split('/').any(is_dots) {
-        let words = format!("{key}: no part of a key can be . or .. here, which URLs leave out");
-        return Err(BadConfiguration(words).into());
+        let message = format!(
+            "{key}: cannot check out a key with . or .. segments, because URL normalization removes them"
+        );
+        return Err(BadConfiguration(message).into());
     }
     let object = Object {
         bucket: &bucket,
         key: &key,
         version: options.version.as_deref(),
     };
-    let place = Place::new(&options.file, &key)?;
+    let files = CheckoutFiles::new(&options.file, &key)?;
     let store = options.place.store(client).await?;
-    let note = fetched(&store, &place, object, options.overwrite).await?;
-    let id = note.release();
-    let document = receipts::wait(&store, (&note.bucket, &note.key, id), options.wait).await?;
-    let saved = place.receipts(id);
+    let checkpoint = download_and_release(&store, &files, object, options.overwrite).await?;
+    let id = checkpoint.release_id();
+    let document = receipts::wait(&store, (&checkpoint.bucket, &checkpoint.key, id), options.wait).await?;
+    let saved = files.receipts(id);
     let document = receipts::save(&saved, document)?;
-    place.forget()?;
-    let file = place.has_all(&note).then(|| place.file.clone());
-    Ok(Outcome {
+    files.discard_progress()?;
+    let file = files.is_complete(&checkpoint).then(|| files.file.clone());
+    Ok(CheckoutOutcome {
         document,
         saved,
         file,
     })
 }
 
-/// Fetches and releases the object, or does what an earlier run has left to be done.
-async fn fetched(store: &Store, place: &Place, object: Object<'_>, overwrite: bool) -> anyhow::Result<Note> {
-    for _ in 0..BEGINNINGS {
-        let found = place.find()?;
-        if let Found::Part(note, _) | Found::Whole(note, _) | Found::Moved(note) = &found {
-            let same = (note.bucket.as_str(), note.key.as_str(), note.version.as_deref())
-                == (object.bucket, object.key, object.version);
+/// Downloads and releases the object, or resumes an earlier run.
+async fn download_and_release(
+    store: &Store,
+    files: &CheckoutFiles,
+    object: Object<'_>,
+    overwrite: bool,
+) -> anyhow::Result<DownloadCheckpoint> {
+    for _ in 0..MAX_FRESH_STARTS {
+        let stage = files.stage()?;
+        if let CheckoutStage::Partial(checkpoint, _)
+        | CheckoutStage::Complete(checkpoint, _)
+        | CheckoutStage::Moved(checkpoint) = &stage
+        {
+            let same = (
+                checkpoint.bucket.as_str(),
+                checkpoint.key.as_str(),
+                checkpoint.version.as_deref(),
+            ) == (object.bucket, object.key, object.version);
             ensure!(
                 same,
-                "{} is being fetched from {}/{}: finish that first, or delete {0}.ullage-checkout",
-                place.file.display(),
-                note.bucket,
-                note.key
+                "{} belongs to an unfinished checkout of {}/{}; finish that checkout first, or delete {0}.ullage-checkout",
+                files.file.display(),
+                checkpoint.bucket,
+                checkpoint.key
             );
         }
-        let (offered, part) = match found {
-            Found::Whole(note, file) => return released(store, place, note, file).await,
-            Found::Moved(note) => {
-                ensure!(is_released(store, &note).await?, place.moved());
-                return Ok(note);
+        let (offer, part) = match stage {
+            CheckoutStage::Complete(checkpoint, file) => {
+                return release_object(store, files, checkpoint, file).await;
             }
-            Found::Part(note, part) => {
-                let offered = store.offer(object).await?;
-                if (&offered.note.etag, offered.note.bytes) == (&note.etag, note.bytes) {
-                    place.note(&offered.note)?;
-                    (offered, part)
+            CheckoutStage::Moved(checkpoint) => {
+                ensure!(is_released(store, &checkpoint).await?, files.moved_message());
+                return Ok(checkpoint);
+            }
+            CheckoutStage::Partial(checkpoint, part) => {
+                let offer = store.offer(object).await?;
+                if (&offer.checkpoint.etag, offer.checkpoint.bytes) == (&checkpoint.etag, checkpoint.bytes) {
+                    files.checkpoint(&offer.checkpoint)?;
+                    (offer, part)
                 } else {
                     eprintln!(
-                        "{}/{} was replaced since: it is fetched from its beginning.",
+                        "{}/{} was replaced since the last run; restarting the download.",
                         object.bucket, object.key
                     );
                     drop(part);
-                    let part = place.begin(&offered.note)?;
-                    (offered, part)
+                    let part = files.begin(&offer.checkpoint)?;
+                    (offer, part)
                 }
             }
-            Found::Nothing => {
+            CheckoutStage::NotStarted => {
                 ensure!(
-                    overwrite || !place.file.exists(),
-                    "{} is there already: name another file, or give --overwrite",
-                    place.file.display()
+                    overwrite || !files.file.exists(),
+                    "{} already exists; choose another file, or pass --overwrite",
+                    files.file.display()
                 );
-                let offered = store.offer(object).await?;
-                let part = place.begin(&offered.note)?;
-                (offered, part)
+                let offer = store.offer(object).await?;
+                let part = files.begin(&offer.checkpoint)?;
+                (offer, part)
             }
         };
-        match fill(store, &offered, &part).await? {
-            Arrived::Whole => {
-                place.complete(&part, overwrite)?;
-                return released(store, place, offered.note, part).await;
+        match download_remainder(store, &offer, &part).await? {
+            DownloadOutcome::Complete => {
+                files.complete(&part, overwrite)?;
+                return release_object(store, files, offer.checkpoint, part).await;
             }
-            Arrived::Replaced => {}
-            Arrived::Damaged => eprintln!("What arrived is damaged: it is fetched again."),
+            DownloadOutcome::Replaced => {}
+            DownloadOutcome::Corrupt => eprintln!("The downloaded data is corrupt; restarting the download."),
         }
         drop(part);
-        place.forget()?;
+        files.discard_progress()?;
     }
     bail!(
-        "{}/{} was replaced again and again, or arrived damaged. Nothing was released",
+        "{}/{} was repeatedly replaced during the download, or arrived corrupt. The checkout deleted nothing from the store",
         object.bucket,
         object.key
     );
 }
 
-/// What became of a fetch.
-enum Arrived {
-    Whole,
-    /// It is another object by now.
+enum DownloadOutcome {
+    Complete,
+    /// The object was replaced or deleted during the download.
     Replaced,
-    /// Its digest is another.
-    Damaged,
+    /// The digest does not match, or the partial file is longer than the object.
+    Corrupt,
 }
 
-/// Fetches what is missing of the part, and compares its digest if the store tells one.
-async fn fill(store: &Store, offered: &Offered, mut part: &File) -> anyhow::Result<Arrived> {
-    let note = &offered.note;
-    let mut digest = hasher(note)?;
-    let mut have = read_into(part, &mut digest)?;
-    if have > note.bytes {
-        return Ok(Arrived::Damaged);
+/// Downloads the rest of the partial file, and verifies its digest if the store provides one.
+async fn download_remainder(
+    store: &Store,
+    offer: &ReleaseOffer,
+    mut part: &File,
+) -> anyhow::Result<DownloadOutcome> {
+    let checkpoint = &offer.checkpoint;
+    let mut digest = hasher(checkpoint)?;
+    let mut downloaded = read_into(part, &mut digest)?;
+    if downloaded > checkpoint.bytes {
+        return Ok(DownloadOutcome::Corrupt);
     }
-    let (mut progress, mut tries) = (Progress::new("Fetching", Measure::Bytes(Some(note.bytes))), 0);
-    while have < note.bytes {
-        let before = have;
-        let mut come = async || -> anyhow::Result<()> {
-            let mut answer = store.fetch(note, have).await?;
-            while let Some(bytes) = answer.chunk().await.context("the object broke off")? {
-                have += bytes.len() as u64;
-                ensure!(have <= note.bytes, "the store sends more than the object has");
-                part.write_all(&bytes).context("cannot write what arrives")?;
+    let (mut progress, mut stalled_attempts) = (
+        Progress::new("Fetching", Measure::Bytes(Some(checkpoint.bytes))),
+        0,
+    );
+    while downloaded < checkpoint.bytes {
+        let before = downloaded;
+        let mut receive = async || -> anyhow::Result<()> {
+            let mut response = store.fetch(checkpoint, downloaded).await?;
+            while let Some(bytes) = response.chunk().await.context("the download was interrupted")? {
+                downloaded += bytes.len() as u64;
+                ensure!(
+                    downloaded <= checkpoint.bytes,
+                    "the store sent more bytes than the object's length"
+                );
+                part.write_all(&bytes)
+                    .context("cannot write the downloaded data")?;
                 digest.update(&bytes);
-                progress.at(have);
+                progress.set_position(downloaded);
             }
             Ok(())
         };
-        let came = come().await;
-        tries = if have > before { 0 } else { tries + 1 };
-        match came {
-            Err(error) if store::is(&error, "PreconditionFailed") || store::is(&error, "NoSuchKey") => {
-                return Ok(Arrived::Replaced);
+        let result = receive().await;
+        stalled_attempts = if downloaded > before {
+            0
+        } else {
+            stalled_attempts + 1
+        };
+        match result {
+            Err(error)
+                if store::has_code(&error, "PreconditionFailed") || store::has_code(&error, "NoSuchKey") =>
+            {
+                return Ok(DownloadOutcome::Replaced);
             }
-            Err(error) if tries >= TRIES || !store::may_try_again(&error) => {
+            Err(error) if stalled_attempts >= MAX_STALLED_ATTEMPTS || !store::is_retryable(&error) => {
                 return Err(error.context(format!(
-                    "{have} of {} bytes are here, and nothing was released; the same command goes on",
-                    note.bytes
+                    "downloaded {downloaded} of {} bytes, and deleted nothing from the store; run the same command again to resume",
+                    checkpoint.bytes
                 )));
             }
-            Err(_) => tokio::time::sleep(PAUSE * tries).await,
+            Err(_) => tokio::time::sleep(RETRY_DELAY * stalled_attempts).await,
             Ok(()) => {}
         }
     }
     let digest = digest.finish();
-    let is_right = |told: &String| [digest.to_base64(), hex::encode(digest.bytes())].contains(told);
-    match offered.digest.as_ref().is_none_or(is_right) {
-        true => Ok(Arrived::Whole),
-        false => Ok(Arrived::Damaged),
+    let digest_matches =
+        |expected: &String| [digest.to_base64(), hex::encode(digest.bytes())].contains(expected);
+    match offer.digest.as_ref().is_none_or(digest_matches) {
+        true => Ok(DownloadOutcome::Complete),
+        false => Ok(DownloadOutcome::Corrupt),
     }
 }
 
-fn hasher(note: &Note) -> anyhow::Result<ChecksumHasher> {
-    let algorithm = ChecksumAlgorithm::parse(&note.algorithm);
-    let algorithm = algorithm
-        .ok()
-        .with_context(|| format!("the store wants a digest by {}", note.algorithm))?;
+fn hasher(checkpoint: &DownloadCheckpoint) -> anyhow::Result<ChecksumHasher> {
+    let algorithm = ChecksumAlgorithm::parse(&checkpoint.algorithm);
+    let algorithm = algorithm.ok().with_context(|| {
+        format!(
+            "the store requires an unsupported digest algorithm: {}",
+            checkpoint.algorithm
+        )
+    })?;
     Ok(ChecksumHasher::new(algorithm))
 }
 
-/// Reads a file through; how many bytes it has.
+/// Feeds the whole file into `digest`, and returns its length.
 fn read_into(mut file: &File, digest: &mut ChecksumHasher) -> anyhow::Result<u64> {
     file.rewind()?;
-    let mut file = Progress::new("Checking", Measure::Bytes(Some(file.metadata()?.len()))).reading(file);
-    let (mut bytes, mut all) = (vec![0; READ_BYTES], 0);
+    let mut file = Progress::new("Checking", Measure::Bytes(Some(file.metadata()?.len()))).wrap_reader(file);
+    let (mut bytes, mut total) = (vec![0; READ_BYTES], 0);
     loop {
-        match file.read(&mut bytes).context("cannot read what has arrived")? {
-            0 => return Ok(all),
-            more => {
-                digest.update(&bytes[..more]);
-                all += more as u64;
+        match file.read(&mut bytes).context("cannot read the downloaded data")? {
+            0 => return Ok(total),
+            read => {
+                digest.update(&bytes[..read]);
+                total += read as u64;
             }
         }
     }
 }
 
-/// Whether an earlier run has released the object.
-async fn is_released(store: &Store, note: &Note) -> anyhow::Result<bool> {
-    let state = store.state(&note.bucket, &note.key, note.release()).await?;
+/// Returns whether an earlier run already released the object.
+async fn is_released(store: &Store, checkpoint: &DownloadCheckpoint) -> anyhow::Result<bool> {
+    let state = store
+        .state(&checkpoint.bucket, &checkpoint.key, checkpoint.release_id())
+        .await?;
     Ok(state.is_some())
 }
 
-/// Releases the object whose file is whole, if it was not before.
-async fn released(store: &Store, place: &Place, mut note: Note, file: File) -> anyhow::Result<Note> {
-    if is_released(store, &note).await? {
-        return Ok(note);
+/// Releases the object after its download has completed, unless an earlier run already did.
+async fn release_object(
+    store: &Store,
+    files: &CheckoutFiles,
+    mut checkpoint: DownloadCheckpoint,
+    file: File,
+) -> anyhow::Result<DownloadCheckpoint> {
+    if is_released(store, &checkpoint).await? {
+        return Ok(checkpoint);
     }
-    // The run that gave the file its name may have been ended before that was on disk.
-    place.sync(&file)?;
-    let digest = |note: &Note| -> anyhow::Result<String> {
-        let mut digest = hasher(note)?;
+    // The run that renamed the file may have been interrupted before the rename was durable.
+    files.sync(&file)?;
+    let digest = |checkpoint: &DownloadCheckpoint| -> anyhow::Result<String> {
+        let mut digest = hasher(checkpoint)?;
         read_into(&file, &mut digest)?;
         let digest: Checksum = digest.finish();
-        Ok(format!("{}={}", note.algorithm, hex::encode(digest.bytes())))
+        Ok(format!(
+            "{}={}",
+            checkpoint.algorithm,
+            hex::encode(digest.bytes())
+        ))
     };
-    let mut done = store.release(&note, &digest(&note)?).await;
-    if done.as_ref().is_err_and(|error| store::is(error, "InvalidToken")) {
-        // The offer has run out while the object was fetched.
-        let offered = store.offer(Object::of(&note)).await?;
-        if offered.note.etag == note.etag {
-            note = offered.note;
-            place.note(&note)?;
-            done = store.release(&note, &digest(&note)?).await;
+    let mut result = store.release(&checkpoint, &digest(&checkpoint)?).await;
+    if result
+        .as_ref()
+        .is_err_and(|error| store::has_code(error, "InvalidToken"))
+    {
+        // The offer expired during the download.
+        let offer = store.offer(Object::from_checkpoint(&checkpoint)).await?;
+        if offer.checkpoint.etag == checkpoint.etag {
+            checkpoint = offer.checkpoint;
+            files.checkpoint(&checkpoint)?;
+            result = store.release(&checkpoint, &digest(&checkpoint)?).await;
         }
     }
-    let Err(error) = done else { return Ok(note) };
-    let path = place.file.display();
-    for (code, words) in [
+    let Err(error) = result else { return Ok(checkpoint) };
+    let path = files.file.display();
+    for (code, message) in [
         (
             "PreconditionFailed",
-            "is whole, but its object was replaced or deleted in the store meanwhile",
+            "was downloaded completely, but the object has since been replaced or deleted in the store",
         ),
         (
             "BadDigest",
-            "is not what is in the store; --overwrite fetches it again",
+            "does not match the object in the store; pass --overwrite to download it again",
         ),
     ] {
-        if store::is(&error, code) {
-            place.forget()?;
-            return Err(error.context(format!("{path} {words}. Nothing was released")));
+        if store::has_code(&error, code) {
+            files.discard_progress()?;
+            return Err(error.context(format!(
+                "{path} {message}. The checkout deleted nothing from the store"
+            )));
         }
     }
     Err(error.context(format!(
-        "{path} is whole, but its object could not be released; the same command tries again"
+        "{path} was downloaded completely, but the object could not be deleted from the store; run the same command again to retry"
     )))
 }

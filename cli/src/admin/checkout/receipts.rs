@@ -1,8 +1,8 @@
-//! The vendors' receipts for a release: waited for, saved, and told.
+//! Waits for the vendors' deletion receipts for a checkout, saves them, and prints a summary.
 
-use super::S3Place;
+use super::S3Options;
 use super::document::{Document, Vendor};
-use super::place;
+use super::files;
 use super::store::Store;
 use crate::admin::client::Client;
 use crate::admin::print::{Printer, Table, ToCell as _};
@@ -14,23 +14,22 @@ use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// How long receipts are waited for unless it is to be longer: reads that are going on hold an erasure back for some seconds.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// Between two questions.
-const PAUSE: Duration = Duration::from_secs(1);
+/// How long to wait for receipts without `--wait`. Reads in progress delay a deletion by several seconds.
+const RECEIPT_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What became of released objects.
+/// Subcommands of `ullage admin release`.
 #[derive(Debug, Subcommand)]
 pub(in crate::admin) enum ReleaseCommand {
-    /// Fetch the receipts that have come since, and ask the vendors again whether they still have copies.
+    /// Fetch new deletion receipts, and check again whether the vendors still have any copies.
     Status {
-        /// The receipts that `ullage admin checkout` saved; those that have come since are added.
+        /// The receipts file that `ullage admin checkout` saved. New receipts are added to it.
         receipts: PathBuf,
-        /// Wait until every vendor has signed, however long that takes.
+        /// Wait indefinitely until every vendor has signed its deletion receipt.
         #[arg(long)]
         wait: bool,
         #[command(flatten)]
-        place: S3Place,
+        place: S3Options,
     },
 }
 
@@ -47,19 +46,19 @@ pub(in crate::admin) async fn status(
     } = command;
     let name = receipts.display();
     let text = text_file::read(receipts).with_context(|| format!("cannot read {name}"))?;
-    let json: Value = serde_json::from_str(&text).with_context(|| format!("{name} is no JSON document"))?;
+    let json: Value = serde_json::from_str(&text).with_context(|| format!("{name} is not valid JSON"))?;
     let Document {
         bucket, key, release, ..
     } = serde_json::from_value(json).unwrap_or_default();
     for (field, value) in [("bucket", &bucket), ("key", &key), ("release", &release)] {
         ensure!(
             !value.is_empty(),
-            "{name} names no {field}: is it what `ullage admin checkout` saved?"
+            "{name} has no {field} field; expected a receipts file saved by `ullage admin checkout`"
         );
     }
     let store = place.store(client).await?;
     let document = self::wait(&store, (&bucket, &key, &release), *wait).await?;
-    let outcome = Outcome {
+    let outcome = CheckoutOutcome {
         document: save(receipts, document)?,
         saved: receipts.clone(),
         file: None,
@@ -67,38 +66,40 @@ pub(in crate::admin) async fn status(
     outcome.print(out)
 }
 
-/// The receipts for a release, once all have come or `PATIENCE` is over.
+/// Returns the receipts for a release once all have arrived or, unless `wait_forever` is set, once
+/// `RECEIPT_TIMEOUT` expires.
 pub(super) async fn wait(
     store: &Store,
     (bucket, key, id): (&str, &str, &str),
-    without_end: bool,
+    wait_forever: bool,
 ) -> anyhow::Result<Document> {
-    let began = Instant::now();
+    let started = Instant::now();
     let unknown = || {
         format!(
-            "the store knows no release {id} of {bucket}/{key}: was it more than 30 days ago, or another user's?"
+            "the store has no checkout record {id} for {bucket}/{key}; it may be more than 30 days old, or belong to another user"
         )
     };
     let mut progress = None::<Progress>;
     loop {
         let state = store.state(bucket, key, id).await?.with_context(unknown)?;
-        if state.is_done() || !without_end && began.elapsed() > PATIENCE {
+        if state.is_done() || !wait_forever && started.elapsed() > RECEIPT_TIMEOUT {
             break;
         }
         if let Some(progress) = &mut progress {
-            progress.at(0);
-        } else if began.elapsed() > PAUSE {
+            progress.set_position(0);
+        } else if started.elapsed() > POLL_INTERVAL {
             eprintln!(
-                "{bucket}/{key} is released. Its vendors are erasing their copies, some 20 seconds as a rule …"
+                "{bucket}/{key} was deleted from the store. The vendors are deleting their copies, which usually takes about 20 seconds …"
             );
             progress = Some(Progress::new("Waiting for receipts", Measure::Time));
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     store.receipts(bucket, key, id).await?.with_context(unknown)
 }
 
-/// Saves receipts, with those that are in the file already: the store may have forgotten them since. What is in the file then.
+/// Saves the receipts, merged with those already in the file, because the store may have discarded older
+/// ones. Returns the merged document.
 pub(super) fn save(path: &Path, mut document: Document) -> anyhow::Result<Document> {
     let before = text_file::read(path).ok();
     let before = before.and_then(|text| serde_json::from_str::<Document>(&text).ok());
@@ -107,13 +108,13 @@ pub(super) fn save(path: &Path, mut document: Document) -> anyhow::Result<Docume
     }
     // A `Value` sorts the keys, as the gateway does.
     let json = serde_json::to_value(&document)?;
-    place::save(path, format!("{json:#}\n").as_bytes())?;
+    files::save(path, format!("{json:#}\n").as_bytes())?;
     Ok(document)
 }
 
 /// The result of a checkout or of `release status`.
 #[derive(Debug)]
-pub(super) struct Outcome {
+pub(super) struct CheckoutOutcome {
     pub(super) document: Document,
     /// Where the document is saved.
     pub(super) saved: PathBuf,
@@ -121,8 +122,8 @@ pub(super) struct Outcome {
     pub(super) file: Option<PathBuf>,
 }
 
-impl Outcome {
-    /// Prints the outcome. Fails if a vendor still has what it has signed as erased.
+impl CheckoutOutcome {
+    /// Prints the outcome. Fails if a vendor still has a copy for which it signed a deletion receipt.
     pub(super) fn print(&self, out: Printer) -> anyhow::Result<()> {
         out.report(&self.json()?, &self.summary(), &self.table(), "")?;
         let vendors = self
@@ -135,7 +136,7 @@ impl Outcome {
             return Ok(());
         }
         bail!(
-            "signed that copies are erased, and still had one when asked again: {}. Tell the store's operator",
+            "these vendors signed a deletion receipt but still had a copy when rechecked: {}. Report this to the store's operator",
             names.join(", ")
         )
     }
@@ -153,21 +154,21 @@ impl Outcome {
 
     fn summary(&self) -> String {
         let escaped = |path: &Path| escape::line(&path.to_string_lossy());
-        let mut words = String::new();
+        let mut message = String::new();
         if let Some(file) = self.file.as_deref() {
-            words.push_str(&format!("{} is whole on disk.\n", escaped(file)));
+            message.push_str(&format!("{} is complete on disk.\n", escaped(file)));
         }
-        words.push_str(&format!("{}\n", escape::line(&self.document.about)));
+        message.push_str(&format!("{}\n", escape::line(&self.document.about)));
         let saved = escaped(self.saved.as_path());
         if !self.document.is_done() {
-            words.push_str(&format!(
-                "Not all vendors have signed yet. Later: ullage admin release status {saved}\n"
+            message.push_str(&format!(
+                "Not all vendors have signed a deletion receipt yet. Check later with: ullage admin release status {saved}\n"
             ));
         }
         if !self.document.vendors.is_empty() {
-            words.push_str(&format!("Receipts: {saved} (ullage verify {saved})\n\n"));
+            message.push_str(&format!("Receipts: {saved} (ullage verify {saved})\n\n"));
         }
-        words
+        message
     }
 
     fn table(&self) -> Table {
@@ -181,7 +182,7 @@ impl Outcome {
                 ("COPIES", |it| it.copies.cell()),
                 ("SIGNED", |it| it.signed.cell()),
                 ("WAITING", |it| it.waiting.cell()),
-                ("ASKED AGAIN", |it| it.asked_again.cell()),
+                ("RECHECK", |it| it.asked_again.cell()),
             ],
         )
     }

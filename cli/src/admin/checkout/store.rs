@@ -1,32 +1,32 @@
-//! S3 as far as taking an object back needs it: looking at it, fetching it from any byte on, releasing it, and the receipts.
+//! The S3 requests that a checkout needs: inspecting an object, downloading it from any offset, releasing it,
+//! and fetching the receipts.
 
 use super::document::Document;
-use super::place::Note;
+use super::files::DownloadCheckpoint;
 use crate::admin::client::Client;
 use anyhow::Context as _;
 use reqwest::{Method, StatusCode};
 use std::path::Path;
 use ullage_s3_client::{Error, Request, Response, ServiceError, StreamingResponse};
 
-/// Attempts of a request other than the download, which resumes instead.
+/// The number of attempts for each request except the download, which resumes instead.
 const ATTEMPTS: u32 = 6;
-/// The greatest place that a receipt can have.
-const BEHIND_ALL_RECEIPTS: &str = "18446744073709551615";
+/// A cursor past the last possible receipt.
+const END_CURSOR: &str = "18446744073709551615";
 
-/// A client of S3 at one place.
+/// A client for one S3 endpoint.
 pub(super) struct Store {
     client: ullage_s3_client::Client,
 }
 
 /// An object in the store, with an offer to release it.
 #[derive(Debug)]
-pub(super) struct Offered {
-    pub(super) note: Note,
-    /// Its digest by the offered algorithm, as S3 writes it, if the store tells.
+pub(super) struct ReleaseOffer {
+    pub(super) checkpoint: DownloadCheckpoint,
+    /// The object's digest under the offered algorithm, in S3's encoding, if the store provides it.
     pub(super) digest: Option<String>,
 }
 
-/// Which object.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Object<'a> {
     pub(super) bucket: &'a str,
@@ -35,9 +35,11 @@ pub(super) struct Object<'a> {
 }
 
 impl Store {
-    /// A client of `url`, which trusts the authority in the file `ca`, or those that the system does.
+    /// Creates a client for `url` that trusts the CA in the file `ca`, or the system's CAs by default.
     pub(super) fn new(admin: &Client, url: &str, ca: Option<&Path>) -> anyhow::Result<Self> {
-        let client = admin.s3(url, ca, ATTEMPTS)?.context("cannot set up HTTP")?;
+        let client = admin
+            .s3(url, ca, ATTEMPTS)?
+            .context("cannot create the HTTP client")?;
         Ok(Self { client })
     }
 
@@ -45,10 +47,10 @@ impl Store {
         self.client
             .call(&request)
             .await
-            .map_err(|error| self.explained(error))
+            .map_err(|error| self.explain_error(error))
     }
 
-    fn explained(&self, error: Error) -> anyhow::Error {
+    fn explain_error(&self, error: Error) -> anyhow::Error {
         match error {
             Error::Service(error) if error.code.is_empty() => Error::Service(from_status(error)).into(),
             Error::Transport(_) | Error::Stalled(_) => {
@@ -59,89 +61,93 @@ impl Store {
         }
     }
 
-    /// Looks at an object and has its release offered.
-    pub(super) async fn offer(&self, object: Object<'_>) -> anyhow::Result<Offered> {
+    /// Requests the object's metadata and a release offer with HEAD.
+    pub(super) async fn offer(&self, object: Object<'_>) -> anyhow::Result<ReleaseOffer> {
         let request = object.request(Method::HEAD).header("x-ullage-release", "offer");
         let head = self
             .call(request.header("x-amz-checksum-mode", "ENABLED"))
             .await?;
         let field = |name: &str| head.header(name).map(str::to_owned);
-        let needed = |name: &str| {
+        let required = |name: &str| {
             field(name).with_context(|| {
-                format!("the store does not tell {name}: is it an Ullage that can release objects?")
+                format!("the response has no {name} header; check that the endpoint is an Ullage store that supports checkout")
             })
         };
-        let (etag, algorithm) = (needed("etag")?, needed("x-ullage-release-digest")?);
+        let (etag, algorithm) = (required("etag")?, required("x-ullage-release-digest")?);
         let digest = match algorithm.as_str() {
             "MD5" => Some(etag.trim_matches('"').to_owned()),
             other => field(&format!("x-amz-checksum-{}", other.to_ascii_lowercase())),
         };
-        let note = Note {
+        let checkpoint = DownloadCheckpoint {
             bucket: object.bucket.to_owned(),
             key: object.key.to_owned(),
             version: object.version.map(str::to_owned),
-            bytes: needed("content-length")?
+            bytes: required("content-length")?
                 .parse()
-                .context("the store tells no length")?,
-            token: needed("x-ullage-release-token")?,
+                .context("the response has an invalid content-length")?,
+            token: required("x-ullage-release-token")?,
             etag,
             algorithm,
         };
-        Ok(Offered { note, digest })
+        Ok(ReleaseOffer { checkpoint, digest })
     }
 
-    /// The object's bytes from `first` on, if it is still the same.
-    pub(super) async fn fetch(&self, note: &Note, first: u64) -> anyhow::Result<StreamingResponse> {
-        let request = Object::of(note)
+    /// Downloads the object from offset `first`, provided that its ETag is unchanged.
+    pub(super) async fn fetch(
+        &self,
+        checkpoint: &DownloadCheckpoint,
+        first: u64,
+    ) -> anyhow::Result<StreamingResponse> {
+        let request = Object::from_checkpoint(checkpoint)
             .request(Method::GET)
-            .header("if-match", &note.etag)
+            .header("if-match", &checkpoint.etag)
             .header("range", &format!("bytes={first}-"));
         self.client
             .stream(&request)
             .await
-            .map_err(|error| self.explained(error))
+            .map_err(|error| self.explain_error(error))
     }
 
-    /// Releases the object.
-    pub(super) async fn release(&self, note: &Note, digest: &str) -> anyhow::Result<()> {
-        let request = Object::of(note)
+    pub(super) async fn release(&self, checkpoint: &DownloadCheckpoint, digest: &str) -> anyhow::Result<()> {
+        let request = Object::from_checkpoint(checkpoint)
             .request(Method::POST)
             .query("ullage-release", "")
-            .header("x-ullage-release-token", &note.token)
+            .header("x-ullage-release-token", &checkpoint.token)
             .header("x-ullage-release-digest", digest);
         self.call(request).await.map(drop)
     }
 
-    /// How far a release is, without its receipts: no vendor is asked again. Nothing if there was no such release.
+    /// Returns the state of a release without its receipts, so that no vendor is rechecked. Returns `None` if
+    /// the release does not exist.
     pub(super) async fn state(&self, bucket: &str, key: &str, id: &str) -> anyhow::Result<Option<Document>> {
-        self.page((bucket, key, id), Some(BEHIND_ALL_RECEIPTS)).await
+        self.page((bucket, key, id), Some(END_CURSOR)).await
     }
 
-    /// The document with all receipts for a release that have come; nothing if there was no such release.
+    /// Returns the document with all receipts that have arrived, or `None` if the release does not exist.
     pub(super) async fn receipts(
         &self,
         bucket: &str,
         key: &str,
         id: &str,
     ) -> anyhow::Result<Option<Document>> {
-        let mut whole: Option<Document> = None;
+        let mut merged: Option<Document> = None;
         let mut after: Option<String> = None;
         loop {
             let Some(mut page) = self.page((bucket, key, id), after.as_deref()).await? else {
                 return Ok(None);
             };
             after = page.next.take();
-            if let Some(earlier) = whole.take() {
+            if let Some(earlier) = merged.take() {
                 page.prepend(earlier);
             }
-            whole = Some(page);
+            merged = Some(page);
             if after.is_none() {
-                return Ok(whole);
+                return Ok(merged);
             }
         }
     }
 
-    /// The receipts behind `after`, as many as one answer holds.
+    /// Returns one page of receipts, starting after the cursor `after`.
     async fn page(
         &self,
         (bucket, key, id): (&str, &str, &str),
@@ -150,21 +156,20 @@ impl Store {
         let request = Request::new(Method::GET, bucket, key).query("ullage-release", id);
         match self.call(request.optional_query("after", after)).await {
             Ok(response) => {
-                serde_json::from_slice(response.body()).context("the receipts are no JSON document")
+                serde_json::from_slice(response.body()).context("cannot parse the deletion receipts as JSON")
             }
-            Err(error) if is(&error, "NoSuchKey") => Ok(None),
+            Err(error) if has_code(&error, "NoSuchKey") => Ok(None),
             Err(error) => Err(error),
         }
     }
 }
 
 impl<'a> Object<'a> {
-    /// The object that a note is about.
-    pub(super) fn of(note: &'a Note) -> Self {
+    pub(super) fn from_checkpoint(checkpoint: &'a DownloadCheckpoint) -> Self {
         Self {
-            bucket: &note.bucket,
-            key: &note.key,
-            version: note.version.as_deref(),
+            bucket: &checkpoint.bucket,
+            key: &checkpoint.key,
+            version: checkpoint.version.as_deref(),
         }
     }
 
@@ -173,22 +178,23 @@ impl<'a> Object<'a> {
     }
 }
 
-/// Supplies the code and message of an error response without a body, as to HEAD.
+/// Supplies a code and message for an error response without a body, such as a response to HEAD.
 fn from_status(error: ServiceError) -> ServiceError {
     let (code, message) = match error.status {
         StatusCode::NOT_FOUND => (
             "NoSuchKey",
-            "there is no such object: check the name and --version",
+            "the object does not exist; check the name and --version",
         ),
         StatusCode::FORBIDDEN => (
             "AccessDenied",
-            "these keys are refused, or may not both read and delete the object (GetObject and DeleteObject, or \
-             GetObjectVersion and DeleteObjectVersion where old versions are kept)",
+            "the credentials are invalid, or lack permission to both read and delete the object \
+             (GetObject and DeleteObject, or GetObjectVersion and DeleteObjectVersion in a versioned \
+             bucket)",
         ),
         StatusCode::BAD_REQUEST => (
             "BadRequest",
-            "the store refuses: check --version and --region. An object with a customer's key (SSE-C) needs an S3 client \
-             that sends the key",
+            "the store rejected the request; check --version and --region. An object encrypted with a \
+             customer-provided key (SSE-C) needs an S3 client that sends the key",
         ),
         _ => return error,
     };
@@ -199,12 +205,11 @@ fn from_status(error: ServiceError) -> ServiceError {
     }
 }
 
-/// Whether the store refused with this code.
-pub(super) fn is(error: &anyhow::Error, code: &str) -> bool {
+/// Returns whether `error` is an S3 error with this code.
+pub(super) fn has_code(error: &anyhow::Error, code: &str) -> bool {
     error.downcast_ref::<Error>().and_then(Error::code) == Some(code)
 }
 
-/// Whether it may be another answer next time.
-pub(super) fn may_try_again(error: &anyhow::Error) -> bool {
+pub(super) fn is_retryable(error: &anyhow::Error) -> bool {
     error.downcast_ref::<Error>().is_some_and(Error::is_transient)
 }

@@ -1,7 +1,7 @@
-//! Checkouts that go on where another was ended, with an S3 that answers what each test wants.
+//! Tests of resuming an interrupted checkout, against a mock S3 server.
 
-use super::place::{Found, Note, Place};
-use super::{Checkout, Client, Outcome, S3Place, check_out, receipts};
+use super::files::{CheckoutFiles, CheckoutStage, DownloadCheckpoint};
+use super::{Checkout, CheckoutOutcome, Client, S3Options, check_out, receipts};
 use crate::admin::credentials::Credentials;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -10,21 +10,22 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
-/// Answers each request, whose first line is given, with a status and a text.
-struct S3 {
+/// A mock server that passes each request line to a closure, and responds with the status and body that it
+/// returns.
+struct MockS3 {
     url: String,
     lines: Arc<Mutex<Vec<String>>>,
     task: JoinHandle<()>,
 }
 
-impl Drop for S3 {
+impl Drop for MockS3 {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-impl S3 {
-    async fn start(answer: impl Fn(&str) -> (u16, String) + Send + 'static) -> anyhow::Result<Self> {
+impl MockS3 {
+    async fn start(respond: impl Fn(&str) -> (u16, String) + Send + 'static) -> anyhow::Result<Self> {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
         let url = format!("http://{}", listener.local_addr()?);
         let lines = Arc::new(Mutex::new(Vec::new()));
@@ -37,20 +38,20 @@ impl S3 {
                 {}
                 let head = String::from_utf8_lossy(&head).into_owned();
                 let line = head.lines().next().unwrap_or_default().to_owned();
-                let (status, text) = answer(&line);
+                let (status, text) = respond(&line);
                 seen.lock().expect("lines").push(line);
                 let length = text.len();
                 let head =
                     format!("HTTP/1.1 {status} x\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n");
-                // Who does not wait for the answer is not told.
+                // The client may have disconnected without waiting for the response.
                 let _ = client.write_all((head + &text).as_bytes()).await;
             }
         });
         Ok(Self { url, lines, task })
     }
 
-    /// Checks `cellar/wine` out to `file`.
-    async fn checkout(&self, file: &Path) -> anyhow::Result<Outcome> {
+    /// Checks out `cellar/wine` to `file`.
+    async fn checkout(&self, file: &Path) -> anyhow::Result<CheckoutOutcome> {
         let keys = Credentials {
             access_key: "key".to_owned(),
             secret_key: "secret".to_owned(),
@@ -62,7 +63,7 @@ impl S3 {
             version: None,
             overwrite: false,
             wait: true,
-            place: S3Place {
+            place: S3Options {
                 s3: Some(self.url.clone()),
                 ca: None,
             },
@@ -71,10 +72,10 @@ impl S3 {
     }
 }
 
-/// A file that is whole, and whose run was ended then.
-fn whole(directory: &Path) -> anyhow::Result<Place> {
-    let place = Place::new(directory, "wine")?;
-    let note = Note {
+/// Sets up a checkout that was interrupted just after its download completed.
+fn completed_download(directory: &Path) -> anyhow::Result<CheckoutFiles> {
+    let files = CheckoutFiles::new(directory, "wine")?;
+    let checkpoint = DownloadCheckpoint {
         bucket: "cellar".to_owned(),
         key: "wine".to_owned(),
         version: None,
@@ -83,9 +84,9 @@ fn whole(directory: &Path) -> anyhow::Result<Place> {
         token: "aa.sealed".to_owned(),
         algorithm: "MD5".to_owned(),
     };
-    let part = place.begin(&note)?;
-    place.complete(&part, false)?;
-    Ok(place)
+    let part = files.begin(&checkpoint)?;
+    files.complete(&part, false)?;
+    Ok(files)
 }
 
 fn document(state: &str, receipts: &Value, next: Option<&str>) -> String {
@@ -93,36 +94,43 @@ fn document(state: &str, receipts: &Value, next: Option<&str>) -> String {
 }
 
 #[tokio::test]
-async fn who_moved_the_file_after_the_release_still_gets_the_receipts() -> anyhow::Result<()> {
+async fn receipts_are_saved_if_file_was_moved_after_release() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let place = whole(directory.path())?;
-    std::fs::remove_file(&place.file)?;
-    let refusing = S3::start(|_| (404, String::new())).await?;
-    let error = refusing.checkout(directory.path()).await.unwrap_err().to_string();
-    assert!(error.contains("was not released"), "{error}");
-    assert!(matches!(place.find()?, Found::Moved(..)), "the note stays");
+    let files = completed_download(directory.path())?;
+    std::fs::remove_file(&files.file)?;
+    let not_released = MockS3::start(|_| (404, String::new())).await?;
+    let error = not_released
+        .checkout(directory.path())
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("was not deleted from the store"), "{error}");
+    assert!(
+        matches!(files.stage()?, CheckoutStage::Moved(..)),
+        "the checkpoint must be kept"
+    );
 
-    let released = S3::start(|_| (200, document("done", &json!([]), None))).await?;
-    let outcome = released.checkout(directory.path()).await?;
+    let released_store = MockS3::start(|_| (200, document("done", &json!([]), None))).await?;
+    let outcome = released_store.checkout(directory.path()).await?;
     assert_eq!(outcome.file, None, "{outcome:?}");
-    assert!(matches!(place.find()?, Found::Nothing));
-    assert!(place.receipts("aa").exists());
+    assert!(matches!(files.stage()?, CheckoutStage::NotStarted));
+    assert!(files.receipts("aa").exists());
     Ok(())
 }
 
 #[tokio::test]
-async fn receipts_are_fetched_once_when_all_have_come() -> anyhow::Result<()> {
+async fn receipts_are_fetched_once_after_all_have_arrived() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let place = whole(directory.path())?;
-    let asked = Mutex::new(0);
-    let s3 = S3::start(move |line| {
-        let mut asked = asked.lock().expect("a number");
-        *asked += 1;
+    let files = completed_download(directory.path())?;
+    let requests = Mutex::new(0);
+    let s3 = MockS3::start(move |line| {
+        let mut requests = requests.lock().expect("request counter");
+        *requests += 1;
         let text = match (
             line.contains("after=18446744073709551615"),
             line.contains("after=7"),
         ) {
-            (true, _) => document(if *asked < 3 { "erasing" } else { "done" }, &json!([]), None),
+            (true, _) => document(if *requests < 3 { "erasing" } else { "done" }, &json!([]), None),
             (_, false) => document("done", &json!([{ "copies": [1] }]), Some("7")),
             (_, true) => document("done", &json!([{ "copies": [2] }]), None),
         };
@@ -133,13 +141,13 @@ async fn receipts_are_fetched_once_when_all_have_come() -> anyhow::Result<()> {
     let lines = s3.lines.lock().expect("lines").clone();
     let fetched: Vec<&String> = lines.iter().filter(|line| !line.contains("after=184")).collect();
     assert_eq!(fetched.len(), 2, "{lines:?}");
-    let saved: Value = serde_json::from_str(&std::fs::read_to_string(place.receipts("aa"))?)?;
+    let saved: Value = serde_json::from_str(&std::fs::read_to_string(files.receipts("aa"))?)?;
     assert_eq!(saved["receipts"], json!([{ "copies": [1] }, { "copies": [2] }]));
     Ok(())
 }
 
 #[test]
-fn receipts_that_the_store_has_forgotten_stay_in_the_file() -> anyhow::Result<()> {
+fn receipts_discarded_by_store_remain_in_file() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("receipts.json");
     let receipt = |copy: u8, signature: &str| json!({ "copies": [copy], "signature": signature });
@@ -157,7 +165,7 @@ fn receipts_that_the_store_has_forgotten_stay_in_the_file() -> anyhow::Result<()
     assert_eq!(
         other["receipts"],
         json!([]),
-        "those of another release are not this one's"
+        "receipts of another release must not be merged"
     );
     Ok(())
 }

@@ -1,99 +1,101 @@
-//! What can be wrong, in words, and what to do about it.
+//! The description of a failed check, with a suggested fix.
 
 use reqwest::Url;
 use std::error::Error;
 
-/// Something that is wrong.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::admin) struct Fault {
-    pub(in crate::admin) what: String,
-    /// What to do.
+    pub(in crate::admin) problem: String,
     pub(in crate::admin) remedy: String,
 }
 
 impl Fault {
-    pub(super) fn new(what: impl Into<String>, remedy: impl Into<String>) -> Self {
+    pub(super) fn new(problem: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self {
-            what: what.into(),
+            problem: problem.into(),
             remedy: remedy.into(),
         }
     }
 
-    /// The gateway refused a request: `code` and `message` are its own, `doing` is what the request was to do.
-    pub(super) fn refused(doing: &str, code: &str, message: &str, access_key: &str) -> Self {
-        let (why, remedy) = match code {
+    /// Describes a request that the gateway rejected. `code` and `message` come from its response, and
+    /// `operation` describes the request.
+    pub(super) fn from_error_response(operation: &str, code: &str, message: &str, access_key: &str) -> Self {
+        let (cause, remedy) = match code {
             "InvalidAccessKeyId" => (
-                format!("the store does not know the access key {access_key}"),
-                "give the root user's keys, with --access-key and --secret-key, in AWS_ACCESS_KEY_ID and \
-                 AWS_SECRET_ACCESS_KEY, or by --data DIRECTORY of a standalone store",
+                format!("the store does not recognize access key {access_key}"),
+                "use the root user's credentials: pass --access-key and --secret-key, set \
+                 AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or pass --data DIRECTORY for a standalone \
+                 store",
             ),
             "SignatureDoesNotMatch" => (
-                format!("the secret key is not that of the access key {access_key}"),
-                "compare it with the gateway's root_secret_key; a line end or a space that was copied with it counts",
+                format!("the secret key does not match access key {access_key}"),
+                "compare it with the gateway's root_secret_key, and check for a stray newline or space",
             ),
             "RequestTimeTooSkewed" => (
-                "the clocks of this machine and of the gateway are more than 15 minutes apart".to_owned(),
-                "set the wrong one right (`timedatectl` shows whether a clock follows a time server)",
+                "the clocks of this machine and the gateway differ by more than 15 minutes".to_owned(),
+                "correct the wrong clock (`timedatectl` shows whether a clock is synchronized with a time server)",
             ),
             "AccessDenied" => (
-                format!("the access key {access_key} may not do this"),
-                "take the root user's keys",
+                format!("access key {access_key} is not authorized for this operation"),
+                "use the root user's credentials",
             ),
             "AuthorizationHeaderMalformed" => (
                 message.to_owned(),
-                "give the gateway's region with --region or AWS_REGION",
+                "specify the gateway's region with --region or AWS_REGION",
             ),
             "InsufficientStorage" => (
                 message.to_owned(),
-                "`ullage admin vendor list` shows who has room: offer more, delete objects, or ask less of the storage \
-                 class (`ullage admin class set`)",
+                "check free space with `ullage admin vendor list`, then add capacity, delete objects, or relax the storage class (`ullage admin class set`)",
             ),
-            "Unavailable" | "ServiceUnavailable" | "SlowDown" => (message.to_owned(), METADATA),
+            "Unavailable" | "ServiceUnavailable" | "SlowDown" => (message.to_owned(), UNAVAILABLE_REMEDY),
             _ => (
                 format!("{message} ({code})"),
-                "the gateway's log says more about this request",
+                "check the gateway's log for this request",
             ),
         };
-        Self::new(format!("{doing}: {why}"), remedy)
+        Self::new(format!("{operation}: {cause}"), remedy)
     }
 
-    /// No answer came from `url`.
-    pub(super) fn unanswered(doing: &str, url: &Url, flag: &str, error: &reqwest::Error) -> Self {
+    /// Describes a request to `url` that received no response.
+    pub(super) fn no_response(operation: &str, url: &Url, flag: &str, error: &reqwest::Error) -> Self {
         let causes = causes(error);
-        let place = place(url);
+        let endpoint = base_url(url);
         let is_tls = url.scheme() == "https";
         let remedy = if causes.contains("certificate") {
             format!(
-                "name the gateway as its certificate does, with {flag} https://NAME:PORT, and give the authority that made \
-                 it with --ca FILE if the system does not know it"
+                "use the host name from the gateway's certificate, with {flag} https://NAME:PORT. If the system does not trust the issuing CA, pass it with --ca FILE"
             )
         } else if is_tls && causes.contains("InvalidContentType") {
-            format!("it speaks plain HTTP there: give {flag} http://…")
+            format!("the endpoint uses plain HTTP; pass {flag} http://…")
         } else if !is_tls && !error.is_connect() && !error.is_timeout() {
-            format!("if it speaks TLS there, give {flag} https://NAME:PORT")
+            format!("if the endpoint uses TLS, pass {flag} https://NAME:PORT")
         } else {
             format!(
-                "see that the gateway runs and can be reached from here, or name another place with {flag}"
+                "check that the gateway is running and reachable from here, or specify another endpoint with {flag}"
             )
         };
-        Self::new(format!("{doing}: no answer from {place}: {causes}"), remedy)
+        Self::new(
+            format!("{operation}: no response from {endpoint}: {causes}"),
+            remedy,
+        )
     }
 }
 
-/// For whoever meets a gateway without its metadata service, or too few vendors.
-const METADATA: &str = "see that more than half of the metadata nodes run and reach one another, that vendors run (`ullage admin \
-                        vendor list`), and what the gateway's log says. If most metadata nodes are lost for good, `ullage metad \
-                        --recover-alone` goes on with one that is left";
+/// The advice for a gateway that cannot reach the metadata service or has too few vendors.
+const UNAVAILABLE_REMEDY: &str = "check that a majority of the metadata nodes are running and can reach each other, check that the \
+ vendors are online (`ullage admin vendor list`), and check the gateway's log. If a majority of the \
+ metadata nodes are permanently lost, `ullage metad --recover-alone` recovers the cluster from a \
+ surviving node";
 
-/// Where a URL leads, without its path.
-fn place(url: &Url) -> String {
+/// Returns the URL without its trailing slash.
+fn base_url(url: &Url) -> String {
     url.as_str().trim_end_matches('/').to_owned()
 }
 
-/// Why a request failed, the innermost causes only: the outer ones repeat what was to be done.
+/// Returns the innermost cause of a failed request. The outer errors only restate the request.
 pub(in crate::admin) fn causes(error: &reqwest::Error) -> String {
     if error.is_timeout() {
-        return "the time is over".to_owned();
+        return "timed out".to_owned();
     }
     let mut causes: Vec<String> = Vec::new();
     let mut next = error.source();
@@ -101,7 +103,7 @@ pub(in crate::admin) fn causes(error: &reqwest::Error) -> String {
         causes.push(cause.to_string());
         next = cause.source();
     }
-    // Each says what those below it say, or less.
+    // The outer causes add nothing to the innermost one.
     causes.pop().unwrap_or_else(|| error.to_string())
 }
 
@@ -110,26 +112,26 @@ mod tests {
     use super::Fault;
 
     #[test]
-    fn refusals_are_told_in_words_with_a_remedy() {
-        for (code, what, remedy) in [
+    fn error_responses_are_explained_with_remedy() {
+        for (code, problem, remedy) in [
             (
                 "InvalidAccessKeyId",
-                "does not know the access key AK",
+                "does not recognize access key AK",
                 "--access-key",
             ),
             ("SignatureDoesNotMatch", "secret key", "root_secret_key"),
             ("RequestTimeTooSkewed", "clocks", "timedatectl"),
-            ("AccessDenied", "AK may not", "root user's keys"),
-            ("AuthorizationHeaderMalformed", "as the server says", "--region"),
-            ("InsufficientStorage", "as the server says", "vendor list"),
-            ("Unavailable", "as the server says", "metadata nodes"),
-            ("SlowDown", "as the server says", "metadata nodes"),
-            ("InternalError", "as the server says (InternalError)", "log"),
+            ("AccessDenied", "AK is not authorized", "root user's credentials"),
+            ("AuthorizationHeaderMalformed", "server message", "--region"),
+            ("InsufficientStorage", "server message", "vendor list"),
+            ("Unavailable", "server message", "metadata nodes"),
+            ("SlowDown", "server message", "metadata nodes"),
+            ("InternalError", "server message (InternalError)", "log"),
         ] {
-            let fault = Fault::refused("store an object", code, "as the server says", "AK");
-            assert!(fault.what.starts_with("store an object: "), "{fault:?}");
+            let fault = Fault::from_error_response("cannot store an object", code, "server message", "AK");
+            assert!(fault.problem.starts_with("cannot store an object: "), "{fault:?}");
             assert!(
-                fault.what.contains(what) && fault.remedy.contains(remedy),
+                fault.problem.contains(problem) && fault.remedy.contains(remedy),
                 "{fault:?}"
             );
         }

@@ -1,10 +1,10 @@
-//! `ullage admin doctor`: asks how the store does, then stores objects as S3's clients do, reads them back and deletes
-//! them. It says in words what is wrong and what to do, and leaves nothing behind.
+//! `ullage admin doctor`: checks the store's health, then writes, reads back and deletes objects as an S3
+//! client would. It explains each problem, suggests a fix, and cleans up after itself.
 
 pub(super) mod fault;
 pub(super) mod s3;
+mod smoke_test;
 mod store;
-mod trial;
 
 use super::client::Client;
 use super::findings::Finding;
@@ -20,58 +20,59 @@ use ullage_model::health::Severity;
 /// Options of `ullage admin doctor`.
 #[derive(Debug, Args)]
 pub(super) struct Doctor {
-    /// Where S3 is: a URL or HOST:PORT [default: where the gateway that is asked serves it].
+    /// Address of the S3 API, as a URL or HOST:PORT [default: the address that the gateway reports].
     #[arg(long, value_name = "URL")]
     s3: Option<String>,
-    /// File with the certificate of the authority that made S3's, in PEM form [default: those that the system trusts].
+    /// PEM file with the CA certificate that issued the S3 endpoint's certificate [default: the system's
+    /// trusted CAs].
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
 }
 
-/// What was looked at, told as it is found.
+/// Collects the results of the checks, and prints each one as it arrives.
 #[derive(Debug)]
 struct Report {
-    /// Nothing is printed before the end.
+    /// If set, nothing is printed until the end.
     as_json: bool,
     checks: Vec<Value>,
-    /// As the store returned them.
+    /// Health findings, exactly as the store returned them.
     findings: Vec<Value>,
     faults: usize,
     warnings: usize,
 }
 
 impl Report {
-    /// Something is as it should be.
-    fn well(&mut self, what: &str) -> anyhow::Result<()> {
-        self.checks.push(json!({ "well": true, "what": what }));
-        self.print(&format!("ok      {what}\n"))
+    /// Records a check that passed.
+    fn pass(&mut self, description: &str) -> anyhow::Result<()> {
+        self.checks.push(json!({ "well": true, "what": description }));
+        self.print(&format!("ok      {description}\n"))
     }
 
-    /// Something is not.
-    fn wrong(&mut self, fault: &Fault) -> anyhow::Result<()> {
-        let Fault { what, remedy } = fault;
+    /// Records a check that failed.
+    fn fail(&mut self, fault: &Fault) -> anyhow::Result<()> {
+        let Fault { problem, remedy } = fault;
         self.faults += 1;
         self.checks
-            .push(json!({ "well": false, "what": what, "remedy": remedy }));
-        self.print(&format!("WRONG   {what}\n        What to do: {remedy}\n"))
+            .push(json!({ "well": false, "what": problem, "remedy": remedy }));
+        self.print(&format!("FAILED  {problem}\n        What to do: {remedy}\n"))
     }
 
-    /// Something needs attention, but does not fail the command.
-    fn warn(&mut self, what: &str, next_step: &str) -> anyhow::Result<()> {
+    /// Records a problem that needs attention, but does not fail the command.
+    fn warn(&mut self, problem: &str, next_step: &str) -> anyhow::Result<()> {
         self.warnings += 1;
-        self.print(&format!("WARNING {what}\n        What to do: {next_step}\n"))
+        self.print(&format!("WARNING {problem}\n        What to do: {next_step}\n"))
     }
 
-    /// A health finding of the store.
+    /// Records one of the store's health findings.
     fn finding(&mut self, finding: &Finding<'_>) -> anyhow::Result<()> {
         self.findings.push(finding.json.clone());
-        let what = format!("{}: {}", finding.code, finding.cause);
+        let problem = format!("{}: {}", finding.code, finding.cause);
         if finding.is_fault() {
-            self.wrong(&Fault::new(what, &finding.next_step))
+            self.fail(&Fault::new(problem, &finding.next_step))
         } else if finding.severity == Severity::Info.name() {
-            self.print(&format!("note    {what}\n"))
+            self.print(&format!("note    {problem}\n"))
         } else {
-            self.warn(&what, &finding.next_step)
+            self.warn(&problem, &finding.next_step)
         }
     }
 
@@ -83,7 +84,8 @@ impl Report {
     }
 }
 
-/// Examines the store, and fails if anything is wrong. Each result is printed as it is found, except with `--json`.
+/// Runs all checks, and returns an error if any fails. Each result is printed immediately, except with
+/// `--json`.
 pub(super) async fn run(client: &Client, options: &Doctor, out: Printer) -> anyhow::Result<()> {
     let mut report = Report {
         as_json: out.is_json(),
@@ -94,9 +96,11 @@ pub(super) async fn run(client: &Client, options: &Doctor, out: Printer) -> anyh
     };
     examine(client, options, &mut report).await?;
     match (report.faults, report.warnings) {
-        (0, 0) => report.print("All is well.\n")?,
+        (0, 0) => report.print("All checks passed.\n")?,
         (0, 1) => report.print("The store works, but 1 warning needs attention.\n")?,
-        (0, many) => report.print(&format!("The store works, but {many} warnings need attention.\n"))?,
+        (0, count) => report.print(&format!(
+            "The store works, but {count} warnings need attention.\n"
+        ))?,
         _ => {}
     }
     if report.as_json {
@@ -107,21 +111,21 @@ pub(super) async fn run(client: &Client, options: &Doctor, out: Printer) -> anyh
     }
     match report.faults {
         0 => Ok(()),
-        1 => bail!("the store is not well: 1 thing is wrong"),
-        many => bail!("the store is not well: {many} things are wrong"),
+        1 => bail!("the store is unhealthy: 1 check failed"),
+        count => bail!("the store is unhealthy: {count} checks failed"),
     }
 }
 
 async fn examine(client: &Client, options: &Doctor, report: &mut Report) -> anyhow::Result<()> {
-    let Some(seen) = store::look(client, report).await? else {
+    let Some(store_info) = store::inspect(client, report).await? else {
         return Ok(());
     };
     let url = match &options.s3 {
         Some(given) => given.clone(),
-        None => s3::beside(client.endpoint(), seen.s3.as_deref()),
+        None => s3::resolve_endpoint(client.endpoint(), store_info.s3.as_deref()),
     };
     match S3::new(client, &url, options.ca.as_deref())? {
-        Ok(s3) => trial::run(client, &s3, &seen, report).await,
-        Err(fault) => report.wrong(&fault),
+        Ok(s3) => smoke_test::run(client, &s3, &store_info, report).await,
+        Err(fault) => report.fail(&fault),
     }
 }

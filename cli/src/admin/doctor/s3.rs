@@ -7,99 +7,106 @@ use std::net::IpAddr;
 use std::path::Path;
 use ullage_s3_client::{Error, Request, ServiceError, StreamingResponse};
 
-/// S3's port if nobody says another: the gateway's own default.
+/// The gateway's default S3 port.
 const DEFAULT_PORT: u16 = 9000;
 
-/// A client of S3 at one place.
+/// A client for one S3 endpoint.
 pub(super) struct S3 {
     client: ullage_s3_client::Client,
 }
 
-/// Where S3 is, seen from here: `told` is what the gateway says whose admin API is at `endpoint`.
-pub(in crate::admin) fn beside(endpoint: &Url, told: Option<&str>) -> String {
+/// Returns the S3 URL to use from this machine. `reported` is the S3 URL according to the gateway whose admin
+/// API is at `endpoint`.
+pub(in crate::admin) fn resolve_endpoint(endpoint: &Url, reported: Option<&str>) -> String {
     let host = endpoint.host_str().unwrap_or_default();
-    let Some(told) = told.and_then(|told| Url::parse(told).ok()) else {
+    let Some(reported) = reported.and_then(|reported| Url::parse(reported).ok()) else {
         return format!("http://{host}:{DEFAULT_PORT}");
     };
     let ip = |url: &Url| -> Option<IpAddr> {
         let host = url.host_str()?;
         host.trim_matches(['[', ']']).parse().ok()
     };
-    let is_here = host == "localhost" || ip(endpoint).is_some_and(|ip| ip.is_loopback());
-    // Some can be used by the gateway's own machine only.
-    let reachable = ip(&told).filter(|ip| is_here || !ip.is_loopback());
+    let is_local = host == "localhost" || ip(endpoint).is_some_and(|ip| ip.is_loopback());
+    // A loopback address is only usable on the gateway's own machine.
+    let reachable = ip(&reported).filter(|ip| is_local || !ip.is_loopback());
     let host = match reachable {
-        Some(_) => told.host_str().unwrap_or(host),
+        Some(_) => reported.host_str().unwrap_or(host),
         None => host,
     };
-    let port = told.port_or_known_default().unwrap_or(DEFAULT_PORT);
-    format!("{}://{host}:{port}", told.scheme())
+    let port = reported.port_or_known_default().unwrap_or(DEFAULT_PORT);
+    format!("{}://{host}:{port}", reported.scheme())
 }
 
 impl S3 {
-    /// A client of `url`, which trusts the authority in the file `ca`, or those that the system does.
+    /// Creates a client for `url` that trusts the CA in the file `ca`, or the system's CAs by default.
     pub(super) fn new(admin: &Client, url: &str, ca: Option<&Path>) -> anyhow::Result<Result<Self, Fault>> {
         // A retry would hide the fault that the operator is looking for.
         let client = admin.s3(url, ca, 1)?;
         Ok(client.map(|client| Self { client }).map_err(|error| {
-            let what = format!("TLS cannot be set up here: {}", crate::told(&error.into()));
-            let remedy = "give the authority that made S3's certificate with --ca FILE, or install the system's \
-                          (the package ca-certificates)";
-            Fault::new(what, remedy)
+            let problem = format!("cannot set up TLS on this machine: {}", crate::format_error_chain(&error.into()));
+            let remedy = "pass the CA that issued the S3 endpoint's certificate with --ca FILE, or install the system's CA certificates (package ca-certificates)";
+            Fault::new(problem, remedy)
         }))
     }
 
-    /// Where it is.
-    pub(super) fn place(&self) -> &str {
+    pub(super) fn endpoint(&self) -> &str {
         self.client.config().endpoint.as_str().trim_end_matches('/')
     }
 
-    /// Sends a request. `doing` describes it in the fault that any error becomes.
-    pub(super) async fn send(&self, doing: &str, request: Request) -> Result<StreamingResponse, Refusal> {
-        self.client.stream(&request).await.map_err(|error| Refusal {
-            status: error.status(),
-            fault: self.fault(doing, &error),
-        })
+    /// Sends a request. If it fails, the fault's message starts with `operation`.
+    pub(super) async fn send(
+        &self,
+        operation: &str,
+        request: Request,
+    ) -> Result<StreamingResponse, RequestFailure> {
+        self.client
+            .stream(&request)
+            .await
+            .map_err(|error| RequestFailure {
+                status: error.status(),
+                fault: self.fault(operation, &error),
+            })
     }
 
-    pub(super) fn fault(&self, doing: &str, error: &Error) -> Fault {
-        let (config, place) = (self.client.config(), self.place());
-        let not_s3 = "see that S3 is there and not something else, and name it with --s3 URL";
+    pub(super) fn fault(&self, operation: &str, error: &Error) -> Fault {
+        let (config, endpoint) = (self.client.config(), self.endpoint());
+        let not_s3 = "check that this endpoint serves the S3 API, or specify the right one with --s3 URL";
         match error {
-            Error::Transport(error) => Fault::unanswered(doing, &config.endpoint, "--s3", error),
+            Error::Transport(error) => Fault::no_response(operation, &config.endpoint, "--s3", error),
             Error::Stalled(_) => Fault::new(
-                format!("{doing}: no answer from {place}: {error}"),
-                "check that the gateway is running and reachable from here, or give another endpoint with --s3",
+                format!("{operation}: no response from {endpoint}: {error}"),
+                "check that the gateway is running and reachable from here, or specify another endpoint with --s3",
             ),
             Error::Service(ServiceError { status, code, .. }) if code.is_empty() => Fault::new(
-                format!("{doing}: {place} answers {status}, and not as S3 does"),
+                format!("{operation}: {endpoint} returned {status}, but not an S3 error response"),
                 not_s3,
             ),
             Error::Service(ServiceError { code, message, .. }) => {
-                Fault::refused(doing, code, message, &config.access_key)
+                Fault::from_error_response(operation, code, message, &config.access_key)
             }
-            Error::InvalidRequest(_) => Fault::new(format!("{doing}: {error}"), "give other keys"),
-            Error::InvalidResponse(_) => Fault::new(format!("{doing}: {error}"), not_s3),
+            Error::InvalidRequest(_) => {
+                Fault::new(format!("{operation}: {error}"), "use different credentials")
+            }
+            Error::InvalidResponse(_) => Fault::new(format!("{operation}: {error}"), not_s3),
         }
     }
 }
 
-/// An answer that is no success.
 #[derive(Debug)]
-pub(super) struct Refusal {
-    /// `None` if no answer came.
+pub(super) struct RequestFailure {
+    /// `None` if there was no response.
     pub(super) status: Option<StatusCode>,
     pub(super) fault: Fault,
 }
 
 #[cfg(test)]
 mod tests {
-    use super::beside;
+    use super::resolve_endpoint;
     use reqwest::Url;
 
     #[test]
-    fn s3_is_looked_for_where_the_gateway_serves_it() {
-        for (endpoint, told, expected) in [
+    fn resolves_s3_endpoint_from_address_reported_by_gateway() {
+        for (endpoint, reported, expected) in [
             ("http://127.0.0.1:9001", None, "http://127.0.0.1:9000"),
             ("http://gw-1:9001", None, "http://gw-1:9000"),
             ("http://gw-1:9001", Some("http://gw-1:9100"), "http://gw-1:9100"),
@@ -130,7 +137,11 @@ mod tests {
             ),
         ] {
             let endpoint = Url::parse(endpoint).unwrap();
-            assert_eq!(beside(&endpoint, told), expected, "{endpoint} {told:?}");
+            assert_eq!(
+                resolve_endpoint(&endpoint, reported),
+                expected,
+                "{endpoint} {reported:?}"
+            );
         }
     }
 }

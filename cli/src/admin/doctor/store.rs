@@ -2,7 +2,7 @@
 
 use super::Report;
 use super::fault::Fault;
-use crate::admin::client::{Client, Raw, Refused};
+use crate::admin::client::{AdminApiError, Client, Raw};
 use crate::admin::findings::{self, Finding};
 use crate::escape;
 use std::time::SystemTime;
@@ -13,27 +13,28 @@ use ullage_model::health::Code;
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_s3_protocol::time::UnixMs;
 
-/// How far the clocks may be apart for signatures to hold: as the gateway has it.
+/// The maximum clock skew at which the gateway accepts signatures.
 const SKEW_MAX_MS: u64 = 15 * 60 * 1000;
-/// With less of its room free, a store is called full.
+/// The store counts as full when less than this percentage of its capacity is free.
 const FREE_PERCENT_MIN: u64 = 5;
-/// Class of objects that name none.
+/// The class of objects that specify no storage class.
 const DEFAULT_CLASS: &str = "STANDARD";
 
-/// What the trial needs to know.
+/// Information about the store that the smoke test needs.
 #[derive(Debug)]
-pub(super) struct Seen {
-    /// Where the gateway says that it serves S3.
+pub(super) struct StoreInfo {
+    /// The S3 URL that the gateway reports.
     pub(super) s3: Option<String>,
-    /// Its clock.
+    /// The gateway's current time.
     pub(super) now: UnixMs,
-    /// Plaintext of a chunk of an object that names no class.
+    /// The plaintext chunk size of the default class.
     pub(super) chunk_bytes: u64,
 }
 
-/// Looks at the store through the admin API. `None` if it cannot be asked: then nothing else can be tried.
-pub(super) async fn look(client: &Client, report: &mut Report) -> anyhow::Result<Option<Seen>> {
-    let Some(now) = clock(client, report).await? else {
+/// Checks the store through the admin API. Returns `None` if it cannot be queried, in which case no other
+/// check can run.
+pub(super) async fn inspect(client: &Client, report: &mut Report) -> anyhow::Result<Option<StoreInfo>> {
+    let Some(now) = check_clock(client, report).await? else {
         return Ok(None);
     };
     let Some(status) = get(client, &GetStatus {}, report).await? else {
@@ -45,14 +46,14 @@ pub(super) async fn look(client: &Client, report: &mut Report) -> anyhow::Result
         return Ok(None);
     };
     let standard = classes.typed.iter().find(|class| class.name == DEFAULT_CLASS);
-    Ok(Some(Seen {
+    Ok(Some(StoreInfo {
         s3: status.typed.s3,
         now,
         chunk_bytes: standard.map_or(CHUNK_BYTES_DEFAULT, |class| class.chunk_bytes),
     }))
 }
 
-/// The response to `request`. `None` if the request failed, which is reported.
+/// Returns the response to `request`, or reports the failure and returns `None`.
 async fn get<R: JsonRequest>(
     client: &Client,
     request: &R,
@@ -66,45 +67,54 @@ async fn get<R: JsonRequest>(
         health(status, report)?;
         return Ok(None);
     }
-    let fault = match error.downcast_ref::<Refused>() {
-        Some(Refused { code, message, .. }) => {
-            Fault::refused("ask the store", code, message, client.access_key())
+    let fault = match error.downcast_ref::<AdminApiError>() {
+        Some(AdminApiError { code, message, .. }) => {
+            Fault::from_error_response("cannot query the store", code, message, client.access_key())
         }
         None => Fault::new(
-            crate::told(&error),
-            "see that the gateway runs, and what its log says",
+            crate::format_error_chain(&error),
+            "check that the gateway is running, and check its log",
         ),
     };
-    report.wrong(&fault)?;
+    report.fail(&fault)?;
     Ok(None)
 }
 
-/// Reaches the gateway, and compares the clocks. Answers its time.
-async fn clock(client: &Client, report: &mut Report) -> anyhow::Result<Option<UnixMs>> {
-    let here = unix_ms(SystemTime::now());
-    let answer = match client.public(ullage_transport::health::READY).await {
-        Ok(answer) => answer,
+/// Contacts the gateway and compares its clock with the local one. Returns the gateway's time.
+async fn check_clock(client: &Client, report: &mut Report) -> anyhow::Result<Option<UnixMs>> {
+    let local_time = unix_ms(SystemTime::now());
+    let response = match client.get_unsigned(ullage_transport::health::READY).await {
+        Ok(response) => response,
         Err(error) => {
-            let fault = Fault::unanswered("reach the gateway", client.endpoint(), "--endpoint", &error);
-            report.wrong(&fault)?;
+            let fault = Fault::no_response(
+                "cannot reach the gateway",
+                client.endpoint(),
+                "--endpoint",
+                &error,
+            );
+            report.fail(&fault)?;
             return Ok(None);
         }
     };
-    let date = answer.headers().get(reqwest::header::DATE);
-    let there = date.and_then(|date| UnixMs::parse_http_date(date.to_str().ok()?));
-    let there = there.unwrap_or(here);
-    if there.0.abs_diff(here.0) > SKEW_MAX_MS {
-        let minutes = there.0.abs_diff(here.0) / 60_000;
-        let side = if here < there { "behind" } else { "ahead of" };
-        let what = format!(
-            "the clock of this machine is {minutes} minutes {side} the gateway's, and with more than 15 no signature holds"
+    let date = response.headers().get(reqwest::header::DATE);
+    let gateway_time = date.and_then(|date| UnixMs::parse_http_date(date.to_str().ok()?));
+    let gateway_time = gateway_time.unwrap_or(local_time);
+    if gateway_time.0.abs_diff(local_time.0) > SKEW_MAX_MS {
+        let minutes = gateway_time.0.abs_diff(local_time.0) / 60_000;
+        let side = if local_time < gateway_time {
+            "behind"
+        } else {
+            "ahead of"
+        };
+        let problem = format!(
+            "this machine's clock is {minutes} minutes {side} the gateway's; signatures are rejected if the skew exceeds 15 minutes"
         );
-        let remedy = "set the wrong one right (`timedatectl` shows whether a clock follows a time server)";
-        report.wrong(&Fault::new(what, remedy))?;
+        let remedy = "correct the wrong clock (`timedatectl` shows whether a clock is synchronized with a time server)";
+        report.fail(&Fault::new(problem, remedy))?;
         return Ok(None);
     }
-    report.well(&format!("the gateway answers at {}", client.endpoint()))?;
-    Ok(Some(there))
+    report.pass(&format!("the gateway responds at {}", client.endpoint()))?;
+    Ok(Some(gateway_time))
 }
 
 fn unix_ms(time: SystemTime) -> UnixMs {
@@ -115,18 +125,20 @@ fn unix_ms(time: SystemTime) -> UnixMs {
 /// Reports the findings in `status`.
 fn health(status: &Raw<Status>, report: &mut Report) -> anyhow::Result<()> {
     let findings = findings::in_status(status);
-    let upkeep = status.typed.upkeep.as_ref();
-    let summary = upkeep.map(|it| escape::line(&it.summary)).unwrap_or_default();
+    let repair_status = status.typed.upkeep.as_ref();
+    let summary = repair_status
+        .map(|it| escape::line(&it.summary))
+        .unwrap_or_default();
     if summary.is_empty() {
         let next_step =
             "Run `ullage admin doctor` again. If this persists, check the logs of the metadata nodes.";
         report.warn("the metadata leader did not report the store's health", next_step)?;
-    } else if upkeep.is_some_and(|it| it.healthy || it.checking) {
-        report.well(&summary)?;
+    } else if repair_status.is_some_and(|it| it.healthy || it.checking) {
+        report.pass(&summary)?;
     } else if !findings.iter().any(Finding::is_fault) {
         // A gateway of an older release returns only the summary.
         let remedy = "`ullage admin status` and `ullage admin vendor list` show the details";
-        report.wrong(&Fault::new(summary, remedy))?;
+        report.fail(&Fault::new(summary, remedy))?;
     }
     findings.iter().try_for_each(|finding| report.finding(finding))
 }
@@ -135,13 +147,13 @@ fn health(status: &Raw<Status>, report: &mut Report) -> anyhow::Result<()> {
 fn free_space(status: &Raw<Status>, report: &mut Report) -> anyhow::Result<()> {
     let (free, capacity) = (status.typed.room.free, status.typed.room.capacity);
     if capacity == 0 {
-        let remedy = "start vendors: `ullage admin invite vendor` prints a token that lets one in";
-        return report.wrong(&Fault::new("no vendor offers space", remedy));
+        let remedy = "start some vendors; `ullage admin invite vendor` prints a join token for one";
+        return report.fail(&Fault::new("no vendor offers space", remedy));
     }
     let percent = u128::from(free) * 100 / u128::from(capacity);
     if percent < u128::from(FREE_PERCENT_MIN) {
         let remedy = "add vendors or devices, or delete objects";
-        return report.wrong(&Fault::new(
+        return report.fail(&Fault::new(
             format!("only {percent} % of the capacity is free"),
             remedy,
         ));
@@ -153,5 +165,5 @@ fn free_space(status: &Raw<Status>, report: &mut Report) -> anyhow::Result<()> {
     {
         return Ok(());
     }
-    report.well(&format!("{percent} % of the capacity is free"))
+    report.pass(&format!("{percent} % of the capacity is free"))
 }

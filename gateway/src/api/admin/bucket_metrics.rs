@@ -1,17 +1,18 @@
-//! `/metrics/buckets`: what each bucket holds and may hold, in Prometheus' text format. It names buckets to whoever reaches
-//! the port, and a name is a series: so it is a page of its own, bounded, and there only if the settings say so.
+//! `/metrics/buckets`: the usage and quotas of each bucket, in the Prometheus text format. It reveals bucket
+//! names to any client that can reach the port, and each bucket adds time series. It is therefore a separate
+//! page, limited in size, and served only if enabled in the settings.
 
 use crate::data::store::Store;
 use crate::error::Error;
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
 use ullage_model::namespace::rows::{BucketRow, BucketUsageRow};
 
-/// Where it is.
 pub const BUCKET_METRICS: &str = "/metrics/buckets";
-/// Buckets on it: the first by name.
+/// The page covers at most this many buckets, the first in name order.
 const BUCKETS_MAX: usize = 1000;
 
-/// The page. `None` if the metadata service does not answer: a figure that is not known is not shown.
+/// Renders the page. Returns `None` if the metadata service does not respond, so that unknown values are
+/// never reported.
 pub(super) async fn page(store: &Store) -> Option<String> {
     let read = async {
         let (rows, more) = store.buckets(String::new(), None, BUCKETS_MAX).await?;
@@ -23,14 +24,14 @@ pub(super) async fn page(store: &Store) -> Option<String> {
     let (rows, usage, more) = match read.await {
         Ok(read) => read,
         Err(error) => {
-            tracing::warn!(%error, "cannot read what buckets hold");
+            tracing::warn!(%error, "failed to read bucket usage from the metadata service");
             return None;
         }
     };
     match text(rows.iter().zip(&usage), more) {
         Ok(text) => Some(text),
         Err(error) => {
-            tracing::error!(%error, "cannot write the metrics of buckets");
+            tracing::error!(%error, "failed to encode the bucket metrics");
             None
         }
     }
@@ -48,27 +49,27 @@ fn text<'a>(
     };
     let bytes = gauges(
         "bytes",
-        "Plaintext bytes in a bucket: versions of objects, and parts of open uploads.",
+        "Plaintext bytes stored in a bucket, as object versions or as parts of incomplete multipart uploads.",
         &["bucket", "of"],
     )?;
     let items = gauges(
         "items",
-        "Objects in a bucket, versions of them, delete markers and open uploads.",
+        "Number of objects, object versions, delete markers and incomplete multipart uploads in a bucket.",
         &["bucket", "kind"],
     )?;
     let quota_bytes = gauges(
         "quota_bytes",
-        "Bytes that a bucket may hold, if it has such a quota.",
+        "The bucket's quota in bytes, if it has one.",
         &["bucket"],
     )?;
     let quota_versions = gauges(
         "quota_versions",
-        "Versions of objects that a bucket may hold, if it has such a quota.",
+        "The bucket's quota on the number of object versions, if it has one.",
         &["bucket"],
     )?;
     let left_out = IntGauge::new(
         "ullage_gateway_buckets_left_out",
-        "1 if there are more buckets than this page shows, 0 if not.",
+        "1 if this page omits buckets because there are too many, otherwise 0.",
     )?;
     left_out.set(i64::from(more));
     registry.register(Box::new(left_out))?;

@@ -1,16 +1,16 @@
-//! What a handler is given, and how it is bound to its route.
+//! The context that a handler receives, and the binding of handlers to routes.
 
 use super::counters::Counters;
 use super::error::{AdminError, Result};
 use crate::api::context::ApiContext;
-use crate::api::io::answer_body::AnswerBody;
+use crate::api::io::response_body::ResponseBody;
 use crate::api::s3::call::authorize::Caller;
 use crate::cluster::local_fats::LocalFats;
 use crate::data::store::Store;
 use futures::future::BoxFuture;
 use http::Response;
 use std::sync::Arc;
-use ullage_admin_api::Received;
+use ullage_admin_api::ReceivedRequest;
 use ullage_s3_protocol::time::UnixMs;
 
 /// The context of an authenticated request.
@@ -18,9 +18,10 @@ pub(super) struct Call {
     pub(super) caller: Caller,
     /// The caller's name.
     pub(super) name: String,
-    /// What the caller called this gateway's admin listener, with the port if it named one.
+    /// The host name that the caller used for this gateway's admin listener, including the port if one was
+    /// given.
     pub(super) host: String,
-    /// By this gateway's wall clock.
+    /// According to this gateway's wall clock.
     pub(super) now: UnixMs,
     pub(super) store: Arc<Store>,
     pub(super) shared: Arc<ApiContext>,
@@ -38,13 +39,13 @@ impl Call {
     }
 }
 
-pub(super) type PendingResponse<'a> = BoxFuture<'a, Result<Response<AnswerBody>>>;
+pub(super) type PendingResponse<'a> = BoxFuture<'a, Result<Response<ResponseBody>>>;
 
 /// The function that serves one route.
 pub(super) struct Handler {
     /// The route's name.
     pub(super) route: &'static str,
-    pub(super) run: for<'a> fn(&'a Call, Received<'a>) -> PendingResponse<'a>,
+    pub(super) run: for<'a> fn(&'a Call, ReceivedRequest<'a>) -> PendingResponse<'a>,
 }
 
 /// Binds `async fn(&Call, Request) -> Result<Response>` to a route. The compiler checks both types against its declaration.
@@ -52,7 +53,7 @@ macro_rules! handler {
     ($request:ty => $function:ident) => {{
         fn run<'a>(
             call: &'a $crate::api::admin::call::Call,
-            received: ullage_admin_api::Received<'a>,
+            received: ullage_admin_api::ReceivedRequest<'a>,
         ) -> $crate::api::admin::call::PendingResponse<'a> {
             Box::pin(async move {
                 let request = <$request as ullage_admin_api::Request>::decode(&received)?;

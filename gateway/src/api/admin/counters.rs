@@ -1,4 +1,5 @@
-//! What this gateway's S3 listener has done since it started. Two answers of one gateway give rates.
+//! Totals for this gateway's S3 listener since it started. Clients compute rates from two responses of the
+//! same gateway.
 
 use crate::api::context::ApiContext;
 use crate::api::metrics::ServerMetrics;
@@ -6,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use ullage_admin_api::gateway::RequestTotals;
 
-/// Where [`RequestTotals`] come from.
+/// The source of [`RequestTotals`].
 #[derive(Debug)]
 pub(super) struct Counters {
     metrics: Arc<ServerMetrics>,

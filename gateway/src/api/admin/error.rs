@@ -1,4 +1,4 @@
-//! The admin API's errors: a status, a code for programs, a message for people.
+//! Errors of the admin API: an HTTP status, a machine-readable code and a human-readable message.
 
 use crate::cluster::local_fats::LocalFatError;
 use crate::error::Error;
@@ -10,7 +10,6 @@ use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_s3_client::signing::Unsignable;
 use ullage_s3_protocol::S3Error;
 
-/// One refusal or failure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct AdminError {
     pub(super) status: StatusCode,
@@ -45,7 +44,7 @@ impl AdminError {
     }
 
     pub(super) fn starting() -> Self {
-        let message = "the gateway has not reached the metadata service yet; see its log";
+        let message = "the gateway has not connected to the metadata service yet; see the gateway's log";
         Self {
             no_quorum: true,
             ..Self::new(StatusCode::SERVICE_UNAVAILABLE, "Unavailable", message)
@@ -56,12 +55,12 @@ impl AdminError {
         Self::new(
             StatusCode::FORBIDDEN,
             "AccessDenied",
-            "only the root keys may do this",
+            "this operation requires the root keys",
         )
     }
 
     /// Converts a failed query of `/v1/status`, whose response reports a missing leader as a finding.
-    pub(super) fn of_status(error: Error) -> Self {
+    pub(super) fn from_status_query(error: Error) -> Self {
         match error {
             // A session renewal that times out has an unknown outcome, but a status request changes nothing.
             Error::Unavailable(reason) | Error::OutcomeUnknown(reason) => Self {
@@ -91,17 +90,17 @@ impl From<InvalidRequest> for AdminError {
 impl From<RouteError> for AdminError {
     fn from(error: RouteError) -> Self {
         match error {
-            RouteError::NotFound => Self::not_found("there is no such route"),
+            RouteError::NotFound => Self::not_found("no such API route"),
             RouteError::Invalid(error) => error.into(),
             RouteError::MethodNotAllowed(method) => {
-                let message = format!("this route takes {method}");
+                let message = format!("method not allowed: this route accepts {method}");
                 Self::new(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed", message)
             }
         }
     }
 }
 
-/// Errors of authentication and of the request's form.
+/// Converts authentication errors and errors for malformed requests.
 impl From<S3Error> for AdminError {
     fn from(error: S3Error) -> Self {
         Self::new(error.status(), error.code().as_str(), error.message())
@@ -135,7 +134,7 @@ impl From<Error> for AdminError {
             }
             Error::StaleSettings => Self::new(StatusCode::CONFLICT, "Conflict", message),
             other => {
-                error!(error = %other, "a request of the admin API failed");
+                error!(error = %other, "admin API request failed");
                 Self::new(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", message)
             }
         }

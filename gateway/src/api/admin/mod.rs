@@ -1,6 +1,7 @@
-//! The admin listener: health and metrics for everybody who reaches the port, and under `/v1/` a JSON API for
-//! callers who sign their requests with Signature Version 4 for the service `ullage`. `ullage_admin_api` declares the
-//! routes and who may call them, and `handlers/` implements them. The web console (`console/`) stands in front of it.
+//! The admin listener. It serves health checks and metrics to any client that can reach the port, and a JSON
+//! API under `/v1/` to callers that sign their requests with Signature Version 4 for the service `ullage`.
+//! `ullage_admin_api` declares the routes and who may call them, and `handlers/` implements them. Requests
+//! pass through the web console (`console/`) first.
 
 mod bucket_metrics;
 mod call;
@@ -12,8 +13,8 @@ mod response;
 
 use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::context::{Api, ApiContext};
-use crate::api::io::answer_body::AnswerBody;
 use crate::api::io::request_body::{RequestBody, document_memory};
+use crate::api::io::response_body::ResponseBody;
 use crate::api::limits::ADMIN_BODY_BYTES_MAX;
 use crate::api::metrics::ServerMetrics;
 use crate::cluster::local_fats::LocalFats;
@@ -27,28 +28,28 @@ use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use prometheus::{IntCounter, Registry, TextEncoder};
-use response::{TEXT, answer_of, settled, text};
+use response::{TEXT, finish_response, into_response, text};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use tracing::{error, info};
-use ullage_admin_api::{Received, SERVICE, find_route};
+use ullage_admin_api::{ReceivedRequest, SERVICE, find_route};
 use ullage_s3_protocol::time::UnixMs;
 use ullage_s3_protocol::{BodyPlan, BodyUse, Credential, Endpoint, Head, Realm};
 use ullage_transport::health;
 
 pub use bucket_metrics::BUCKET_METRICS;
 pub(crate) use console::Console;
-/// The routes that need no signature, all of them but the console's, and [`BUCKET_METRICS`] where the settings ask for it. They
-/// tell nothing of what is stored.
+/// All routes that need no signature, apart from the console's routes and the optional [`BUCKET_METRICS`].
+/// They reveal nothing about the stored data.
 pub use ullage_transport::health::PUBLIC_ROUTES;
 
-/// Answers the admin listener.
+/// Serves the requests of the admin listener.
 #[derive(Debug)]
 pub(crate) struct AdminApi {
     shared: Arc<ApiContext>,
     local_fats: Arc<dyn LocalFats>,
     registry: Registry,
-    /// Path style only, whatever the domain of S3's buckets.
+    /// Always path-style, even if a domain is configured for S3 buckets.
     endpoint: Endpoint,
     documents: Budget,
     received: IntCounter,
@@ -73,11 +74,11 @@ impl AdminApi {
         }
     }
 
-    /// The answer of one of [`PUBLIC_ROUTES`].
-    fn public(&self, parts: &Parts) -> Option<Response<AnswerBody>> {
-        let reads = matches!(parts.method, Method::GET | Method::HEAD);
+    /// Returns the response if the request is for one of [`PUBLIC_ROUTES`].
+    fn public_response(&self, parts: &Parts) -> Option<Response<ResponseBody>> {
+        let is_read = matches!(parts.method, Method::GET | Method::HEAD);
         let path = parts.uri.path();
-        if !reads || !PUBLIC_ROUTES.contains(&path) {
+        if !is_read || !PUBLIC_ROUTES.contains(&path) {
             return None;
         }
         Some(match path {
@@ -89,24 +90,24 @@ impl AdminApi {
         })
     }
 
-    fn metrics(&self) -> Response<AnswerBody> {
+    fn metrics(&self) -> Response<ResponseBody> {
         match TextEncoder::new().encode_to_string(&self.registry.gather()) {
             Ok(page) => text(StatusCode::OK, prometheus::TEXT_FORMAT, page),
             Err(error) => {
-                error!(%error, "cannot write the metrics");
+                error!(%error, "failed to encode the metrics");
                 text(
                     StatusCode::INTERNAL_SERVER_ERROR,
                     TEXT,
-                    "cannot write the metrics\n".to_owned(),
+                    "failed to encode the metrics\n".to_owned(),
                 )
             }
         }
     }
 
-    /// The figures of buckets, where the settings ask for them.
-    async fn of_buckets(&self, parts: &Parts) -> Option<Response<AnswerBody>> {
-        let reads = matches!(parts.method, Method::GET | Method::HEAD);
-        if !self.shared.config.metrics_buckets || !reads || parts.uri.path() != BUCKET_METRICS {
+    /// Returns the per-bucket metrics if the request is for them and they are enabled.
+    async fn bucket_metrics_response(&self, parts: &Parts) -> Option<Response<ResponseBody>> {
+        let is_read = matches!(parts.method, Method::GET | Method::HEAD);
+        if !self.shared.config.metrics_buckets || !is_read || parts.uri.path() != BUCKET_METRICS {
             return None;
         }
         let page = match self.shared.store() {
@@ -116,14 +117,14 @@ impl AdminApi {
         Some(match page {
             Some(page) => text(StatusCode::OK, prometheus::TEXT_FORMAT, page),
             None => {
-                let why = "the metadata service does not answer\n".to_owned();
-                text(StatusCode::SERVICE_UNAVAILABLE, TEXT, why)
+                let message = "the metadata service is not responding\n".to_owned();
+                text(StatusCode::SERVICE_UNAVAILABLE, TEXT, message)
             }
         })
     }
 
-    /// Authenticates, reads the document, and does what is asked.
-    async fn perform(&self, parts: &Parts, body: &mut RequestBody) -> Result<Response<AnswerBody>> {
+    /// Authenticates the request, reads its body and runs its handler.
+    async fn perform(&self, parts: &Parts, body: &mut RequestBody) -> Result<Response<ResponseBody>> {
         let head = Head::parse(parts, &self.endpoint)?;
         let realm = Realm {
             region: &self.shared.config.region,
@@ -133,8 +134,8 @@ impl AdminApi {
         let now = UnixMs(self.shared.clock.wall().0);
         let credential = Credential::parse(&head, realm, now)?;
         if credential.session_token().is_some() {
-            let why = "the admin API takes no temporary credentials: sign with a key pair of a user";
-            return Err(AdminError::new(StatusCode::BAD_REQUEST, "InvalidToken", why));
+            let message = "the admin API does not accept temporary credentials: sign the request with a user's long-term access key";
+            return Err(AdminError::new(StatusCode::BAD_REQUEST, "InvalidToken", message));
         }
         let store = self.shared.store().ok_or_else(AdminError::starting)?;
         let identity = crate::api::identity::identify(&self.shared, store, credential.access_key()).await?;
@@ -154,7 +155,7 @@ impl AdminApi {
             .iter()
             .map(|(name, value)| (&**name, &**value))
             .collect();
-        let received = Received {
+        let received = ReceivedRequest {
             parameter,
             query: &query,
             body: &document,
@@ -169,11 +170,11 @@ impl AdminApi {
             local_fats: Arc::clone(&self.local_fats),
             counters: Arc::clone(&self.counters),
         };
-        let answer = handlers::handle(route, &call, received);
+        let response = handlers::handle(route, &call, received);
         if !route.is_audited() {
-            return answer.await;
+            return response.await;
         }
-        // Who changed what.
+        // Record who changed what in the audit log.
         let line = AuditLine::new(|outcome| {
             info!(
                 target: AUDIT,
@@ -182,33 +183,37 @@ impl AdminApi {
                 method = %parts.method,
                 path = parts.uri.path(),
                 outcome,
-                "a change by the admin API"
+                "admin API change request"
             );
         });
-        line.during(answer, |error| error.code).await
+        line.during(response, |error| error.code).await
     }
 }
 
 impl Api for AdminApi {
-    async fn answer(self: Arc<Self>, request: Request<Incoming>, _peer: Peer) -> Response<AnswerBody> {
+    async fn respond(self: Arc<Self>, request: Request<Incoming>, _peer: Peer) -> Response<ResponseBody> {
         let (parts, incoming) = request.into_parts();
         let mut body = RequestBody::new(incoming, &parts.headers, self.received.clone());
-        let open = match self.public(&parts) {
+        let unauthenticated = match self.public_response(&parts) {
             Some(response) => Some(response),
-            None => self.of_buckets(&parts).await,
+            None => self.bucket_metrics_response(&parts).await,
         };
-        let response = match open {
+        let response = match unauthenticated {
             Some(response) => response,
             None => {
-                let performed = Box::pin(self.perform(&parts, &mut body));
-                let performed = AssertUnwindSafe(performed).catch_unwind().await;
-                answer_of(performed.unwrap_or_else(|_| {
-                    error!(path = parts.uri.path(), "a request of the admin API panicked");
+                let result = Box::pin(self.perform(&parts, &mut body));
+                let result = AssertUnwindSafe(result).catch_unwind().await;
+                into_response(result.unwrap_or_else(|_| {
+                    error!(path = parts.uri.path(), "admin API request handler panicked");
                     let status = StatusCode::INTERNAL_SERVER_ERROR;
-                    Err(AdminError::new(status, "InternalError", "the request failed"))
+                    Err(AdminError::new(
+                        status,
+                        "InternalError",
+                        "internal error; see the gateway's log",
+                    ))
                 }))
             }
         };
-        settled(&parts, body, response).await
+        finish_response(&parts, body, response).await
     }
 }

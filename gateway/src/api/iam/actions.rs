@@ -1,67 +1,68 @@
-//! The actions that are offered, and what each is. One needs the permission of its name: `iam:CreateUser`.
+//! The supported actions and what each one does. An action requires the permission of the same name, such as
+//! `iam:CreateUser`.
 
-use self::Work::{Change, Create, List, Read, Session};
+use self::ActionKind::{Change, Create, List, Read, Session};
 use super::changes::Edit;
 use super::error::IamError;
-use super::listings::Listed;
+use super::listings::ListTarget;
 use super::reads::Aspect;
 use super::reports::Report;
-use super::sts::Grant;
+use super::sts::CredentialsKind;
 use http::StatusCode;
 use ullage_model::namespace::identity::Kind::{self, Group, Policy, Provider, Role, User};
 
-/// What an action does.
+/// The kind of operation that an action performs.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Work {
-    /// Makes an entity.
+pub(super) enum ActionKind {
+    /// Creates an entity.
     Create(Kind),
     /// Changes or deletes the entity that the request names.
     Change(Kind, Edit),
-    /// Tells of that entity.
+    /// Returns information about the entity that the request names.
     Read(Kind, Aspect),
-    /// Lists what the account has.
-    List(Listed),
+    /// Lists the account's entities.
+    List(ListTarget),
     /// Reports on an access key or on the account.
     Report(Report),
-    /// Makes temporary credentials for whoever signed.
-    Session(Grant),
-    /// Makes them for the holder of an ID token, who does not sign.
+    /// Issues temporary credentials to the caller that signed the request.
+    Session(CredentialsKind),
+    /// Issues temporary credentials to the holder of an ID token. The request is not signed.
     WebIdentity,
-    /// Tells who signed.
+    /// Returns the identity of the caller that signed the request.
     CallerIdentity,
 }
 
-/// The action of this name.
-pub(super) fn named(name: &str) -> Option<(&'static str, Work)> {
+/// Looks up a supported action by name.
+pub(super) fn find(name: &str) -> Option<(&'static str, ActionKind)> {
     ACTIONS.iter().copied().find(|(known, _)| *known == name)
 }
 
-/// The answer to a name that [`named`] does not know.
-pub(super) fn refusal(name: &str) -> IamError {
-    if NOT_OFFERED.split(' ').any(|known| known == name) {
-        let message = format!("The action {name} is not offered by this store.");
+/// Returns the error for an action that [`find`] does not know.
+pub(super) fn unsupported_error(name: &str) -> IamError {
+    if UNSUPPORTED.split(' ').any(|known| known == name) {
+        let message = format!("The action {name} is not supported by this store.");
         return IamError::new(StatusCode::NOT_IMPLEMENTED, "NotImplemented", message);
     }
-    IamError::bad(
+    IamError::bad_request(
         "InvalidAction",
-        format!("The action {name:.64} is not known to this store's IAM and STS."),
+        format!("The action {name:.64} is not a valid IAM or STS action."),
     )
 }
 
 #[rustfmt::skip]
-const ACTIONS: &[(&str, Work)] = &[
-    ("GetCallerIdentity", Work::CallerIdentity),
-    ("GetSessionToken", Session(Grant::Own)),
-    ("GetFederationToken", Session(Grant::Federated)),
-    ("AssumeRole", Session(Grant::Role)),
-    ("AssumeRoleWithWebIdentity", Work::WebIdentity),
+const ACTIONS: &[(&str, ActionKind)] = &[
+    ("GetCallerIdentity", ActionKind::CallerIdentity),
+    ("GetSessionToken", Session(CredentialsKind::Own)),
+    ("GetFederationToken", Session(CredentialsKind::Federated)),
+    ("AssumeRole", Session(CredentialsKind::Role)),
+    ("AssumeRoleWithWebIdentity", ActionKind::WebIdentity),
 
-    ("GetAccessKeyInfo", Work::Report(Report::KeyInfo)),
-    ("GetAccessKeyLastUsed", Work::Report(Report::KeyLastUsed)),
-    ("GetAccountSummary", Work::Report(Report::AccountSummary)),
+    ("GetAccessKeyInfo", ActionKind::Report(Report::KeyInfo)),
+    ("GetAccessKeyLastUsed", ActionKind::Report(Report::KeyLastUsed)),
+    ("GetAccountSummary", ActionKind::Report(Report::AccountSummary)),
 
     ("CreateUser", Create(User)),
-    ("ListUsers", List(Listed::Entities(User))),
+    ("ListUsers", List(ListTarget::Entities(User))),
     ("GetUser", Read(User, Aspect::Itself)),
     ("DeleteUser", Change(User, Edit::Delete)),
     ("UpdateUser", Change(User, Edit::Rename)),
@@ -84,7 +85,7 @@ const ACTIONS: &[(&str, Work)] = &[
     ("DeleteUserPermissionsBoundary", Change(User, Edit::DeleteBoundary)),
 
     ("CreateGroup", Create(Group)),
-    ("ListGroups", List(Listed::Entities(Group))),
+    ("ListGroups", List(ListTarget::Entities(Group))),
     ("GetGroup", Read(Group, Aspect::Itself)),
     ("DeleteGroup", Change(Group, Edit::Delete)),
     ("UpdateGroup", Change(Group, Edit::Rename)),
@@ -99,7 +100,7 @@ const ACTIONS: &[(&str, Work)] = &[
     ("ListAttachedGroupPolicies", Read(Group, Aspect::Attached)),
 
     ("CreateRole", Create(Role)),
-    ("ListRoles", List(Listed::Entities(Role))),
+    ("ListRoles", List(ListTarget::Entities(Role))),
     ("GetRole", Read(Role, Aspect::Itself)),
     ("DeleteRole", Change(Role, Edit::Delete)),
     ("UpdateRole", Change(Role, Edit::UpdateRole)),
@@ -119,7 +120,7 @@ const ACTIONS: &[(&str, Work)] = &[
     ("DeleteRolePermissionsBoundary", Change(Role, Edit::DeleteBoundary)),
 
     ("CreatePolicy", Create(Policy)),
-    ("ListPolicies", List(Listed::Policies)),
+    ("ListPolicies", List(ListTarget::Policies)),
     ("GetPolicy", Read(Policy, Aspect::Itself)),
     ("DeletePolicy", Change(Policy, Edit::Delete)),
     ("CreatePolicyVersion", Change(Policy, Edit::AddVersion)),
@@ -133,7 +134,7 @@ const ACTIONS: &[(&str, Work)] = &[
     ("ListPolicyTags", Read(Policy, Aspect::Tags)),
 
     ("CreateOpenIDConnectProvider", Create(Provider)),
-    ("ListOpenIDConnectProviders", List(Listed::Providers)),
+    ("ListOpenIDConnectProviders", List(ListTarget::Providers)),
     ("GetOpenIDConnectProvider", Read(Provider, Aspect::Itself)),
     ("DeleteOpenIDConnectProvider", Change(Provider, Edit::Delete)),
     ("AddClientIDToOpenIDConnectProvider", Change(Provider, Edit::AddClientId)),
@@ -143,20 +144,20 @@ const ACTIONS: &[(&str, Work)] = &[
     ("UntagOpenIDConnectProvider", Change(Provider, Edit::Untag)),
     ("ListOpenIDConnectProviderTags", Read(Provider, Aspect::Tags)),
 
-    // What cannot be made here, and what tools ask for before they delete a user or a role.
+    // These resources cannot be created here, but tools query them before they delete a user or a role.
     ("GetLoginProfile", Read(User, Aspect::LoginProfile)),
     ("DeleteLoginProfile", Read(User, Aspect::LoginProfile)),
-    ("ListMFADevices", Read(User, Aspect::NoneOf("MFADevices"))),
-    ("ListSSHPublicKeys", Read(User, Aspect::NoneOf("SSHPublicKeys"))),
-    ("ListSigningCertificates", Read(User, Aspect::NoneOf("Certificates"))),
-    ("ListServiceSpecificCredentials", Read(User, Aspect::NoneOf("ServiceSpecificCredentials"))),
-    ("ListInstanceProfilesForRole", Read(Role, Aspect::NoneOf("InstanceProfiles"))),
-    ("ListVirtualMFADevices", List(Listed::NoneOf("VirtualMFADevices"))),
-    ("ListAccountAliases", List(Listed::NoneOf("AccountAliases"))),
+    ("ListMFADevices", Read(User, Aspect::EmptyList("MFADevices"))),
+    ("ListSSHPublicKeys", Read(User, Aspect::EmptyList("SSHPublicKeys"))),
+    ("ListSigningCertificates", Read(User, Aspect::EmptyList("Certificates"))),
+    ("ListServiceSpecificCredentials", Read(User, Aspect::EmptyList("ServiceSpecificCredentials"))),
+    ("ListInstanceProfilesForRole", Read(Role, Aspect::EmptyList("InstanceProfiles"))),
+    ("ListVirtualMFADevices", List(ListTarget::EmptyList("VirtualMFADevices"))),
+    ("ListAccountAliases", List(ListTarget::EmptyList("AccountAliases"))),
 ];
 
-/// The other actions of IAM and STS, from the API models of botocore 1.45.
-const NOT_OFFERED: &str = "\
+/// The remaining IAM and STS actions, taken from the API models of botocore 1.45.
+const UNSUPPORTED: &str = "\
     AcceptDelegationRequest AcquireRole AddRoleToInstanceProfile AssociateDelegationRequest AssumeRoleWithSAML AssumeRoot ChangePassword \
     CreateAccountAlias CreateDelegationRequest CreateInstanceProfile CreateLoginProfile CreateSAMLProvider CreateServiceLinkedRole \
     CreateServiceSpecificCredential CreateVirtualMFADevice CreateWorkloadIdentityProvider CreateWorkloadIdentityProviderOutboundSigner \

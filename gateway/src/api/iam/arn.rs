@@ -1,4 +1,4 @@
-//! ARNs of IAM: `arn:aws:iam::ACCOUNT:KIND/PATH/NAME`.
+//! IAM ARNs: `arn:aws:iam::ACCOUNT:KIND/PATH/NAME`.
 
 use super::error::{IamError, Result};
 use crate::data::settings::BuiltinPolicy;
@@ -7,13 +7,14 @@ use ullage_model::ids::AccountId;
 use ullage_model::namespace::identity::{EntityRow, Kind, PolicyName};
 
 const PREFIX: &str = "arn:aws:iam::";
-/// Stands for the account in the ARNs of built-in policies.
+/// Takes the place of the account number in the ARNs of built-in policies.
 const BUILTIN: &str = "aws";
 
-/// Names an entity. There is one way to write it, so a policy that names it cannot be got around by another.
+/// Identifies an entity. Each entity has exactly one ARN, so a policy that names it cannot be bypassed with a
+/// different spelling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Arn<'a> {
-    /// None of a built-in policy.
+    /// `None` for a built-in policy.
     pub(super) account: Option<AccountId>,
     pub(super) kind: Kind,
     pub(super) path: &'a str,
@@ -21,9 +22,9 @@ pub(super) struct Arn<'a> {
 }
 
 impl<'a> Arn<'a> {
-    /// Built-in policies are entities of the account that nobody has.
+    /// Built-in policies are represented as entities of the placeholder account `AccountId::ANONYMOUS`.
     pub(super) fn of(row: &'a EntityRow) -> Self {
-        let account = Some(row.account()).filter(|account| *account != AccountId::NOBODY);
+        let account = Some(row.account()).filter(|account| *account != AccountId::ANONYMOUS);
         Self {
             account,
             kind: row.kind(),
@@ -32,7 +33,7 @@ impl<'a> Arn<'a> {
         }
     }
 
-    /// Of a policy as an entity of `account` names it.
+    /// Returns the ARN of a policy that an entity of `account` refers to.
     pub(super) fn of_policy(account: AccountId, policy: &'a PolicyName) -> Self {
         let (account, path) = match policy {
             PolicyName::Own { path, .. } => (Some(account), path.as_str()),
@@ -76,7 +77,8 @@ impl<'a> Arn<'a> {
         })
     }
 
-    /// What entities of `account` call this policy. Whether one of their own is there, the command decides.
+    /// Returns the name by which entities of `account` refer to this policy. Whether a customer managed
+    /// policy exists is checked later, by the command.
     pub(super) fn policy_in(self, account: AccountId) -> Result<PolicyName> {
         let name = self.name.to_owned();
         match self.account {
@@ -107,7 +109,7 @@ impl fmt::Display for Arn<'_> {
     }
 }
 
-/// The ARN of an entity, which may be a root user.
+/// Returns the ARN of an entity, which may be a root user.
 pub(super) fn arn(row: &EntityRow) -> String {
     if row.is_root() {
         format!("{PREFIX}{}:root", row.account())

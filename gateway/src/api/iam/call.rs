@@ -1,12 +1,12 @@
-//! One request: who asks, which entity it names, and whether it may.
+//! The context of one IAM or STS request: its caller, its target entity, and its authorization.
 
-use super::actions::Work;
+use super::actions::ActionKind;
 use super::arn::{Arn, arn};
 use super::changes::Edit;
 use super::error::{IamError, Result};
 use super::parameters::Parameters;
 use super::reads::Aspect;
-use super::sts::Grant;
+use super::sts::CredentialsKind;
 use super::views::element;
 use super::{Service, listings};
 use crate::api::context::ApiContext;
@@ -21,7 +21,9 @@ use std::sync::{Arc, OnceLock};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::namespace::identity::{Entity, EntityRow, Kind, PolicyName, Rights};
 use ullage_model::namespace::rows::ROOT_USER;
-use ullage_s3_policy::{Act, Ask, ConditionKey, Decision, NamedFacts, Policies, Principal, evaluate};
+use ullage_s3_policy::{
+    ConditionKey, Decision, NamedFacts, Policies, PolicyRequest, Principal, RequestedAction, evaluate,
+};
 use ullage_s3_protocol::time::UnixMs;
 use ullage_s3_protocol::xml::XmlWriter;
 use zeroize::Zeroizing;
@@ -32,20 +34,20 @@ pub(super) struct Request<'a> {
     pub(super) store: &'a Store,
     pub(super) id: String,
     pub(super) action: &'static str,
-    pub(super) work: Work,
+    pub(super) work: ActionKind,
     pub(super) parameters: Parameters,
     pub(super) peer: Peer,
     pub(super) user_agent: Option<&'a str>,
     pub(super) now: WallTime,
-    /// For the audit log: issuer and subject of an ID token.
+    /// For the audit log: the issuer and subject of the ID token.
     pub(super) web_subject: OnceLock<String>,
-    /// For the audit log: the access key that was handed out.
-    pub(super) made_key: OnceLock<String>,
+    /// For the audit log: the access key that was issued.
+    pub(super) created_key: OnceLock<String>,
 }
 
 impl Request<'_> {
-    /// The answer, with what `result` writes.
-    pub(super) fn answer(&self, result: impl FnOnce(&mut XmlWriter)) -> String {
+    /// Builds the response document. `result` writes the contents of the result element.
+    pub(super) fn response(&self, result: impl FnOnce(&mut XmlWriter)) -> String {
         let (root, inner) = (
             format!("{}Response", self.action),
             format!("{}Result", self.action),
@@ -65,12 +67,17 @@ impl Request<'_> {
         if self.store.has_identities().await? {
             return Ok(());
         }
-        let why = "IAM and STS can be used when the upgrade of this store has been finalized: `ullage admin upgrade finalize`.";
-        Err(IamError::new(StatusCode::NOT_IMPLEMENTED, "NotImplemented", why))
+        let message = "IAM and STS cannot be used until the cluster upgrade is finalized: run `ullage admin upgrade finalize`.";
+        Err(IamError::new(
+            StatusCode::NOT_IMPLEMENTED,
+            "NotImplemented",
+            message,
+        ))
     }
 
-    /// An access key of 80 random bits behind `prefix`, and a secret of 240, shaped like Amazon's.
-    pub(super) fn draw_keys(&self, prefix: &str) -> (String, Zeroizing<String>) {
+    /// Generates a key pair in Amazon's format: an access key of `prefix` followed by 80 random bits, and a
+    /// secret of 240 random bits.
+    pub(super) fn generate_keys(&self, prefix: &str) -> (String, Zeroizing<String>) {
         const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
         let mut bytes = Zeroizing::new([0; 16 + 30]);
         self.shared.random.fill(bytes.as_mut_slice());
@@ -84,28 +91,28 @@ impl Request<'_> {
         )
     }
 
-    /// What policies may ask of every request.
+    /// Returns the condition keys that every request has.
     pub(super) fn facts_of<'p>(&self, principal: Principal<'p>) -> NamedFacts<'p> {
         let now = UnixMs(self.now.0);
         let facts = NamedFacts::new(principal)
             .with(ConditionKey::CurrentTime.name(), now.iso8601())
             .with(ConditionKey::EpochTime.name(), now.seconds().to_string())
-            .from(self.peer.address, self.peer.is_secure);
-        with_known(facts, "aws:UserAgent", self.user_agent)
+            .with_client(self.peer.address, self.peer.is_secure);
+        with_optional(facts, "aws:UserAgent", self.user_agent)
             .with("aws:RequestedRegion", &self.shared.config.region)
     }
 
-    /// The stored entity of exactly this ARN, in whichever account.
-    pub(super) async fn entity_at(&self, named: Arn<'_>) -> Result<Option<Box<Entity>>> {
-        let Some(account) = named.account else {
+    /// Returns the stored entity with exactly this ARN, in any account.
+    pub(super) async fn entity_at(&self, arn: Arn<'_>) -> Result<Option<Box<Entity>>> {
+        let Some(account) = arn.account else {
             return Ok(None);
         };
-        let found = self.store.entity(account, named.kind, named.name).await?;
-        Ok(found.filter(|entity| Arn::of(&entity.row) == named))
+        let found = self.store.entity(account, arn.kind, arn.name).await?;
+        Ok(found.filter(|entity| Arn::of(&entity.row) == arn))
     }
 }
 
-/// A request whose signature has held.
+/// A request whose signature has been verified.
 pub(super) struct Call<'a> {
     pub(super) request: &'a Request<'a>,
     pub(super) user: Arc<User>,
@@ -120,12 +127,15 @@ impl<'a> Deref for Call<'a> {
 }
 
 impl Call<'_> {
-    /// What temporary credentials cannot do whatever policies say, as at Amazon: they would make lasting keys, or prolong
-    /// themselves.
+    /// Rejects the actions that temporary credentials may never perform, whatever their policies allow, as at
+    /// Amazon. These actions would let them create long-term keys or extend their own lifetime.
     pub(super) fn check_credentials(&self) -> Result<()> {
         match (self.user.terms().map(|terms| &terms.kind), self.work) {
-            (None, _) | (Some(SessionKind::Own | SessionKind::Role(_)), Work::Session(Grant::Role)) => Ok(()),
-            (Some(SessionKind::Role(_)), Work::Report(_)) => Ok(()),
+            (None, _)
+            | (Some(SessionKind::Own | SessionKind::Role(_)), ActionKind::Session(CredentialsKind::Role)) => {
+                Ok(())
+            }
+            (Some(SessionKind::Role(_)), ActionKind::Report(_)) => Ok(()),
             (Some(SessionKind::Role(_)), work) if Service::of(work) == Service::Iam => Ok(()),
             _ => Err(IamError::denied(format!(
                 "Cannot call {} with these session credentials.",
@@ -134,14 +144,14 @@ impl Call<'_> {
         }
     }
 
-    /// What policies may ask of the request and its caller.
+    /// Returns the condition keys of the request and its caller.
     pub(super) fn facts(&self) -> NamedFacts<'_> {
         let facts = with_each(
             self.facts_of(self.user.principal()),
             "aws:PrincipalTag/",
             self.user.tags(),
         );
-        let facts = with_known(
+        let facts = with_optional(
             facts,
             "aws:TokenIssueTime",
             self.user.token_issued().map(UnixMs::iso8601),
@@ -152,12 +162,12 @@ impl Call<'_> {
         }
     }
 
-    /// Requires that the caller may do the request's action with a resource of its account.
+    /// Requires that the caller may perform the request's action on a resource in its own account.
     pub(super) fn authorize(&self, resource: &str, facts: &NamedFacts<'_>) -> Result<()> {
         self.authorize_action(self.action, resource, facts)
     }
 
-    /// The same for another action of the same service.
+    /// Like [`Call::authorize`], for another action of the same service.
     pub(super) fn authorize_action(
         &self,
         action: &str,
@@ -173,10 +183,10 @@ impl Call<'_> {
         let facts = facts
             .clone()
             .with("aws:ResourceAccount", policies.account.to_string());
-        judge(self.user.principal(), &action, resource, &facts, policies)
+        require_allowed(self.user.principal(), &action, resource, &facts, policies)
     }
 
-    /// The same with an entity, of which policies may ask too.
+    /// Like [`Call::authorize`], for an entity. Adds the entity's condition keys.
     pub(super) fn authorize_on(&self, row: &EntityRow, facts: NamedFacts<'_>) -> Result<()> {
         let facts = self.with_policy(
             with_resource(facts, row),
@@ -186,31 +196,31 @@ impl Call<'_> {
         self.authorize(&arn(row), &facts)
     }
 
-    /// With the ARN of a policy under `key`.
+    /// Adds the ARN of `policy` as the condition key `key`.
     pub(super) fn with_policy<'f>(
         &self,
         facts: NamedFacts<'f>,
         key: &str,
         policy: Option<&PolicyName>,
     ) -> NamedFacts<'f> {
-        with_known(
+        with_optional(
             facts,
             key,
             policy.map(|it| Arn::of_policy(self.user.account(), it).to_string()),
         )
     }
 
-    /// The policy that a parameter names by its ARN.
-    pub(super) fn policy_named(&self, parameter: &str) -> Result<PolicyName> {
+    /// Returns the policy whose ARN is in the given parameter.
+    pub(super) fn policy_parameter(&self, parameter: &str) -> Result<PolicyName> {
         Arn::parse(self.parameters.required(parameter)?, Kind::Policy)?.policy_in(self.user.account())
     }
 
-    /// The entity of the caller's account that the request names, not yet authorized. That there is none is told only to
-    /// those who would be allowed.
+    /// Returns the entity in the caller's account that the request names, without authorizing access to it.
+    /// If it does not exist, only callers that would have been authorized get NoSuchEntity.
     pub(super) async fn target(&self, kind: Kind) -> Result<Box<Entity>> {
         let account = self.user.account();
-        let (named, found) = match kind {
-            Kind::User if self.parameters.get("UserName").is_none() && self.may_mean_caller() => {
+        let (target_arn, found) = match kind {
+            Kind::User if self.parameters.get("UserName").is_none() && self.defaults_to_caller() => {
                 return self.own_entity().await;
             }
             Kind::User | Kind::Group | Kind::Role => {
@@ -226,30 +236,31 @@ impl Call<'_> {
                 )
             }
             Kind::Policy | Kind::Provider => {
-                let named = Arn::parse(self.parameters.required(&format!("{}Arn", element(kind)))?, kind)?;
-                let found = match (named.account, BuiltinPolicy::named(named.name)) {
-                    (None, Some(builtin)) if named.path == "/" => {
+                let target_arn =
+                    Arn::parse(self.parameters.required(&format!("{}Arn", element(kind)))?, kind)?;
+                let found = match (target_arn.account, BuiltinPolicy::named(target_arn.name)) {
+                    (None, Some(builtin)) if target_arn.path == "/" => {
                         Some(Box::new(listings::builtin(self, builtin).await?))
                     }
-                    (Some(own), _) if own == account => self.entity_at(named).await?,
+                    (Some(own), _) if own == account => self.entity_at(target_arn).await?,
                     _ => None,
                 };
-                (named, found)
+                (target_arn, found)
             }
         };
         if found.is_none() {
-            self.authorize(&named.to_string(), &self.facts())?;
+            self.authorize(&target_arn.to_string(), &self.facts())?;
         }
-        found.ok_or_else(|| IamError::missing(format!("{kind} with name {}", named.name)))
+        found.ok_or_else(|| IamError::missing(format!("{kind} with name {}", target_arn.name)))
     }
 
-    fn may_mean_caller(&self) -> bool {
+    fn defaults_to_caller(&self) -> bool {
         matches!(
             self.work,
-            Work::Read(
+            ActionKind::Read(
                 _,
-                Aspect::Itself | Aspect::Keys | Aspect::NoneOf(_) | Aspect::LoginProfile
-            ) | Work::Change(_, Edit::AddKey | Edit::SetKeyStatus | Edit::DeleteKey)
+                Aspect::Itself | Aspect::Keys | Aspect::EmptyList(_) | Aspect::LoginProfile
+            ) | ActionKind::Change(_, Edit::AddKey | Edit::SetKeyStatus | Edit::DeleteKey)
         )
     }
 
@@ -270,36 +281,36 @@ impl Call<'_> {
     }
 }
 
-/// Requires that the policies allow it.
-pub(super) fn judge(
+/// Fails with AccessDenied unless the policies allow the action.
+pub(super) fn require_allowed(
     principal: Principal<'_>,
     action: &str,
     resource: &str,
     facts: &NamedFacts<'_>,
     policies: Policies<'_>,
 ) -> Result<()> {
-    let ask = Ask {
+    let query = PolicyRequest {
         principal: &principal,
-        action: Act::Other(action),
+        action: RequestedAction::Other(action),
         resource,
         facts,
     };
-    match evaluate(&ask, policies) {
+    match evaluate(&query, policies) {
         Decision::Allowed => Ok(()),
-        Decision::Denied | Decision::NotAllowed | Decision::Open => {
+        Decision::Denied | Decision::NotAllowed | Decision::Undetermined => {
             Err(not_authorized(principal, action, resource))
         }
     }
 }
 
 pub(super) fn not_authorized(principal: Principal<'_>, action: &str, resource: &str) -> IamError {
-    let who = principal.arn().unwrap_or_else(|| "The web identity".to_owned());
+    let caller = principal.arn().unwrap_or_else(|| "The web identity".to_owned());
     IamError::denied(format!(
-        "{who} is not authorized to perform: {action} on resource: {resource}"
+        "{caller} is not authorized to perform: {action} on resource: {resource}"
     ))
 }
 
-pub(super) fn with_known<'f>(
+pub(super) fn with_optional<'f>(
     facts: NamedFacts<'f>,
     key: &str,
     value: Option<impl Into<String>>,
@@ -315,7 +326,7 @@ fn with_each<'f>(facts: NamedFacts<'f>, prefix: &str, pairs: &[(String, String)]
     })
 }
 
-/// With the condition keys that a session keeps. Consecutive entries of one key are a set.
+/// Adds the condition keys that are stored in a session. Consecutive entries with the same key form a set.
 pub(super) fn with_session<'f>(facts: NamedFacts<'f>, pairs: &[(String, String)]) -> NamedFacts<'f> {
     let keys = pairs.chunk_by(|one, other| one.0 == other.0);
     keys.fold(facts, |facts, entries| match entries {
@@ -325,7 +336,7 @@ pub(super) fn with_session<'f>(facts: NamedFacts<'f>, pairs: &[(String, String)]
     })
 }
 
-/// With the tags that an entity has.
+/// Adds the entity's tags.
 pub(super) fn with_resource<'f>(facts: NamedFacts<'f>, row: &EntityRow) -> NamedFacts<'f> {
     with_each(
         with_each(facts, "iam:ResourceTag/", &row.tags),
@@ -334,7 +345,7 @@ pub(super) fn with_resource<'f>(facts: NamedFacts<'f>, row: &EntityRow) -> Named
     )
 }
 
-/// With the tags that the request sets.
+/// Adds the tags that the request sets.
 pub(super) fn with_request_tags<'f>(facts: NamedFacts<'f>, tags: &[(String, String)]) -> NamedFacts<'f> {
     with_each(facts, "aws:RequestTag/", tags)
         .with_all("aws:TagKeys", tags.iter().map(|(key, _)| key.clone()).collect())

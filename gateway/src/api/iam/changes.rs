@@ -1,5 +1,5 @@
-//! Actions that make, change and delete entities. What policies may ask is taken from the change itself, never from
-//! parameters that it does not use.
+//! Actions that create, change and delete entities. Condition keys are derived from the change itself, never
+//! from parameters that the action ignores.
 
 use super::arn::{Arn, arn};
 use super::call::{Call, with_request_tags};
@@ -16,10 +16,10 @@ use ullage_model::namespace::rows::ROOT_USER;
 use ullage_model::reply::IdentityReply;
 use ullage_s3_policy::PolicyKind;
 
-/// What a role's longest session may be set to; the least is the default.
+/// The valid range of a role's maximum session duration. The minimum is also the default.
 const SESSION_SECONDS: RangeInclusive<u32> = 3600..=43_200;
 
-/// Which change an action asks for.
+/// The change that an action requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Edit {
     Delete,
@@ -59,9 +59,9 @@ pub(super) async fn create(call: &Call<'_>, kind: Kind) -> Result<String> {
     }
     row.id = call
         .store
-        .make_identity(IdentityCommand::Create(call.user.actor(), row.clone()))
+        .create_identity(IdentityCommand::Create(call.user.actor(), row.clone()))
         .await?;
-    Ok(call.answer(|xml| {
+    Ok(call.response(|xml| {
         if kind == Kind::Provider {
             xml.text("OpenIDConnectProviderArn", &resource);
             views::tags(xml, &row.tags);
@@ -71,51 +71,52 @@ pub(super) async fn create(call: &Call<'_>, kind: Kind) -> Result<String> {
     }))
 }
 
-/// Under an id that says its account alone.
+/// Builds the entity from the request. Its ID is a placeholder that only identifies the account.
 fn new_entity(call: &Call<'_>, kind: Kind) -> Result<EntityRow> {
-    let given = &call.parameters;
+    let parameters = &call.parameters;
     let (name, path) = match kind {
-        Kind::Provider => (provider_name(given)?, None),
+        Kind::Provider => (provider_name(parameters)?, None),
         _ => (
-            given.entity_name(&format!("{}Name", element(kind)), kind)?,
-            given.path("Path")?,
+            parameters.entity_name(&format!("{}Name", element(kind)), kind)?,
+            parameters.path("Path")?,
         ),
     };
     let detail = match kind {
         Kind::User => Detail::User(UserDetail::default()),
         Kind::Group => Detail::Group,
         Kind::Role => Detail::Role(RoleDetail {
-            trust: given.document("AssumeRolePolicyDocument", PolicyKind::Trust)?,
-            session_seconds_max: given
+            trust: parameters.document("AssumeRolePolicyDocument", PolicyKind::Trust)?,
+            session_seconds_max: parameters
                 .number("MaxSessionDuration", SESSION_SECONDS)?
                 .unwrap_or(*SESSION_SECONDS.start()),
         }),
         Kind::Policy => Detail::Policy(PolicyDetail::new(
-            given.document("PolicyDocument", PolicyKind::Identity)?,
+            parameters.document("PolicyDocument", PolicyKind::Identity)?,
             call.now,
         )),
         Kind::Provider => Detail::Provider(ProviderDetail {
-            client_ids: given.list("ClientIDList", "").into_iter().collect(),
-            thumbprints: thumbprints(given)?,
+            client_ids: parameters.list("ClientIDList", "").into_iter().collect(),
+            thumbprints: thumbprints(parameters)?,
         }),
     };
     let mut row = EntityRow::new(call.user.account().root(), name, call.now, detail);
     row.path = path.unwrap_or("/").to_owned();
     if kind != Kind::Group {
-        row.tags = given.tags()?;
+        row.tags = parameters.tags()?;
     }
     if matches!(kind, Kind::Role | Kind::Policy) {
-        row.description = given.description()?.unwrap_or_default();
+        row.description = parameters.description()?.unwrap_or_default();
     }
-    if matches!(kind, Kind::Role | Kind::User) && given.get("PermissionsBoundary").is_some() {
-        row.boundary = Some(call.policy_named("PermissionsBoundary")?);
+    if matches!(kind, Kind::Role | Kind::User) && parameters.get("PermissionsBoundary").is_some() {
+        row.boundary = Some(call.policy_parameter("PermissionsBoundary")?);
     }
     Ok(row)
 }
 
-/// The URL without its scheme. It is never fetched: it only names one of the issuers that the operator may allow.
-fn provider_name(given: &Parameters) -> Result<&str> {
-    let url = given.text("Url", 1..=255)?.unwrap_or_default();
+/// Returns the provider's URL without its scheme. The URL is never fetched; it only identifies one of the
+/// issuers that the operator may allow.
+fn provider_name(parameters: &Parameters) -> Result<&str> {
+    let url = parameters.text("Url", 1..=255)?.unwrap_or_default();
     let name = url.strip_prefix("https://").or(url.strip_prefix("http://"));
     name.filter(|name| {
         !name.is_empty()
@@ -126,40 +127,43 @@ fn provider_name(given: &Parameters) -> Result<&str> {
     .ok_or_else(|| {
         must(
             "Url",
-            "be an issuer's URL without a query, like https://id.example.com",
+            "be an issuer URL without a query, such as https://id.example.com",
         )
     })
 }
 
-fn thumbprints(given: &Parameters) -> Result<Vec<String>> {
-    let all = given.list("ThumbprintList", "");
+fn thumbprints(parameters: &Parameters) -> Result<Vec<String>> {
+    let all = parameters.list("ThumbprintList", "");
     if all
         .iter()
         .all(|it| it.len() == 40 && it.bytes().all(|byte| byte.is_ascii_alphanumeric()))
     {
         return Ok(all);
     }
-    Err(must("ThumbprintList", "have members of 40 hexadecimal digits"))
+    Err(must(
+        "ThumbprintList",
+        "contain only values of 40 hexadecimal digits",
+    ))
 }
 
 pub(super) async fn change(call: &Call<'_>, kind: Kind, edit: Edit) -> Result<String> {
     let mut row = call.target(kind).await?.row;
     if Arn::of(&row).account.is_none() {
         return Err(IamError::denied(
-            "A built-in policy cannot be changed: make a policy of your own.",
+            "A built-in policy cannot be changed: create your own policy instead.",
         ));
     }
     if row.id == ROOT_USER {
         return Err(IamError::invalid(
-            "The root keys are a setting of the gateways. Name a user by UserName.",
+            "The root keys are configured in the gateway settings and cannot be changed through IAM. Specify a user with UserName.",
         ));
     }
     let (access_key, secret) = if edit == Edit::AddKey {
-        call.draw_keys("AKIA")
+        call.generate_keys("AKIA")
     } else {
         Default::default()
     };
-    let change = asked_change(call, &row, edit, (&access_key, &secret))?;
+    let change = requested_change(call, &row, edit, (&access_key, &secret))?;
     authorize(call, &row, &change)?;
     let (entity, revision) = match change {
         Change::Join(_) | Change::Leave(_) => member(call).await?,
@@ -172,14 +176,14 @@ pub(super) async fn change(call: &Call<'_>, kind: Kind, edit: Edit) -> Result<St
         change: change.clone(),
     };
     let reply = call.store.change_identities(command).await?;
-    Ok(call.answer(|xml| match (change, reply) {
+    Ok(call.response(|xml| match (change, reply) {
         (Change::AddKey(key), _) => {
             xml.open("AccessKey");
             let state = KeyState {
                 is_active: true,
                 created: key.now,
             };
-            views::access_key(xml, &row, call.made_key.get_or_init(|| access_key), state);
+            views::access_key(xml, &row, call.created_key.get_or_init(|| access_key), state);
             xml.text("SecretAccessKey", &secret);
             xml.close("AccessKey");
         }
@@ -196,7 +200,8 @@ pub(super) async fn change(call: &Call<'_>, kind: Kind, edit: Edit) -> Result<St
     }))
 }
 
-/// Membership is allowed on the group, and kept with the user: that one's id and revision.
+/// Returns the ID and revision of the user that joins or leaves a group. Membership changes are authorized on
+/// the group but stored with the user.
 async fn member(call: &Call<'_>) -> Result<(UserId, u64)> {
     let name = call.parameters.required("UserName")?;
     let user = call.store.entity(call.user.account(), Kind::User, name).await?;
@@ -204,58 +209,58 @@ async fn member(call: &Call<'_>) -> Result<(UserId, u64)> {
     Ok((user.row.id, user.row.revision))
 }
 
-fn asked_change(
+fn requested_change(
     call: &Call<'_>,
     row: &EntityRow,
     edit: Edit,
     (access_key, secret): (&str, &str),
 ) -> Result<Change> {
-    let given = &call.parameters;
-    let text = |name: &str| given.required(name).map(str::to_owned);
-    let document = || given.document("PolicyDocument", PolicyKind::Identity);
+    let parameters = &call.parameters;
+    let text = |name: &str| parameters.required(name).map(str::to_owned);
+    let document = || parameters.document("PolicyDocument", PolicyKind::Identity);
     Ok(match edit {
         Edit::Delete => Change::Delete,
         Edit::Rename => {
             let parameter = format!("New{}Name", element(row.kind()));
-            let name = given
+            let name = parameters
                 .get(&parameter)
-                .map(|_| given.entity_name(&parameter, row.kind()));
+                .map(|_| parameters.entity_name(&parameter, row.kind()));
             Change::Rename {
                 name: name.transpose()?.unwrap_or(&row.name).to_owned(),
-                path: given.path("NewPath")?.unwrap_or(&row.path).to_owned(),
+                path: parameters.path("NewPath")?.unwrap_or(&row.path).to_owned(),
             }
         }
-        Edit::Tag => Change::Tag(given.tags()?),
-        Edit::Untag => Change::Untag(given.list("TagKeys", "")),
+        Edit::Tag => Change::Tag(parameters.tags()?),
+        Edit::Untag => Change::Untag(parameters.list("TagKeys", "")),
         Edit::PutInline => Change::PutInline {
-            name: given.name("PolicyName", 1..=128)?.to_owned(),
+            name: parameters.name("PolicyName", 1..=128)?.to_owned(),
             document: document()?,
         },
         Edit::DeleteInline => Change::DeleteInline(text("PolicyName")?),
-        Edit::Attach => Change::Attach(call.policy_named("PolicyArn")?),
-        Edit::Detach => Change::Detach(call.policy_named("PolicyArn")?),
-        Edit::PutBoundary => Change::SetBoundary(Some(call.policy_named("PermissionsBoundary")?)),
+        Edit::Attach => Change::Attach(call.policy_parameter("PolicyArn")?),
+        Edit::Detach => Change::Detach(call.policy_parameter("PolicyArn")?),
+        Edit::PutBoundary => Change::SetBoundary(Some(call.policy_parameter("PermissionsBoundary")?)),
         Edit::DeleteBoundary => Change::SetBoundary(None),
         Edit::AddMember => Change::Join(row.id),
         Edit::RemoveMember => Change::Leave(row.id),
         Edit::AddKey => Change::AddKey(call.store.new_access_key(access_key, secret)),
         Edit::SetKeyStatus => {
-            let status = given
+            let status = parameters
                 .choice("Status", &["Active", "Inactive"])?
-                .ok_or_else(|| must("Status", "be given"))?;
+                .ok_or_else(|| must("Status", "be specified"))?;
             Change::SetKeyActive(text("AccessKeyId")?, status == "Active")
         }
         Edit::DeleteKey => Change::DeleteKey(text("AccessKeyId")?),
-        Edit::SetTrust => Change::SetTrust(given.document("PolicyDocument", PolicyKind::Trust)?),
+        Edit::SetTrust => Change::SetTrust(parameters.document("PolicyDocument", PolicyKind::Trust)?),
         Edit::UpdateRole => Change::UpdateRole {
-            description: given.description()?,
-            session_seconds_max: given.number("MaxSessionDuration", SESSION_SECONDS)?,
+            description: parameters.description()?,
+            session_seconds_max: parameters.number("MaxSessionDuration", SESSION_SECONDS)?,
         },
         Edit::Describe => Change::UpdateRole {
             description: Some(
-                given
+                parameters
                     .description()?
-                    .ok_or_else(|| must("Description", "be given"))?,
+                    .ok_or_else(|| must("Description", "be specified"))?,
             ),
             session_seconds_max: None,
         },
@@ -264,13 +269,13 @@ fn asked_change(
                 document: document()?,
                 created: call.now,
             },
-            as_default: given.flag("SetAsDefault")?,
+            as_default: parameters.flag("SetAsDefault")?,
         },
-        Edit::SetDefaultVersion => Change::SetDefaultVersion(given.version()?),
-        Edit::DeleteVersion => Change::DeleteVersion(given.version()?),
+        Edit::SetDefaultVersion => Change::SetDefaultVersion(parameters.version()?),
+        Edit::DeleteVersion => Change::DeleteVersion(parameters.version()?),
         Edit::AddClientId => Change::AddClientId(text("ClientID")?),
         Edit::RemoveClientId => Change::RemoveClientId(text("ClientID")?),
-        Edit::SetThumbprints => Change::SetThumbprints(thumbprints(given)?),
+        Edit::SetThumbprints => Change::SetThumbprints(thumbprints(parameters)?),
     })
 }
 
@@ -282,7 +287,7 @@ fn authorize(call: &Call<'_>, row: &EntityRow, change: &Change) -> Result<()> {
         Change::Attach(policy) | Change::Detach(policy) => {
             call.with_policy(facts, "iam:PolicyARN", Some(policy))
         }
-        // The new boundary, and not the one that it has.
+        // The condition key is the new boundary, not the current one.
         Change::SetBoundary(policy) => call.with_policy(facts, "iam:PermissionsBoundary", policy.as_ref()),
         Change::Rename { name, path } => {
             let renamed = EntityRow {

@@ -1,4 +1,4 @@
-//! Errors of IAM and STS, with the codes and statuses of Amazon's API references.
+//! IAM and STS errors, with the codes and statuses from Amazon's API references.
 
 use crate::error::Error;
 use crate::s3_errors::s3_error;
@@ -7,10 +7,9 @@ use ullage_model::rejection::IdentityProblem;
 use ullage_model::rejection::Rejection;
 use ullage_s3_protocol::{ErrorCode, S3Error};
 
-/// The caller or the entity changed between the judgement and the command.
+/// The caller or the entity changed between authorization and the command.
 pub(super) const STALE: &str = "ConcurrentModification";
 
-/// One refusal or failure.
 #[derive(Clone, Debug)]
 pub(super) struct IamError {
     pub(super) status: StatusCode,
@@ -29,18 +28,18 @@ impl IamError {
         }
     }
 
-    pub(super) fn bad(code: &'static str, message: impl Into<String>) -> Self {
+    pub(super) fn bad_request(code: &'static str, message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, code, message)
     }
 
-    /// A parameter is missing or not of its form.
+    /// A parameter is missing or malformed.
     pub(super) fn validation(message: impl Into<String>) -> Self {
-        Self::bad("ValidationError", message)
+        Self::bad_request("ValidationError", message)
     }
 
-    /// A parameter has its form and cannot be meant.
+    /// A parameter is well-formed but its value is not acceptable.
     pub(super) fn invalid(message: impl Into<String>) -> Self {
-        Self::bad("InvalidInput", message)
+        Self::bad_request("InvalidInput", message)
     }
 
     pub(super) fn denied(message: impl Into<String>) -> Self {
@@ -64,7 +63,7 @@ impl From<&IdentityProblem> for IamError {
     }
 }
 
-/// Errors of authentication, of the request's form, and of the cluster.
+/// Converts authentication errors, errors for malformed requests, and cluster errors.
 impl From<S3Error> for IamError {
     fn from(error: S3Error) -> Self {
         let (status, code) = match error.code() {
@@ -87,11 +86,11 @@ impl From<Error> for IamError {
     fn from(error: Error) -> Self {
         match error {
             Error::Rejected(Rejection::Identity(problem)) => Self::from(&problem),
-            Error::Rejected(Rejection::Invalid(why)) => Self::invalid(why),
+            Error::Rejected(Rejection::Invalid(message)) => Self::invalid(message),
             Error::StaleSettings => Self::new(
                 StatusCode::CONFLICT,
                 STALE,
-                "Other requests are changing the same entities. Try again.",
+                "Other requests are modifying the same entities concurrently. Try again.",
             ),
             other => s3_error(other).into(),
         }

@@ -1,5 +1,5 @@
-//! Listings and their pages. A marker is the sort key at which the next page begins, in hexadecimal digits, so entries that
-//! come and go between pages shift no other.
+//! Listings and pagination. A marker is the hex-encoded sort key at which the next page starts, so entries
+//! that are added or removed between pages do not shift the others.
 
 use super::arn::{Arn, arn};
 use super::call::Call;
@@ -13,51 +13,52 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
 use ullage_model::namespace::identity::{
-    Detail, Entity, EntityRow, IdentityAnswer, IdentityQuery, Kind, Link, Listing, PAGE_ENTITIES_MAX,
+    Detail, Entity, EntityRow, IdentityQuery, IdentityResponse, Kind, Link, Listing, PAGE_ENTITIES_MAX,
     PolicyDetail, PolicyName,
 };
 use ullage_s3_protocol::xml::XmlWriter;
 
-/// Begins the sort keys of built-in policies; no name does, so they come behind the account's own.
+/// The first byte of the sort keys of built-in policies. No name starts with it, so they sort after the
+/// account's own policies.
 const BUILTIN: u8 = 0xff;
 
-/// What of an account is listed.
+/// The resources of an account that an action lists.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Listed {
+pub(super) enum ListTarget {
     Entities(Kind),
     Policies,
     Providers,
-    /// The empty list of this name.
-    NoneOf(&'static str),
+    /// An always empty list with this element name.
+    EmptyList(&'static str),
 }
 
-/// Which page a request asks for.
+/// The page that a request asks for.
 pub(super) struct Paging<'a> {
     from: Bytes,
     limit: usize,
     pub(super) path_prefix: &'a str,
 }
 
-/// Entities, and where the next page begins.
+/// The entities on a page, and the start of the next page.
 type Page = (Vec<Entity>, Option<Bytes>);
 
 impl<'a> Paging<'a> {
     /// A page may be shorter than `MaxItems`, as at Amazon.
     pub(super) fn of(call: &'a Call<'_>) -> Result<Self> {
-        let given = &call.parameters;
-        let from = hex::decode(given.text("Marker", 0..=1024)?.unwrap_or_default());
+        let parameters = &call.parameters;
+        let from = hex::decode(parameters.text("Marker", 0..=1024)?.unwrap_or_default());
         Ok(Self {
             from: from
-                .map_err(|_| must("Marker", "be one that an answer gave"))?
+                .map_err(|_| must("Marker", "be a marker from a previous response"))?
                 .into(),
-            limit: given
+            limit: parameters
                 .number("MaxItems", 1..=1000)?
                 .map_or(PAGE_ENTITIES_MAX, |it| PAGE_ENTITIES_MAX.min(it as usize)),
-            path_prefix: given.text("PathPrefix", 0..=512)?.unwrap_or("/"),
+            path_prefix: parameters.text("PathPrefix", 0..=512)?.unwrap_or("/"),
         })
     }
 
-    /// That page of the entities that `is_wanted`.
+    /// Returns the requested page of the entities that match `is_wanted`.
     pub(super) async fn entities(
         &self,
         call: &Call<'_>,
@@ -73,8 +74,8 @@ impl<'a> Paging<'a> {
                 from,
                 limit: self.limit.saturating_sub(found.len()),
             };
-            let IdentityAnswer::Page(page, next) = call.store.ask_identities(query).await? else {
-                return Err(Error::UnexpectedAnswer("a page of entities").into());
+            let IdentityResponse::Page(page, next) = call.store.query_identities(query).await? else {
+                return Err(Error::UnexpectedAnswer("a query for a page of entities").into());
             };
             found.extend(page.into_iter().filter(is_wanted));
             match next {
@@ -85,7 +86,7 @@ impl<'a> Paging<'a> {
     }
 }
 
-/// The answer with a page of a list that is at hand, each member with its sort key.
+/// Builds a response with one page of an in-memory list. Each member is paired with its sort key.
 pub(super) fn paged<T>(
     call: &Call<'_>,
     name: &str,
@@ -99,7 +100,7 @@ pub(super) fn paged<T>(
         .collect();
     all.sort_by(|(one, _), (other, _)| one.cmp(other));
     let mut rest = all.into_iter();
-    Ok(call.answer(|xml| {
+    Ok(call.response(|xml| {
         views::members(
             xml,
             name,
@@ -111,7 +112,7 @@ pub(super) fn paged<T>(
 }
 
 pub(super) fn empty(call: &Call<'_>, name: &str) -> String {
-    call.answer(|xml| write_page(xml, name, &Page::default()))
+    call.response(|xml| write_page(xml, name, &Page::default()))
 }
 
 pub(super) fn write_page(xml: &mut XmlWriter, name: &str, (entities, next): &Page) {
@@ -119,13 +120,13 @@ pub(super) fn write_page(xml: &mut XmlWriter, name: &str, (entities, next): &Pag
     views::marker(xml, next.as_deref());
 }
 
-pub(super) async fn list(call: &Call<'_>, listed: Listed) -> Result<String> {
+pub(super) async fn list(call: &Call<'_>, target: ListTarget) -> Result<String> {
     let paging = Paging::of(call)?;
-    let kind = match listed {
-        Listed::Entities(kind) => kind,
-        Listed::Policies => Kind::Policy,
-        Listed::Providers => Kind::Provider,
-        Listed::NoneOf(name) => return call.authorize("*", &call.facts()).map(|()| empty(call, name)),
+    let kind = match target {
+        ListTarget::Entities(kind) => kind,
+        ListTarget::Policies => Kind::Policy,
+        ListTarget::Providers => Kind::Provider,
+        ListTarget::EmptyList(name) => return call.authorize("*", &call.facts()).map(|()| empty(call, name)),
     };
     let resource = Arn {
         account: Some(call.user.account()),
@@ -138,8 +139,8 @@ pub(super) async fn list(call: &Call<'_>, listed: Listed) -> Result<String> {
         Kind::Policy => policies(call, &paging).await?,
         _ => paging.entities(call, Listing::Kind(kind), &|_| true).await?,
     };
-    Ok(call.answer(|xml| match kind {
-        // All of them fit a page.
+    Ok(call.response(|xml| match kind {
+        // All providers fit on one page.
         Kind::Provider => views::members(xml, "OpenIDConnectProviderList", &page.0, |xml, it| {
             xml.text("Arn", &arn(&it.row))
         }),
@@ -150,7 +151,7 @@ pub(super) async fn list(call: &Call<'_>, listed: Listed) -> Result<String> {
 
 type LinkTo = fn(PolicyName) -> Link;
 
-/// The link by which `PolicyUsageFilter` asks for users of a policy.
+/// Returns the kind of link that `PolicyUsageFilter` selects for finding the entities that use a policy.
 pub(super) fn usage(call: &Call<'_>) -> Result<Option<LinkTo>> {
     Ok(
         match call
@@ -196,12 +197,12 @@ async fn policies(call: &Call<'_>, paging: &Paging<'_>) -> Result<Page> {
     Ok((found, None))
 }
 
-/// A built-in policy as an entity, with its uses in the caller's account.
+/// Returns a built-in policy as an entity, with its usage counts in the caller's account.
 pub(super) async fn builtin(call: &Call<'_>, policy: &BuiltinPolicy) -> Result<Entity> {
     let name = PolicyName::Builtin(policy.name.to_owned());
-    // An id that stays from release to release.
+    // Derive the ID from the name, so that it is stable across releases.
     let [high, middle, low, ..] = *blake3::hash(policy.name.as_bytes()).as_bytes();
-    let id = UserId(AccountId::NOBODY.root().0 | u64::from(u32::from_be_bytes([0, high, middle, low])));
+    let id = UserId(AccountId::ANONYMOUS.root().0 | u64::from(u32::from_be_bytes([0, high, middle, low])));
     let detail = Detail::Policy(PolicyDetail::new(policy.document(), WallTime(0)));
     Ok(Entity {
         attached_to: count(call, Link::Attached(name.clone())).await?,
@@ -213,10 +214,10 @@ pub(super) async fn builtin(call: &Call<'_>, policy: &BuiltinPolicy) -> Result<E
 async fn count(call: &Call<'_>, link: Link) -> Result<u64> {
     match call
         .store
-        .ask_identities(IdentityQuery::Count(call.user.account(), link))
+        .query_identities(IdentityQuery::Count(call.user.account(), link))
         .await?
     {
-        IdentityAnswer::Count(count) => Ok(count),
-        _ => Err(Error::UnexpectedAnswer("the uses of a policy").into()),
+        IdentityResponse::Count(count) => Ok(count),
+        _ => Err(Error::UnexpectedAnswer("a query for a policy's usage count").into()),
     }
 }

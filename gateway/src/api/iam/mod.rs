@@ -1,7 +1,9 @@
-//! IAM and STS over Amazon's query API, on the S3 listener: `Action=…` and its parameters in a form or a query at `/`, and
-//! XML in return. This file has the order of the checks; `actions.rs` says what is offered.
+//! IAM and STS over Amazon's query API, served on the S3 listener. A request sends `Action=…` and its
+//! parameters to `/` as a form or a query, and the response is XML. This file defines the order of the
+//! checks; `actions.rs` lists the supported actions.
 //!
-//! A request is judged by its caller's rights as they are now, never as they are cached: what it makes outlasts the cache.
+//! A request is authorized against the caller's current permissions, never cached ones, because its effects
+//! outlast the cache.
 
 mod actions;
 mod arn;
@@ -18,14 +20,14 @@ mod web_identity;
 
 use super::audit::{AUDIT, AuditLine};
 use super::context::ApiContext;
-use super::identity::{Identity, identify_signer, user_now};
+use super::identity::{Identity, identify_signer, reload_user};
 use super::io::request_body::RequestBody;
 use super::metrics::ServerMetrics;
 use crate::data::settings::User;
 use crate::data::store::Store;
 use crate::memory::Budget;
 use crate::proxies::Peer;
-use actions::Work;
+use actions::ActionKind;
 use bytes::Bytes;
 use call::{Call, Request};
 use error::{IamError, Result, STALE};
@@ -41,13 +43,16 @@ use ullage_s3_protocol::time::UnixMs;
 use ullage_s3_protocol::xml::XmlWriter;
 use ullage_s3_protocol::{Authenticated, BodyPlan, BodyUse, Credential, Head, Reply};
 
-/// The `operation` of all these requests in metrics.
+/// The `operation` label of all IAM and STS requests in metrics.
 pub(crate) const OPERATION: &str = "IamOrSts";
-/// Most bytes of a form: the longest policy with each byte escaped, and as much again for all else.
+/// Maximum size of a form: the longest policy with every byte escaped, and the same again for all other
+/// parameters.
 pub(crate) const FORM_BYTES_MAX: u64 = 2 * 3 * DOCUMENT_BYTES_MAX as u64;
-/// How often a request is judged anew when others overtake it; Terraform sends ten at a time.
+/// How many times a request is authorized and submitted again after a concurrent change. Terraform sends ten
+/// requests at a time.
 const STALE_RETRIES: usize = 16;
-/// The parameters that the audit log has: what was changed, and never a document or a secret.
+/// The parameters that are written to the audit log. They identify what was changed, and never include a
+/// document or a secret.
 const AUDITED: &[&str] = &[
     "UserName",
     "NewUserName",
@@ -68,7 +73,7 @@ const AUDITED: &[&str] = &[
     "ClientID",
     "SourceIdentity",
 ];
-/// Most characters of each of them there.
+/// Each audited parameter is truncated to this length.
 const AUDITED_CHARACTERS_MAX: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,18 +83,21 @@ enum Service {
 }
 
 impl Service {
-    fn of(work: Work) -> Self {
+    fn of(work: ActionKind) -> Self {
         match work {
-            Work::Session(_) | Work::WebIdentity | Work::CallerIdentity | Work::Report(Report::KeyInfo) => {
-                Self::Sts
-            }
-            Work::Create(_) | Work::Change(..) | Work::Read(..) | Work::List(_) | Work::Report(_) => {
-                Self::Iam
-            }
+            ActionKind::Session(_)
+            | ActionKind::WebIdentity
+            | ActionKind::CallerIdentity
+            | ActionKind::Report(Report::KeyInfo) => Self::Sts,
+            ActionKind::Create(_)
+            | ActionKind::Change(..)
+            | ActionKind::Read(..)
+            | ActionKind::List(_)
+            | ActionKind::Report(_) => Self::Iam,
         }
     }
 
-    /// In signatures and in policies.
+    /// The service's name in signatures and policies.
     fn name(self) -> &'static str {
         match self {
             Self::Iam => "iam",
@@ -111,8 +119,9 @@ impl Service {
     }
 }
 
-/// Whether a request is for IAM or STS. Those for reservations are at `/` too, and some clients call every POST a form.
-pub(crate) fn is_asked(head: &Head<'_>) -> bool {
+/// Returns whether a request is for IAM or STS. Reservation requests also go to `/`, and some clients label
+/// every POST as a form.
+pub(crate) fn is_iam_request(head: &Head<'_>) -> bool {
     let has_form = || {
         let kind = head.header("content-type").ok().flatten().unwrap_or_default();
         kind.to_ascii_lowercase()
@@ -127,38 +136,38 @@ pub(crate) fn is_asked(head: &Head<'_>) -> bool {
         }
 }
 
-/// A request for which [`is_asked`] holds, and what of the gateway it uses.
+/// A request for which [`is_iam_request`] is true, and the parts of the gateway that it uses.
 #[derive(Debug)]
-pub(crate) struct Asked<'a> {
+pub(crate) struct IncomingIamRequest<'a> {
     pub(crate) shared: &'a ApiContext,
     pub(crate) store: &'a Store,
     pub(crate) metrics: &'a ServerMetrics,
     pub(crate) head: &'a Head<'a>,
     pub(crate) peer: Peer,
     pub(crate) request_id: u64,
-    /// For its form, which is read before the signature over it can be checked.
+    /// Memory budget for the form, which must be read before its signature can be verified.
     pub(crate) memory: &'a Budget,
 }
 
-impl<'a> Asked<'a> {
-    /// Answers, whatever goes wrong.
-    pub(crate) fn answer(self, body: &'a mut RequestBody) -> BoxFuture<'a, Reply> {
+impl<'a> IncomingIamRequest<'a> {
+    /// Handles the request. Every error is converted to a response.
+    pub(crate) fn respond(self, body: &'a mut RequestBody) -> BoxFuture<'a, Reply> {
         Box::pin(async move {
             match self.read(body).await {
-                Ok(form) => self.answer_form(form).await,
-                Err(error) => self.with_headers(refusal(Service::Iam, &error, &self.id())),
+                Ok(form) => self.respond_to_form(form).await,
+                Err(error) => self.with_headers(error_response(Service::Iam, &error, &self.id())),
             }
         })
     }
 
-    /// As [`Asked::answer`], when the body has been read.
-    pub(crate) fn answer_form(self, form: Bytes) -> BoxFuture<'a, Reply> {
+    /// Like [`IncomingIamRequest::respond`], for a request whose body has already been read.
+    pub(crate) fn respond_to_form(self, form: Bytes) -> BoxFuture<'a, Reply> {
         Box::pin(async move {
             let reply = match self.request(&form) {
-                Err(error) => refusal(Service::Iam, &error, &self.id()),
+                Err(error) => error_response(Service::Iam, &error, &self.id()),
                 Ok(request) => match self.perform(&request, &form).await {
                     Ok(document) => Reply::xml(document),
-                    Err(error) => refusal(Service::of(request.work), &error, &request.id),
+                    Err(error) => error_response(Service::of(request.work), &error, &request.id),
                 },
             };
             self.with_headers(reply)
@@ -187,10 +196,10 @@ impl<'a> Asked<'a> {
 
     fn request(&self, form: &[u8]) -> Result<Request<'a>> {
         let parameters = Parameters::parse(self.head, form)?;
-        let name = parameters
-            .get("Action")
-            .ok_or_else(|| IamError::bad("MissingAction", "The request names no Action."))?;
-        let (action, work) = actions::named(name).ok_or_else(|| actions::refusal(name))?;
+        let name = parameters.get("Action").ok_or_else(|| {
+            IamError::bad_request("MissingAction", "The request is missing the Action parameter.")
+        })?;
+        let (action, work) = actions::find(name).ok_or_else(|| actions::unsupported_error(name))?;
         Ok(Request {
             shared: self.shared,
             store: self.store,
@@ -202,20 +211,20 @@ impl<'a> Asked<'a> {
             user_agent: self.head.header("user-agent").ok().flatten(),
             now: self.shared.clock.wall(),
             web_subject: OnceLock::new(),
-            made_key: OnceLock::new(),
+            created_key: OnceLock::new(),
         })
     }
 
     async fn perform(&self, request: &Request<'_>, form: &[u8]) -> Result<String> {
-        if matches!(request.work, Work::WebIdentity) {
-            // Strangers write no line of the audit log before an issuer has vouched for them.
+        if matches!(request.work, ActionKind::WebIdentity) {
+            // Verify the token first, so that unauthenticated clients cannot write to the audit log.
             let claims = web_identity::verify(request).await?;
             return audited(request, None, Box::pin(web_identity::assume(request, &claims))).await;
         }
         let signer = self
             .authenticate(request, form)
             .await
-            .inspect_err(|error| self.metrics.refused(error))?;
+            .inspect_err(|error| self.metrics.record_rejection(error))?;
         let signer = signer.ok_or_else(|| {
             IamError::new(
                 StatusCode::FORBIDDEN,
@@ -223,9 +232,12 @@ impl<'a> Asked<'a> {
                 "The request is not signed.",
             )
         })?;
-        let work = Box::pin(as_signer(request, &signer));
+        let work = Box::pin(run_as_signer(request, &signer));
         match request.work {
-            Work::Read(..) | Work::List(_) | Work::Report(_) | Work::CallerIdentity => work.await,
+            ActionKind::Read(..)
+            | ActionKind::List(_)
+            | ActionKind::Report(_)
+            | ActionKind::CallerIdentity => work.await,
             _ => audited(request, Some(&user_of(&signer)), work).await,
         }
     }
@@ -247,7 +259,7 @@ impl<'a> Asked<'a> {
     }
 }
 
-/// Here the holder of the gateways' root keys is the root of the first account, and no more.
+/// In IAM, the holder of the gateways' root keys is only the root user of the first account.
 fn user_of(signer: &Identity<'_>) -> Arc<User> {
     match signer {
         Identity::Root(keys) => Arc::new(User::new(
@@ -259,35 +271,35 @@ fn user_of(signer: &Identity<'_>) -> Arc<User> {
     }
 }
 
-/// Judges and does it; again if the caller or the entity changed meanwhile.
-async fn as_signer(request: &Request<'_>, signer: &Identity<'_>) -> Result<String> {
+/// Authorizes and performs the request, and retries if the caller or the entity changed concurrently.
+async fn run_as_signer(request: &Request<'_>, signer: &Identity<'_>) -> Result<String> {
     let mut tries = 0;
     loop {
         let user = match signer {
             Identity::Root(_) => user_of(signer),
-            Identity::User(user) => user_now(request.store, user).await?,
+            Identity::User(user) => reload_user(request.store, user).await?,
         };
         match dispatch(&Call { request, user }).await {
             Err(error) if error.code == STALE && tries < STALE_RETRIES => tries += 1,
-            done => return done,
+            result => return result,
         }
     }
 }
 
 async fn dispatch(call: &Call<'_>) -> Result<String> {
     let work: BoxFuture<'_, Result<String>> = match call.work {
-        Work::CallerIdentity => return Ok(sts::caller_identity(call)),
-        Work::WebIdentity => {
+        ActionKind::CallerIdentity => return Ok(sts::caller_identity(call)),
+        ActionKind::WebIdentity => {
             return Err(IamError::denied(
-                "This action takes an ID token, not a signature.",
+                "This action requires an ID token, not a signature.",
             ));
         }
-        Work::Create(kind) => Box::pin(changes::create(call, kind)),
-        Work::Change(kind, edit) => Box::pin(changes::change(call, kind, edit)),
-        Work::Read(kind, aspect) => Box::pin(reads::read(call, kind, aspect)),
-        Work::List(listed) => Box::pin(listings::list(call, listed)),
-        Work::Report(report) => Box::pin(reports::report(call, report)),
-        Work::Session(grant) => Box::pin(sts::grant(call, grant)),
+        ActionKind::Create(kind) => Box::pin(changes::create(call, kind)),
+        ActionKind::Change(kind, edit) => Box::pin(changes::change(call, kind, edit)),
+        ActionKind::Read(kind, aspect) => Box::pin(reads::read(call, kind, aspect)),
+        ActionKind::List(target) => Box::pin(listings::list(call, target)),
+        ActionKind::Report(report) => Box::pin(reports::report(call, report)),
+        ActionKind::Session(grant) => Box::pin(sts::issue_credentials(call, grant)),
     };
     call.check_credentials()?;
     call.require_level().await?;
@@ -300,13 +312,13 @@ async fn audited(
     work: BoxFuture<'_, Result<String>>,
 ) -> Result<String> {
     let line = AuditLine::new(|outcome| {
-        let named = |name: &&str| {
+        let format_parameter = |name: &&str| {
             Some(format!(
                 "{name}={:.AUDITED_CHARACTERS_MAX$}",
                 request.parameters.get(name)?
             ))
         };
-        let parameters: Vec<String> = AUDITED.iter().filter_map(named).collect();
+        let parameters: Vec<String> = AUDITED.iter().filter_map(format_parameter).collect();
         let caller = user.and_then(|user| user.principal().arn());
         info!(
             target: AUDIT,
@@ -315,15 +327,15 @@ async fn audited(
             caller = caller.as_ref().or(request.web_subject.get()),
             operation = request.action,
             parameters = parameters.join(" "),
-            made_key = request.made_key.get(),
+            created_key = request.created_key.get(),
             outcome,
-            "a change by IAM or STS"
+            "IAM or STS change request"
         );
     });
     line.during(work, |error| error.code).await
 }
 
-fn refusal(service: Service, error: &IamError, request_id: &str) -> Reply {
+fn error_response(service: Service, error: &IamError, request_id: &str) -> Reply {
     let mut xml = service.document("ErrorResponse");
     xml.open("Error");
     xml.text(
@@ -335,7 +347,8 @@ fn refusal(service: Service, error: &IamError, request_id: &str) -> Reply {
         },
     );
     xml.text("Code", error.code);
-    // Messages repeat what was sent, and clients' parsers refuse control characters however they are written.
+    // Messages echo the client's input, and clients' XML parsers reject control characters even when they are
+    // escaped.
     xml.text("Message", &error.message.replace(char::is_control, " "));
     xml.close("Error");
     xml.text("RequestId", request_id);

@@ -1,5 +1,5 @@
-//! The parameters of a request, from its query and its form. Lengths and patterns are those of Amazon's API references;
-//! parameters that an action does not know are ignored.
+//! The parameters of a request, from its query and its form. Length limits and patterns follow Amazon's API
+//! references. Parameters that an action does not use are ignored.
 
 use super::error::{IamError, Result};
 use std::collections::BTreeMap;
@@ -8,19 +8,22 @@ use ullage_model::namespace::identity::{Kind, TAGS_PER_ENTITY};
 use ullage_s3_policy::{Policy, PolicyKind, eq_ignoring_case};
 use ullage_s3_protocol::{Head, percent};
 
-/// Most parameters of a request; a provider with all its client ids and tags needs 208.
+/// Maximum number of parameters in a request. A provider with the maximum number of client IDs and tags needs
+/// 208.
 const PARAMETERS_MAX: usize = 512;
-/// Longest text that has no bound of its own, as an ARN.
+/// Maximum length of a value that has no specific limit, such as an ARN.
 const TEXT_CHARACTERS_MAX: usize = 2048;
 
-/// Names and values, decoded.
+/// Decoded names and values.
 #[derive(Debug, Default)]
 pub(super) struct Parameters(BTreeMap<String, String>);
 
 impl Parameters {
     pub(super) fn parse(head: &Head<'_>, form: &[u8]) -> Result<Self> {
-        let malformed = |why: &str| IamError::bad("MalformedQueryString", format!("The parameters {why}."));
-        let form = std::str::from_utf8(form).map_err(|_| malformed("are not UTF-8"))?;
+        let malformed = |message: &str| {
+            IamError::bad_request("MalformedQueryString", format!("The parameters {message}."))
+        };
+        let form = std::str::from_utf8(form).map_err(|_| malformed("are not valid UTF-8"))?;
         let fields = form
             .trim_end()
             .split('&')
@@ -31,15 +34,17 @@ impl Parameters {
             });
         let mut all = BTreeMap::new();
         for pair in head.query().iter().cloned().map(Some).chain(fields) {
-            let (name, value) = pair.ok_or_else(|| malformed("are not percent-encoded UTF-8"))?;
+            let (name, value) = pair.ok_or_else(|| malformed("are not valid percent-encoded UTF-8"))?;
             if all
                 .insert(name.to_string(), value.to_string())
                 .is_some_and(|other| other != value)
             {
-                return Err(malformed(&format!("have two values for {name}")));
+                return Err(malformed(&format!("contain two different values for {name}")));
             }
             if all.len() > PARAMETERS_MAX {
-                return Err(malformed(&format!("are more than {PARAMETERS_MAX}")));
+                return Err(malformed(&format!(
+                    "exceed the limit of {PARAMETERS_MAX} per request"
+                )));
             }
         }
         Ok(Self(all))
@@ -49,12 +54,12 @@ impl Parameters {
         self.0.get(name).map(String::as_str)
     }
 
-    /// A text of so many characters.
+    /// Returns an optional parameter, whose length in characters must be within `length`.
     pub(super) fn text(&self, name: &str, length: RangeInclusive<usize>) -> Result<Option<&str>> {
         match self.get(name) {
             Some(value) if !length.contains(&value.chars().count()) => Err(must(
                 name,
-                &format!("have {} to {} characters", length.start(), length.end()),
+                &format!("be {} to {} characters long", length.start(), length.end()),
             )),
             value => Ok(value),
         }
@@ -62,22 +67,24 @@ impl Parameters {
 
     pub(super) fn required(&self, name: &str) -> Result<&str> {
         self.text(name, 1..=TEXT_CHARACTERS_MAX)?
-            .ok_or_else(|| must(name, "be given"))
+            .ok_or_else(|| must(name, "be specified"))
     }
 
-    /// A name for something new.
+    /// Returns a required parameter that names a new resource, and validates its characters.
     pub(super) fn name(&self, name: &str, length: RangeInclusive<usize>) -> Result<&str> {
-        let value = self.text(name, length)?.ok_or_else(|| must(name, "be given"))?;
+        let value = self
+            .text(name, length)?
+            .ok_or_else(|| must(name, "be specified"))?;
         if value
             .chars()
             .all(|it| it.is_ascii_alphanumeric() || "_+=,.@-".contains(it))
         {
             return Ok(value);
         }
-        Err(must(name, "have only letters, digits and _+=,.@-"))
+        Err(must(name, "contain only letters, digits and _+=,.@-"))
     }
 
-    /// A name for an entity of this kind.
+    /// Like [`Parameters::name`], with the length limit for this kind of entity.
     pub(super) fn entity_name(&self, name: &str, kind: Kind) -> Result<&str> {
         self.name(
             name,
@@ -94,9 +101,10 @@ impl Parameters {
             path.starts_with('/') && path.ends_with('/') && path.bytes().all(|it| it.is_ascii_graphic())
         };
         match self.text(name, 1..=512)? {
-            Some(path) if !is_path(path) => {
-                Err(must(name, "begin and end with / and have only printable ASCII"))
-            }
+            Some(path) if !is_path(path) => Err(must(
+                name,
+                "begin and end with / and contain only printable ASCII characters",
+            )),
             path => Ok(path),
         }
     }
@@ -104,7 +112,7 @@ impl Parameters {
     pub(super) fn description(&self) -> Result<Option<String>> {
         match self.text("Description", 0..=1000)? {
             Some(text) if text.chars().any(|it| it.is_control() && !"\t\n\r".contains(it)) => {
-                Err(must("Description", "have no control characters"))
+                Err(must("Description", "not contain control characters"))
             }
             text => Ok(text.map(str::to_owned)),
         }
@@ -123,11 +131,11 @@ impl Parameters {
         self.get(name).map(read).transpose()
     }
 
-    /// One of `known`, which may be written in any case.
-    pub(super) fn choice(&self, name: &str, known: &[&'static str]) -> Result<Option<&'static str>> {
+    /// Returns the member of `allowed` that the parameter matches, ignoring case.
+    pub(super) fn choice(&self, name: &str, allowed: &[&'static str]) -> Result<Option<&'static str>> {
         let read = |text: &str| {
-            let found = known.iter().copied().find(|it| it.eq_ignore_ascii_case(text));
-            found.ok_or_else(|| must(name, &format!("be one of {}", known.join(", "))))
+            let found = allowed.iter().copied().find(|it| it.eq_ignore_ascii_case(text));
+            found.ok_or_else(|| must(name, &format!("be one of {}", allowed.join(", "))))
         };
         self.get(name).map(read).transpose()
     }
@@ -136,29 +144,30 @@ impl Parameters {
         Ok(self.choice(name, &["true", "false"])? == Some("true"))
     }
 
-    /// The number in `VersionId`.
+    /// Returns the number in `VersionId`.
     pub(super) fn version(&self) -> Result<u32> {
         let number = self
             .required("VersionId")?
             .strip_prefix('v')
             .and_then(|it| it.parse().ok());
-        number.ok_or_else(|| must("VersionId", "be like v1"))
+        number.ok_or_else(|| must("VersionId", "be a version ID such as v1"))
     }
 
-    /// A policy as it was written, once it is understood.
+    /// Validates a policy document and returns its original text.
     pub(super) fn document(&self, name: &str, kind: PolicyKind<'_>) -> Result<String> {
         let text = self
             .get(name)
             .filter(|text| !text.is_empty())
-            .ok_or_else(|| must(name, "be given"))?;
+            .ok_or_else(|| must(name, "be specified"))?;
         let text = text.trim_start_matches('\u{feff}');
         Policy::parse(text, kind)
             .and_then(|policy| policy.check_keys(kind))
-            .map_err(|error| IamError::bad("MalformedPolicyDocument", error.to_string()))?;
+            .map_err(|error| IamError::bad_request("MalformedPolicyDocument", error.to_string()))?;
         Ok(text.to_owned())
     }
 
-    /// The values of `LIST.member.N` and `field`, by their numbers. A gap in these hides nothing.
+    /// Returns the values of `LIST.member.N` followed by `field`, ordered by N. Members after a gap in the
+    /// numbering are included.
     pub(super) fn list(&self, list: &str, field: &str) -> Vec<String> {
         self.members(list, field)
             .into_iter()
@@ -189,7 +198,7 @@ impl Parameters {
 
 pub(super) fn check_tags(tags: &[(String, String)]) -> Result<()> {
     if tags.len() > TAGS_PER_ENTITY {
-        return Err(must("Tags", &format!("be at most {TAGS_PER_ENTITY}")));
+        return Err(must("Tags", &format!("contain at most {TAGS_PER_ENTITY} tags")));
     }
     let fits = |text: &str, length: RangeInclusive<usize>| {
         length.contains(&text.chars().count())
@@ -201,17 +210,17 @@ pub(super) fn check_tags(tags: &[(String, String)]) -> Result<()> {
         if !fits(key, 1..=128) || !fits(value, 0..=256) {
             return Err(must(
                 "Tags",
-                "have keys of 1 to 128 and values of up to 256 letters, digits, spaces and _.:/=+-@",
+                "have keys of 1 to 128 characters and values of up to 256 characters, using only letters, digits, spaces and _.:/=+-@",
             ));
         }
         if key.to_ascii_lowercase().starts_with("aws:") {
             return Err(IamError::invalid(format!(
-                "The tag key {key} is reserved, as are all that begin with aws:."
+                "The tag key {key} is not allowed: the prefix aws: is reserved."
             )));
         }
         if tags[..at].iter().any(|(other, _)| eq_ignoring_case(other, key)) {
             return Err(IamError::invalid(format!(
-                "The tag key {key} is given twice; keys count in any case."
+                "Duplicate tag key {key}. Tag keys are case-insensitive."
             )));
         }
     }

@@ -1,4 +1,4 @@
-//! Actions that tell of one entity.
+//! Actions that return information about one entity.
 
 use super::arn::Arn;
 use super::call::Call;
@@ -12,7 +12,7 @@ use ullage_model::namespace::identity::{
 };
 use ullage_model::namespace::rows::UserPolicy;
 
-/// What is asked of it.
+/// The part of the entity that is requested.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Aspect {
     Itself,
@@ -24,12 +24,12 @@ pub(super) enum Aspect {
     Groups,
     Version,
     Versions,
-    /// Who uses a policy.
+    /// The entities that use a policy.
     Holders,
-    /// Nobody has one.
+    /// No user has a login profile.
     LoginProfile,
-    /// The empty list of this name.
-    NoneOf(&'static str),
+    /// An always empty list with this element name.
+    EmptyList(&'static str),
 }
 
 pub(super) async fn read(call: &Call<'_>, kind: Kind, aspect: Aspect) -> Result<String> {
@@ -38,8 +38,8 @@ pub(super) async fn read(call: &Call<'_>, kind: Kind, aspect: Aspect) -> Result<
     call.authorize_on(row, call.facts())?;
     match aspect {
         Aspect::Itself if kind == Kind::Group => group(call, &entity).await,
-        Aspect::Itself if kind == Kind::Provider => Ok(call.answer(|xml| views::entity(xml, &entity))),
-        Aspect::Itself => Ok(call.answer(|xml| views::wrapped(xml, &entity))),
+        Aspect::Itself if kind == Kind::Provider => Ok(call.response(|xml| views::entity(xml, &entity))),
+        Aspect::Itself => Ok(call.response(|xml| views::wrapped(xml, &entity))),
         Aspect::Tags => paged(
             call,
             "Tags",
@@ -61,18 +61,15 @@ pub(super) async fn read(call: &Call<'_>, kind: Kind, aspect: Aspect) -> Result<
         Aspect::Groups => groups(call, row).await,
         Aspect::Version => version(call, row),
         Aspect::Versions => {
-            // The newest first.
+            // Newest first.
             let all = versions(row).into_iter().map(|it| (format!("{:08x}", !it.0), it));
             paged(call, "Versions", all, |xml, (number, it, is_default)| {
                 views::version(xml, number, it, is_default)
             })
         }
         Aspect::Holders => holders(call, row).await,
-        Aspect::LoginProfile => Err(IamError::missing(format!(
-            "login profile of the user {}",
-            row.name
-        ))),
-        Aspect::NoneOf(name) => Ok(listings::empty(call, name)),
+        Aspect::LoginProfile => Err(IamError::missing(format!("login profile for user {}", row.name))),
+        Aspect::EmptyList(name) => Ok(listings::empty(call, name)),
     }
 }
 
@@ -80,7 +77,7 @@ async fn group(call: &Call<'_>, group: &Entity) -> Result<String> {
     let members = Paging::of(call)?
         .entities(call, Listing::Linked(Link::Member(group.row.id)), &|_| true)
         .await?;
-    Ok(call.answer(|xml| {
+    Ok(call.response(|xml| {
         views::wrapped(xml, group);
         listings::write_page(xml, "Users", &members);
     }))
@@ -99,7 +96,7 @@ async fn groups(call: &Call<'_>, user: &EntityRow) -> Result<String> {
     )
 }
 
-/// Its inline policies, with the one that an operator gave it.
+/// Returns the entity's inline policies, including the one that an operator assigned.
 fn inline(entity: &Entity) -> BTreeMap<String, String> {
     let like = |name| BuiltinPolicy::named(name).map(BuiltinPolicy::document);
     let by_operator = match &entity.operator_policy {
@@ -118,7 +115,7 @@ fn inline_policy(call: &Call<'_>, entity: &Entity) -> Result<String> {
     let document = inline(entity)
         .remove(name)
         .ok_or_else(|| IamError::missing(format!("inline policy {name}")))?;
-    Ok(call.answer(|xml| {
+    Ok(call.response(|xml| {
         xml.text(&format!("{}Name", element(entity.row.kind())), &entity.row.name);
         xml.text("PolicyName", name);
         views::document(xml, "PolicyDocument", &document);
@@ -139,7 +136,7 @@ fn attached(call: &Call<'_>, row: &EntityRow) -> Result<String> {
     })
 }
 
-/// Those of a managed policy, each with its number and whether it is the default.
+/// Returns the versions of a managed policy, each with its number and whether it is the default.
 fn versions(row: &EntityRow) -> Vec<(u32, &PolicyVersion, bool)> {
     let Detail::Policy(policy) = &row.detail else {
         return Vec::new();
@@ -156,7 +153,7 @@ fn version(call: &Call<'_>, row: &EntityRow) -> Result<String> {
     let found = versions(row).into_iter().find(|it| it.0 == number);
     let (_, version, is_default) =
         found.ok_or_else(|| IamError::missing(format!("policy version v{number}")))?;
-    Ok(call.answer(|xml| {
+    Ok(call.response(|xml| {
         xml.open("PolicyVersion");
         views::document(xml, "Document", &version.document);
         views::version(xml, number, version, is_default);
@@ -172,10 +169,10 @@ async fn holders(call: &Call<'_>, policy: &EntityRow) -> Result<String> {
     let (mut found, next) = Paging::of(call)?
         .entities(call, Listing::Linked(link), &is_wanted)
         .await?;
-    // One may have it attached and as its boundary.
+    // An entity may have the policy both attached and as its boundary.
     found.sort_by_key(|it| it.row.id);
     found.dedup_by_key(|it| it.row.id);
-    Ok(call.answer(|xml| {
+    Ok(call.response(|xml| {
         for kind in [Kind::Group, Kind::User, Kind::Role] {
             let rows = found.iter().map(|it| &it.row).filter(|row| row.kind() == kind);
             views::members(

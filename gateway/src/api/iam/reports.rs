@@ -8,31 +8,35 @@ use http::StatusCode;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
 use ullage_model::namespace::identity::{
-    AccountSummary, IdentityAnswer, IdentityQuery, KeyUseRow, Kind, Rights, quota,
+    AccountSummary, IdentityQuery, IdentityResponse, KeyUseRow, Kind, Rights, quota,
 };
 use ullage_model::namespace::rows::ROOT_USER;
 
 /// The shortest access key that Amazon accepts. Operators can choose shorter ones, which are usually people's names.
 const AMAZON_KEY_LENGTH_MIN: usize = 16;
-/// What Amazon returns as the service and region of a key that was never used.
+/// The value that Amazon returns as the service and region of a key that was never used.
 const NOT_APPLICABLE: &str = "N/A";
 
-/// Which report is requested.
+/// The report that an action requests.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Report {
     KeyLastUsed,
-    /// The only one that belongs to STS.
+    /// The only report that belongs to STS.
     KeyInfo,
     AccountSummary,
 }
 
 pub(super) async fn report(call: &Call<'_>, report: Report) -> Result<String> {
     if !call.store.has_limits().await? {
-        let why = format!(
-            "{} can be used when the upgrade of this store has been finalized: `ullage admin upgrade finalize`.",
+        let message = format!(
+            "{} cannot be used until the cluster upgrade is finalized: run `ullage admin upgrade finalize`.",
             call.action
         );
-        return Err(IamError::new(StatusCode::NOT_IMPLEMENTED, "NotImplemented", why));
+        return Err(IamError::new(
+            StatusCode::NOT_IMPLEMENTED,
+            "NotImplemented",
+            message,
+        ));
     }
     match report {
         Report::KeyLastUsed => key_last_used(call).await,
@@ -41,11 +45,11 @@ pub(super) async fn report(call: &Call<'_>, report: Report) -> Result<String> {
     }
 }
 
-/// The owner of a long-term key, and its last use by that owner.
+/// Returns the owner of a long-term key, and its last use by that owner.
 async fn look_up(call: &Call<'_>, access_key: &str) -> Result<Option<(UserId, Option<KeyUseRow>)>> {
     let query = IdentityQuery::AccessKey(access_key.to_owned());
-    let IdentityAnswer::AccessKey(stored, used) = call.store.ask_identities(query).await? else {
-        return Err(Error::UnexpectedAnswer("an access key").into());
+    let IdentityResponse::AccessKey(stored, used) = call.store.query_identities(query).await? else {
+        return Err(Error::UnexpectedAnswer("an access key query").into());
     };
     let owner = (access_key == call.shared.root.get().access_key)
         .then_some(ROOT_USER)
@@ -55,7 +59,7 @@ async fn look_up(call: &Call<'_>, access_key: &str) -> Result<Option<(UserId, Op
 
 async fn key_last_used(call: &Call<'_>) -> Result<String> {
     let access_key = call.parameters.required("AccessKeyId")?;
-    // A client that talks to one gateway sees its own requests at once.
+    // Flush first, so that a client that uses a single gateway sees its own requests immediately.
     call.store.report_key_uses().await?;
     let found = look_up(call, access_key).await?;
     let found = found.filter(|(owner, _)| AccountId::of(*owner) == call.user.account());
@@ -71,11 +75,11 @@ async fn key_last_used(call: &Call<'_>) -> Result<String> {
             &call.facts(),
         ),
     };
-    // The usual message has the owner's ARN, which is what the caller may not learn.
+    // The usual message contains the owner's ARN, which this caller is not allowed to learn.
     let resource = format!("access key {access_key}");
     allowed.map_err(|_| not_authorized(call.user.principal(), "iam:GetAccessKeyLastUsed", &resource))?;
     let (owner, (_, used)) = owner.zip(found).ok_or_else(|| IamError::missing(resource))?;
-    Ok(call.answer(|xml| {
+    Ok(call.response(|xml| {
         if !owner.is_root() {
             xml.text("UserName", &owner.name);
         }
@@ -92,7 +96,8 @@ async fn key_last_used(call: &Call<'_>) -> Result<String> {
     }))
 }
 
-/// As at Amazon, this returns the number of another account too. Temporary keys are not stored, so only the caller's is known.
+/// As at Amazon, this also returns the account number for keys of other accounts. Temporary keys are not
+/// stored, so only the caller's own can be resolved.
 async fn key_info(call: &Call<'_>) -> Result<String> {
     let access_key = call.parameters.required("AccessKeyId")?;
     call.authorize("*", &call.facts())?;
@@ -108,16 +113,16 @@ async fn key_info(call: &Call<'_>) -> Result<String> {
         .ok_or_else(|| {
             IamError::validation("The access key ID is not valid: no such long-term key was found.")
         })?;
-    Ok(call.answer(|xml| xml.text("Account", &account.to_string())))
+    Ok(call.response(|xml| xml.text("Account", &account.to_string())))
 }
 
 async fn account_summary(call: &Call<'_>) -> Result<String> {
     call.authorize("*", &call.facts())?;
     let query = IdentityQuery::Summary(call.user.account());
-    let IdentityAnswer::Summary(summary) = call.store.ask_identities(query).await? else {
-        return Err(Error::UnexpectedAnswer("an account's summary").into());
+    let IdentityResponse::Summary(summary) = call.store.query_identities(query).await? else {
+        return Err(Error::UnexpectedAnswer("an account summary query").into());
     };
-    Ok(call.answer(|xml| {
+    Ok(call.response(|xml| {
         xml.open("SummaryMap");
         for (key, value) in summary_map(&summary) {
             xml.open("entry");
@@ -129,11 +134,11 @@ async fn account_summary(call: &Call<'_>) -> Result<String> {
     }))
 }
 
-/// The keys are those of Amazon's API reference. What this store does not offer has a count and a quota of 0.
+/// The keys follow Amazon's API reference. Unsupported resources have a count and a quota of 0.
 fn summary_map(summary: &AccountSummary) -> impl Iterator<Item = (&'static str, usize)> {
     let holders =
         quota::per_account(Kind::User) + quota::per_account(Kind::Role) + quota::per_account(Kind::Group);
-    let offered = [
+    let supported = [
         ("Users", summary.users),
         ("UsersQuota", quota::per_account(Kind::User)),
         ("Groups", summary.groups),
@@ -160,7 +165,7 @@ fn summary_map(summary: &AccountSummary) -> impl Iterator<Item = (&'static str, 
         // Version 2 means that session tokens are valid in every region.
         ("GlobalEndpointTokenVersion", 2),
     ];
-    let not_offered = [
+    let unsupported = [
         "AccountMFAEnabled",
         "AccountPasswordPresent",
         "AccountSigningCertificatesPresent",
@@ -172,5 +177,5 @@ fn summary_map(summary: &AccountSummary) -> impl Iterator<Item = (&'static str, 
         "ServerCertificatesQuota",
         "SigningCertificatesPerUserQuota",
     ];
-    offered.into_iter().chain(not_offered.map(|key| (key, 0)))
+    supported.into_iter().chain(unsupported.map(|key| (key, 0)))
 }

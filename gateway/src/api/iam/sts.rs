@@ -1,7 +1,9 @@
-//! Temporary credentials. Durations and sizes are those of Amazon's STS API reference.
+//! Temporary credentials. Durations and sizes follow Amazon's STS API reference.
 
 use super::arn::{Arn, arn};
-use super::call::{Call, Request, judge, not_authorized, with_known, with_request_tags, with_resource};
+use super::call::{
+    Call, Request, not_authorized, require_allowed, with_optional, with_request_tags, with_resource,
+};
 use super::error::{IamError, Result};
 use super::parameters::{check_tags, must};
 use super::views;
@@ -16,30 +18,31 @@ use ullage_s3_protocol::xml::XmlWriter;
 const SECONDS_MIN: u32 = 900;
 const HOUR: u32 = 3600;
 const POLICY_CHARACTERS_MAX: usize = 2048;
-/// Longest session token: it must fit a header line at proxies that allow 8 KiB, and a presigned URL.
+/// Maximum size of a session token. It must fit in a presigned URL, and in a header line at proxies that
+/// allow 8 KiB.
 const TOKEN_BYTES_MAX: usize = 6 * 1024;
 pub(super) const SOURCE_IDENTITY: &str = "aws:SourceIdentity";
 
-/// Which credentials a signed request asks for.
+/// The kind of temporary credentials that a signed request asks for.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Grant {
-    /// The caller's own.
+pub(super) enum CredentialsKind {
+    /// Credentials with the caller's own permissions (GetSessionToken).
     Own,
-    /// A part of those, under another name.
+    /// Credentials with a subset of the caller's permissions, under another name (GetFederationToken).
     Federated,
-    /// A role's.
+    /// Credentials for a role (AssumeRole).
     Role,
 }
 
 pub(super) fn caller_identity(call: &Call<'_>) -> String {
-    call.answer(|xml| {
+    call.response(|xml| {
         xml.text("Arn", &call.user.principal().arn().unwrap_or_default());
         xml.text("UserId", call.user.unique_id());
         xml.text("Account", &call.user.account().to_string());
     })
 }
 
-pub(super) async fn grant(call: &Call<'_>, grant: Grant) -> Result<String> {
+pub(super) async fn issue_credentials(call: &Call<'_>, issue_credentials: CredentialsKind) -> Result<String> {
     if call
         .parameters
         .get("SerialNumber")
@@ -47,7 +50,7 @@ pub(super) async fn grant(call: &Call<'_>, grant: Grant) -> Result<String> {
         .is_some()
     {
         return Err(IamError::denied(
-            "This store knows no MFA devices: leave out SerialNumber and TokenCode.",
+            "This store does not support MFA devices: omit SerialNumber and TokenCode.",
         ));
     }
     let terms = Terms {
@@ -55,15 +58,15 @@ pub(super) async fn grant(call: &Call<'_>, grant: Grant) -> Result<String> {
         parent: call.user.parent(),
         ..Terms::default()
     };
-    match grant {
-        Grant::Own => issue(call, terms, own_seconds(call)?, &|_| {}),
-        Grant::Federated => federate(call, terms).await,
-        Grant::Role => assume_role(call, terms).await,
+    match issue_credentials {
+        CredentialsKind::Own => issue(call, terms, user_session_seconds(call)?, &|_| {}),
+        CredentialsKind::Federated => federate(call, terms).await,
+        CredentialsKind::Role => assume_role(call, terms).await,
     }
 }
 
-/// How long a session of a user lasts; that of a root is cut to an hour.
-fn own_seconds(call: &Call<'_>) -> Result<u32> {
+/// Returns the duration of a user's session. A root user's session is limited to one hour.
+fn user_session_seconds(call: &Call<'_>) -> Result<u32> {
     let seconds = call
         .parameters
         .number("DurationSeconds", SECONDS_MIN..=36 * HOUR)?
@@ -93,7 +96,7 @@ async fn federate(call: &Call<'_>, mut terms: Terms) -> Result<String> {
         call.authorize_action("TagSession", &resource, &facts)?;
     }
     read_policies(call, &mut terms).await?;
-    issue(call, terms, own_seconds(call)?, &|xml| {
+    issue(call, terms, user_session_seconds(call)?, &|xml| {
         xml.open("FederatedUser");
         xml.text("Arn", &resource);
         xml.text("FederatedUserId", &id);
@@ -102,23 +105,35 @@ async fn federate(call: &Call<'_>, mut terms: Terms) -> Result<String> {
 }
 
 async fn assume_role(call: &Call<'_>, mut terms: Terms) -> Result<String> {
-    let given = &call.parameters;
-    terms.tags = given.tags()?;
-    terms.transitive = given.list("TransitiveTagKeys", "");
-    if let Some(before) = call.user.terms() {
-        let passes_on = |key: &str| before.transitive.iter().any(|it| eq_ignoring_case(it, key));
-        terms
-            .tags
-            .extend(before.tags.iter().filter(|(key, _)| passes_on(key)).cloned());
-        terms.transitive.extend_from_slice(&before.transitive);
+    let parameters = &call.parameters;
+    terms.tags = parameters.tags()?;
+    terms.transitive = parameters.list("TransitiveTagKeys", "");
+    if let Some(calling_session) = call.user.terms() {
+        let is_transitive = |key: &str| {
+            calling_session
+                .transitive
+                .iter()
+                .any(|it| eq_ignoring_case(it, key))
+        };
+        terms.tags.extend(
+            calling_session
+                .tags
+                .iter()
+                .filter(|(key, _)| is_transitive(key))
+                .cloned(),
+        );
+        terms.transitive.extend_from_slice(&calling_session.transitive);
     }
-    let asked = given
+    let requested_source = parameters
         .get("SourceIdentity")
-        .map(|_| given.name("SourceIdentity", 2..=64))
+        .map(|_| parameters.name("SourceIdentity", 2..=64))
         .transpose()?;
-    let source = call.user.session_fact(SOURCE_IDENTITY).or(asked);
-    if asked.is_some() && asked != source {
-        return Err(must("SourceIdentity", "stay what the calling session has"));
+    let source = call.user.session_fact(SOURCE_IDENTITY).or(requested_source);
+    if requested_source.is_some() && requested_source != source {
+        return Err(must(
+            "SourceIdentity",
+            "match the source identity of the calling session",
+        ));
     }
     terms
         .facts
@@ -126,46 +141,49 @@ async fn assume_role(call: &Call<'_>, mut terms: Terms) -> Result<String> {
     let candidate = Candidate {
         principal: call.user.principal(),
         identity: call.user.identity(),
-        facts: with_known(
+        facts: with_optional(
             call.facts(),
             "sts:ExternalId",
-            given.text("ExternalId", 2..=1224)?,
+            parameters.text("ExternalId", 2..=1224)?,
         ),
     };
     assume(call, candidate, terms, &|_| {}).await
 }
 
-/// Who wants to assume a role.
+/// The principal that wants to assume a role.
 pub(super) struct Candidate<'a> {
     pub(super) principal: Principal<'a>,
     pub(super) identity: Identity<'a>,
     pub(super) facts: NamedFacts<'a>,
 }
 
-/// Writes what an answer has beside the credentials.
-type Besides<'a> = &'a (dyn Fn(&mut XmlWriter) + Sync);
+/// Writes the elements of a response other than the credentials.
+type ExtraElements<'a> = &'a (dyn Fn(&mut XmlWriter) + Sync);
 
-/// The role that the request names.
-pub(super) fn role_named<'a>(request: &'a Request<'_>) -> Result<Arn<'a>> {
+/// Returns the ARN of the role that the request names.
+pub(super) fn requested_role<'a>(request: &'a Request<'_>) -> Result<Arn<'a>> {
     Arn::parse(request.parameters.required("RoleArn")?, Kind::Role)
         .map_err(|error| IamError::validation(error.message))
 }
 
-/// Begins a session of the role that the request names, if that trusts the candidate.
+/// Starts a session for the role that the request names, if the role trusts the candidate.
 pub(super) async fn assume(
     request: &Request<'_>,
     candidate: Candidate<'_>,
     mut terms: Terms,
-    besides: Besides<'_>,
+    extra_elements: ExtraElements<'_>,
 ) -> Result<String> {
-    let given = &request.parameters;
-    let (named, name) = (role_named(request)?, given.name("RoleSessionName", 2..=64)?);
-    let seconds = given
+    let parameters = &request.parameters;
+    let (role_arn, name) = (
+        requested_role(request)?,
+        parameters.name("RoleSessionName", 2..=64)?,
+    );
+    let seconds = parameters
         .number("DurationSeconds", SECONDS_MIN..=12 * HOUR)?
         .unwrap_or(HOUR);
     check_tags(&terms.tags)?;
     let action = format!("sts:{}", request.action);
-    let found = request.entity_at(named).await?.map(|entity| entity.row);
+    let found = request.entity_at(role_arn).await?.map(|entity| entity.row);
     let Some(
         row @ EntityRow {
             detail: Detail::Role(role),
@@ -173,8 +191,12 @@ pub(super) async fn assume(
         },
     ) = &found
     else {
-        // Other accounts do not learn which roles there are.
-        return Err(not_authorized(candidate.principal, &action, &named.to_string()));
+        // Do not reveal to other accounts which roles exist.
+        return Err(not_authorized(
+            candidate.principal,
+            &action,
+            &role_arn.to_string(),
+        ));
     };
     let is_chained = matches!(candidate.principal, Principal::Session { .. });
     let candidate = Candidate {
@@ -188,8 +210,9 @@ pub(super) async fn assume(
         role.session_seconds_max
     };
     if seconds > seconds_max {
-        let rule =
-            format!("be at most {seconds_max}: the role's MaxSessionDuration, or an hour from role to role");
+        let rule = format!(
+            "be at most {seconds_max}: the limit is the role's MaxSessionDuration, or one hour for role chaining"
+        );
         return Err(must("DurationSeconds", &rule));
     }
     terms.principal = row.id;
@@ -211,7 +234,7 @@ pub(super) async fn assume(
         if let Some(source) = &source {
             xml.text("SourceIdentity", source);
         }
-        besides(xml);
+        extra_elements(xml);
     })
 }
 
@@ -223,7 +246,7 @@ fn source_identity(terms: &Terms) -> Option<String> {
         .map(|(_, value)| value.clone())
 }
 
-/// Tags and a source identity can open doors, so each needs a permission of its own.
+/// Tags and a source identity can satisfy policy conditions, so setting each requires its own permission.
 fn check_trust(
     candidate: Candidate<'_>,
     action: &str,
@@ -237,12 +260,12 @@ fn check_trust(
     } = candidate;
     let resource = arn(role);
     let trust = Policy::parse(trust, PolicyKind::Trust).map_err(|error| {
-        error!(%error, whose = resource, "a stored policy cannot be read and denies everything");
+        error!(%error, role = resource, "failed to parse a role's stored trust policy; denying all requests to assume the role");
         not_authorized(principal, action, &resource)
     })?;
     let source = source_identity(terms);
     let facts = with_request_tags(with_resource(facts, role), &terms.tags);
-    let facts = with_known(facts, "sts:SourceIdentity", source.as_ref())
+    let facts = with_optional(facts, "sts:SourceIdentity", source.as_ref())
         .with("aws:ResourceAccount", role.account().to_string())
         .with_all("sts:TransitiveTagKeys", terms.transitive.clone());
     let policies = Policies {
@@ -251,13 +274,14 @@ fn check_trust(
         resource: Some(&trust),
         ..Policies::default()
     };
-    // A trust policy that names the caller, or everybody, must not let a session shed its policies by a new session.
+    // A trust policy that names the caller, or everyone, must not let a session escape its session policies
+    // by starting a new session.
     if let (Some(limits), Some(account)) = (identity.session, principal.account()) {
         let identity = Identity {
             policies: limits,
             ..Identity::default()
         };
-        judge(
+        require_allowed(
             principal,
             action,
             &resource,
@@ -277,44 +301,49 @@ fn check_trust(
     needs
         .into_iter()
         .flatten()
-        .try_for_each(|need| judge(principal, need, &resource, &facts, policies))
+        .try_for_each(|need| require_allowed(principal, need, &resource, &facts, policies))
 }
 
-/// Adds the session policies of the request to terms whose principal is known.
+/// Adds the request's session policies to `terms`, whose principal must already be set.
 async fn read_policies(request: &Request<'_>, terms: &mut Terms) -> Result<()> {
-    let given = &request.parameters;
-    if given.text("Policy", 1..=POLICY_CHARACTERS_MAX)?.is_some() {
-        terms.policy = Some(given.document("Policy", PolicyKind::Identity)?);
+    let parameters = &request.parameters;
+    if parameters.text("Policy", 1..=POLICY_CHARACTERS_MAX)?.is_some() {
+        terms.policy = Some(parameters.document("Policy", PolicyKind::Identity)?);
     }
-    let arns = given.list("PolicyArns", ".arn");
-    if arns.len() > POLICIES_PER_ENTITY || arns.len() != given.list("PolicyArns", "").len() {
+    let arns = parameters.list("PolicyArns", ".arn");
+    if arns.len() > POLICIES_PER_ENTITY || arns.len() != parameters.list("PolicyArns", "").len() {
         return Err(must(
             "PolicyArns",
-            &format!("have at most {POLICIES_PER_ENTITY} members, each with an arn"),
+            &format!("contain at most {POLICIES_PER_ENTITY} members, each with an arn"),
         ));
     }
     for text in &arns {
         let unknown = || {
-            IamError::bad(
+            IamError::bad_request(
                 "MalformedPolicyDocument",
-                format!("The policy {text} is not one of the session's account."),
+                format!("The policy {text} does not exist in the session's account."),
             )
         };
-        let named = Arn::parse(text, Kind::Policy)?;
+        let policy_arn = Arn::parse(text, Kind::Policy)?;
         terms.managed.push(
-            named
+            policy_arn
                 .policy_in(AccountId::of(terms.principal))
                 .map_err(|_| unknown())?,
         );
-        if named.account.is_some() && request.entity_at(named).await?.is_none() {
+        if policy_arn.account.is_some() && request.entity_at(policy_arn).await?.is_none() {
             return Err(unknown());
         }
     }
     Ok(())
 }
 
-fn issue(request: &Request<'_>, terms: Terms, seconds: u32, besides: Besides<'_>) -> Result<String> {
-    let (access_key, secret) = request.draw_keys("ASIA");
+fn issue(
+    request: &Request<'_>,
+    terms: Terms,
+    seconds: u32,
+    extra_elements: ExtraElements<'_>,
+) -> Result<String> {
+    let (access_key, secret) = request.generate_keys("ASIA");
     let expires = WallTime(request.now.0.saturating_add(u64::from(seconds) * 1000));
     let token = Token {
         secret: secret.to_string(),
@@ -325,14 +354,14 @@ fn issue(request: &Request<'_>, terms: Terms, seconds: u32, besides: Besides<'_>
     let sealed = request.store.seal_session_token(&access_key, &token);
     let percent = (sealed.len() * 100).div_ceil(TOKEN_BYTES_MAX);
     if percent > 100 {
-        let why = format!(
-            "Session policies and tags take {percent}% of the room in a token: send fewer or shorter ones."
+        let message = format!(
+            "Session policies and tags use {percent}% of the space available in a session token. Send fewer or shorter ones."
         );
-        return Err(IamError::bad("PackedPolicyTooLarge", why));
+        return Err(IamError::bad_request("PackedPolicyTooLarge", message));
     }
-    Ok(request.answer(|xml| {
+    Ok(request.response(|xml| {
         xml.open("Credentials");
-        xml.text("AccessKeyId", request.made_key.get_or_init(|| access_key));
+        xml.text("AccessKeyId", request.created_key.get_or_init(|| access_key));
         xml.text("SecretAccessKey", &secret);
         xml.text("SessionToken", &sealed);
         views::date(xml, "Expiration", expires);
@@ -340,6 +369,6 @@ fn issue(request: &Request<'_>, terms: Terms, seconds: u32, besides: Besides<'_>
         if token.terms.kind != SessionKind::Own {
             xml.number("PackedPolicySize", percent as u64);
         }
-        besides(xml);
+        extra_elements(xml);
     }))
 }

@@ -1,4 +1,4 @@
-//! Entities and their parts as XML.
+//! Serializes entities and their parts as XML.
 
 use super::arn::{Arn, arn};
 use crate::data::settings::unique_id;
@@ -8,7 +8,7 @@ use ullage_s3_protocol::percent::{self, Slash};
 use ullage_s3_protocol::time::UnixMs;
 use ullage_s3_protocol::xml::XmlWriter;
 
-/// What names of actions, parameters and elements call a kind.
+/// Returns the name of an entity kind as it appears in action, parameter and element names.
 pub(super) fn element(kind: Kind) -> &'static str {
     match kind {
         Kind::User => "User",
@@ -19,14 +19,14 @@ pub(super) fn element(kind: Kind) -> &'static str {
     }
 }
 
-/// An entity in the element of its kind.
+/// Writes an entity inside an element that is named after its kind.
 pub(super) fn wrapped(xml: &mut XmlWriter, it: &Entity) {
     xml.open(element(it.row.kind()));
     entity(xml, it);
     xml.close(element(it.row.kind()));
 }
 
-/// The fields of an entity.
+/// Writes the fields of an entity.
 pub(super) fn entity(xml: &mut XmlWriter, entity: &Entity) {
     let row = &entity.row;
     if row.kind() != Kind::Provider {
@@ -113,12 +113,12 @@ pub(super) fn tag(xml: &mut XmlWriter, (key, value): &(String, String)) {
     xml.text("Value", value);
 }
 
-/// IAM answers policies percent-encoded.
+/// IAM returns policy documents percent-encoded.
 pub(super) fn document(xml: &mut XmlWriter, name: &str, text: &str) {
     xml.text(name, &percent::encode(text, Slash::Encode));
 }
 
-/// In whole seconds, which is all that some clients read.
+/// Writes whole seconds, because some clients cannot parse fractions.
 pub(super) fn date(xml: &mut XmlWriter, name: &str, time: WallTime) {
     xml.text(
         name,
@@ -143,7 +143,7 @@ pub(super) fn members<T>(
     xml.close(name);
 }
 
-/// What ends a page: where the next one begins, if there is one.
+/// Writes the end of a page: whether there is a next page, and where it starts.
 pub(super) fn marker(xml: &mut XmlWriter, next: Option<&[u8]>) {
     xml.boolean("IsTruncated", next.is_some());
     if let Some(next) = next {

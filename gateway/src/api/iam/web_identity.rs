@@ -1,5 +1,6 @@
-//! AssumeRoleWithWebIdentity: an ID token of OpenID Connect in place of a signature. Three must agree: the operator allows
-//! the issuer, the role's account has it as a provider for the token's audience, and the role trusts that provider.
+//! AssumeRoleWithWebIdentity, which authenticates with an OpenID Connect ID token instead of a signature.
+//! Three conditions must hold: the operator allows the issuer, the role's account has registered the issuer
+//! as a provider for the token's audience, and the role trusts that provider.
 
 use super::arn::{Arn, arn};
 use super::call::{Request, with_session};
@@ -17,22 +18,22 @@ use std::time::Duration;
 use ullage_model::namespace::identity::{Detail, EntityRow, Kind};
 use ullage_s3_policy::{Fact, Identity, NamedFacts, Principal};
 
-/// Longest ID token (Amazon's STS API reference).
+/// Maximum length of an ID token, from Amazon's STS API reference.
 const TOKEN_CHARACTERS_MAX: usize = 20_000;
-/// By how much an issuer's clock may be ahead of the gateway's.
+/// How far an issuer's clock may be ahead of the gateway's.
 const CLOCK_SKEW_SECONDS: f64 = 60.0;
 /// The flat form of session tags, for issuers that cannot nest claims. The tag's key follows.
 const FLAT_TAG: &str = "https://aws.amazon.com/tags/principal_tags/";
 
-/// What is used of an ID token.
+/// The claims of an ID token that STS uses.
 #[derive(Debug, Deserialize)]
 pub(super) struct Claims {
     iss: String,
     sub: String,
-    aud: Texts,
+    aud: OneOrMany,
     azp: Option<String>,
-    amr: Option<Texts>,
-    /// Seconds since 1970, which may have a fraction (RFC 7519).
+    amr: Option<OneOrMany>,
+    /// Seconds since the Unix epoch, possibly fractional (RFC 7519).
     exp: f64,
     nbf: Option<f64>,
     #[serde(default, rename = "https://aws.amazon.com/tags")]
@@ -40,16 +41,16 @@ pub(super) struct Claims {
     #[serde(rename = "https://aws.amazon.com/source_identity")]
     source_identity: Option<String>,
     #[serde(rename = "https://aws.amazon.com/tags/transitive_tag_keys")]
-    flat_transitive_tag_keys: Option<Texts>,
+    flat_transitive_tag_keys: Option<OneOrMany>,
     #[serde(flatten)]
     others: BTreeMap<String, Value>,
 }
 
 impl Claims {
-    /// The session tags, in the nested and the flat form together.
+    /// Returns the session tags from both the nested and the flat form.
     fn session_tags(&self) -> Result<Vec<(String, String)>> {
         let mut tags = Vec::new();
-        let mut add = |key: &str, values: &Texts| {
+        let mut add = |key: &str, values: &OneOrMany| {
             tags.extend(values.all().iter().map(|value| (key.to_owned(), value.clone())));
         };
         for (key, values) in &self.tags.principal_tags {
@@ -57,7 +58,7 @@ impl Claims {
         }
         for (claim, value) in &self.others {
             if let Some(key) = claim.strip_prefix(FLAT_TAG) {
-                let values = Texts::deserialize(value)
+                let values = OneOrMany::deserialize(value)
                     .map_err(|_| invalid_token(format!("The claim {claim} must be a string.")))?;
                 add(key, &values);
             }
@@ -103,18 +104,18 @@ fn scalar(value: &Value) -> Option<String> {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct TagsClaim {
-    principal_tags: BTreeMap<String, Texts>,
+    principal_tags: BTreeMap<String, OneOrMany>,
     transitive_tag_keys: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
-enum Texts {
+enum OneOrMany {
     One(String),
     Many(Vec<String>),
 }
 
-impl Texts {
+impl OneOrMany {
     fn all(&self) -> &[String] {
         match self {
             Self::One(text) => std::slice::from_ref(text),
@@ -123,18 +124,20 @@ impl Texts {
     }
 }
 
-pub(super) fn invalid_token(why: impl Into<String>) -> IamError {
-    IamError::bad("InvalidIdentityToken", why)
+pub(super) fn invalid_token(message: impl Into<String>) -> IamError {
+    IamError::bad_request("InvalidIdentityToken", message)
 }
 
-/// The claims of the request's token, if an allowed issuer signed it and it is in time.
+/// Returns the claims of the request's token, if an allowed issuer signed it and it is currently valid.
 pub(super) async fn verify(request: &Request<'_>) -> Result<Claims> {
     let token = request
         .parameters
         .text("WebIdentityToken", 4..=TOKEN_CHARACTERS_MAX)?;
-    // Files of tokens often end with a line end.
-    let token = token.ok_or_else(|| must("WebIdentityToken", "be given"))?.trim();
-    let unreadable = |error| invalid_token(format!("The ID token cannot be read: {error}"));
+    // Token files often end with a newline.
+    let token = token
+        .ok_or_else(|| must("WebIdentityToken", "be specified"))?
+        .trim();
+    let unreadable = |error| invalid_token(format!("The ID token cannot be parsed: {error}"));
     let header = jsonwebtoken::decode_header(token).map_err(unreadable)?;
     let claims: Claims = jsonwebtoken::dangerous::insecure_decode_claims(token).map_err(unreadable)?;
     let shared = request.shared;
@@ -144,9 +147,10 @@ pub(super) async fn verify(request: &Request<'_>) -> Result<Claims> {
         .await
         .map_err(|error| match error {
             KeysError::NotAllowed(_) => invalid_token(error.to_string()),
-            KeysError::Unreachable(_) => IamError::bad("IDPCommunicationError", error.to_string()),
+            KeysError::Unreachable(_) => IamError::bad_request("IDPCommunicationError", error.to_string()),
         })?;
-    // Of the signature alone: the times are held against the gateway's clock, the audience against the provider's.
+    // Validate only the signature here. The times are checked against the gateway's clock, and the audience
+    // against the provider's client IDs.
     let mut validation = Validation::new(header.alg);
     validation.required_spec_claims.clear();
     (
@@ -154,17 +158,17 @@ pub(super) async fn verify(request: &Request<'_>) -> Result<Claims> {
         validation.validate_nbf,
         validation.validate_aud,
     ) = (false, false, false);
-    let mut fitting = keys
+    let mut matching = keys
         .iter()
         .filter(|key| key.family().algorithms().contains(&header.alg));
-    if !fitting.any(|key| jsonwebtoken::decode::<IgnoredAny>(token, key, &validation).is_ok()) {
+    if !matching.any(|key| jsonwebtoken::decode::<IgnoredAny>(token, key, &validation).is_ok()) {
         return Err(invalid_token(
-            "The ID token is not signed by a key of its issuer.",
+            "The ID token is not signed by any of its issuer's keys.",
         ));
     }
     let now = Duration::from_millis(request.now.0).as_secs_f64();
     if claims.exp <= now {
-        return Err(IamError::bad(
+        return Err(IamError::bad_request(
             "ExpiredTokenException",
             "The ID token has expired: get a new one from its issuer.",
         ));
@@ -181,13 +185,13 @@ pub(super) async fn verify(request: &Request<'_>) -> Result<Claims> {
 pub(super) async fn assume(request: &Request<'_>, claims: &Claims) -> Result<String> {
     request.require_level().await?;
     let name = claims.iss.split_once("://").map_or("", |(_, name)| name);
-    let named = Arn {
+    let provider_arn = Arn {
         kind: Kind::Provider,
         path: "/",
         name,
-        ..sts::role_named(request)?
+        ..sts::requested_role(request)?
     };
-    let found = request.entity_at(named).await?.map(|entity| entity.row);
+    let found = request.entity_at(provider_arn).await?.map(|entity| entity.row);
     let Some(
         row @ EntityRow {
             detail: Detail::Provider(provider),
@@ -200,21 +204,22 @@ pub(super) async fn assume(request: &Request<'_>, claims: &Claims) -> Result<Str
             claims.iss
         )));
     };
-    // As at Amazon, the authorized party stands for the audience.
+    // As at Amazon, the authorized party (`azp`) counts as the audience.
     let audience = claims
         .azp
         .iter()
         .chain(claims.aud.all())
         .find(|it| provider.client_ids.contains(*it));
-    let audience = audience
-        .ok_or_else(|| invalid_token("The token's audience is none of the provider's client ids."))?;
+    let audience = audience.ok_or_else(|| {
+        invalid_token("The token's audience does not match any of the provider's client IDs.")
+    })?;
     let provider = arn(row);
     let mut terms = Terms {
         tags: claims.session_tags()?,
         transitive: claims.tags.transitive_tag_keys.clone(),
         ..Terms::default()
     };
-    let flat_transitive = claims.flat_transitive_tag_keys.iter().flat_map(Texts::all);
+    let flat_transitive = claims.flat_transitive_tag_keys.iter().flat_map(OneOrMany::all);
     terms.transitive.extend(flat_transitive.cloned());
     terms.facts = vec![
         ("aws:FederatedProvider".to_owned(), provider.clone()),
@@ -227,7 +232,7 @@ pub(super) async fn assume(request: &Request<'_>, claims: &Claims) -> Result<Str
             .clone()
             .map(|it| (SOURCE_IDENTITY.to_owned(), it)),
     );
-    let methods = claims.amr.iter().flat_map(Texts::all);
+    let methods = claims.amr.iter().flat_map(OneOrMany::all);
     terms
         .facts
         .extend(methods.map(|method| (format!("{name}:amr"), method.clone())));

@@ -1,8 +1,8 @@
-//! A form (`multipart/form-data`) off the wire: its fields first, in bounded memory and time, and then its file as
-//! a body to pull from. What comes behind the file is not looked at.
+//! Parses a form (`multipart/form-data`) from the connection. The fields are read first, with limits on
+//! memory and time, and the file is then exposed as a streaming body. Anything after the file is ignored.
 
 use super::request_body::ByteSource;
-use crate::api::limits::DOCUMENT_IDLE;
+use crate::api::limits::DOCUMENT_IDLE_TIMEOUT;
 use crate::limits::BODY_BYTES_PER_S_MIN;
 use bytes::Bytes;
 use futures::{Stream, stream};
@@ -17,27 +17,26 @@ use ullage_s3_protocol::{ErrorCode, Result, S3Error};
 
 /// The field whose value is the object.
 const FILE: &str = "file";
-/// While fields are read, so many bytes at a time are handed on.
+/// While the fields are being read, the parser receives at most this many bytes at a time.
 const SLICE_BYTES: usize = 4096;
 
-/// A form up to its file.
+/// A form that has been read up to the start of its file.
 pub(crate) struct Form<'a> {
-    /// The fields before the file, with the file's name put in where they ask for it.
+    /// The fields before the file, with `${filename}` replaced by the file's name.
     pub(crate) fields: FormFields,
-    /// The file.
     pub(crate) file: FormFile<'a>,
 }
 
-/// A form's file: its bytes end where the form says, or they fail.
+/// A form's file. Reading fails unless the data ends with the form's boundary.
 pub(crate) struct FormFile<'a>(Field<'a>);
 
-/// Memory that reading the fields may take: as they come, and as they are kept.
+/// Memory needed to read the fields: one copy as received, and one as parsed.
 pub(crate) const FORM_MEMORY: u64 = 2 * FORM_HEAD_BYTES_MAX;
 
-/// What parts the fields of a form of this type.
+/// Extracts the multipart boundary from the content type.
 ///
 /// # Errors
-/// PreconditionFailed when this is no form.
+/// PreconditionFailed if the content type is not that of a form.
 pub(crate) fn boundary(content_type: Option<&str>) -> Result<String> {
     let boundary = content_type.and_then(|text| multer::parse_boundary(text).ok());
     boundary
@@ -53,10 +52,11 @@ impl<'a> Form<'a> {
     pub(crate) async fn read<S: ByteSource>(body: &'a mut S, boundary: String) -> Result<Self> {
         let left = Arc::new(AtomicU64::new(FORM_HEAD_BYTES_MAX));
         let form = Multipart::new(wire(body, Arc::clone(&left)), boundary);
-        let within = DOCUMENT_IDLE + Duration::from_secs(FORM_HEAD_BYTES_MAX / BODY_BYTES_PER_S_MIN);
-        let read = timeout(within, read_fields(form)).await;
+        let time_limit =
+            DOCUMENT_IDLE_TIMEOUT + Duration::from_secs(FORM_HEAD_BYTES_MAX / BODY_BYTES_PER_S_MIN);
+        let read = timeout(time_limit, read_fields(form)).await;
         let form = read.map_err(|_| S3Error::from(ErrorCode::RequestTimeout))??;
-        // From here on it is the file's bytes that come, whose bound is the policy's.
+        // The remaining bytes belong to the file, whose size is limited by the POST policy.
         left.store(u64::MAX, Ordering::Relaxed);
         Ok(form)
     }
@@ -65,7 +65,7 @@ impl<'a> Form<'a> {
 async fn read_fields(mut form: Multipart<'_>) -> Result<Form<'_>> {
     let mut fields = FormFields::default();
     loop {
-        let field = form.next_field().await.map_err(of_form)?.ok_or_else(|| {
+        let field = form.next_field().await.map_err(form_error)?.ok_or_else(|| {
             S3Error::argument(FILE, "", "POST requires exactly one file upload per request.")
         })?;
         let name = field.name().unwrap_or("").to_owned();
@@ -77,15 +77,16 @@ async fn read_fields(mut form: Multipart<'_>) -> Result<Form<'_>> {
             let file = FormFile(field);
             return Ok(Form { fields, file });
         }
-        let value = field.bytes().await.map_err(of_form)?;
+        let value = field.bytes().await.map_err(form_error)?;
         let value = String::from_utf8(value.into())
-            .map_err(|_| S3Error::argument(&name, "", "A field of a form must be UTF-8."))?;
+            .map_err(|_| S3Error::argument(&name, "", "Form fields must be valid UTF-8."))?;
         fields.add(&name, value)?;
     }
 }
 
-/// The body's bytes. One piece at a time: the reader of the form takes in whatever is there at once. Before the
-/// file they come in slices, and not more than `left` of them.
+/// Streams the body to the multipart parser. It yields between pieces, because the parser buffers everything
+/// that is immediately available. Before the file, the data is passed in small slices, up to `left` bytes in
+/// total.
 fn wire<S: ByteSource>(body: &mut S, left: Arc<AtomicU64>) -> impl Stream<Item = Result<Bytes>> + Send {
     stream::unfold((body, Bytes::new(), left), |(body, mut rest, left)| async move {
         tokio::task::yield_now().await;
@@ -117,12 +118,12 @@ fn wire<S: ByteSource>(body: &mut S, left: Arc<AtomicU64>) -> impl Stream<Item =
 
 impl ByteSource for FormFile<'_> {
     async fn read(&mut self) -> Result<Option<Bytes>> {
-        self.0.chunk().await.map_err(of_form)
+        self.0.chunk().await.map_err(form_error)
     }
 }
 
-/// What is wrong with a form; what the wire itself failed with comes through as it was.
-fn of_form(error: multer::Error) -> S3Error {
+/// Converts a parser error. Errors from the connection itself are passed through unchanged.
+fn form_error(error: multer::Error) -> S3Error {
     match error {
         multer::Error::StreamReadFailed(error) => match error.downcast::<S3Error>() {
             Ok(error) => *error,
@@ -147,13 +148,13 @@ mod tests {
     const CONTENT_TYPE: &str = "multipart/form-data; boundary=edge";
 
     #[test]
-    fn what_is_no_form_has_no_boundary() {
+    fn rejects_content_type_without_form_boundary() {
         for content_type in [None, Some("text/plain"), Some("multipart/form-data")] {
             assert!(boundary(content_type).is_err(), "{content_type:?}");
         }
     }
 
-    /// Bytes in pieces of these lengths, over and over.
+    /// Returns the bytes in pieces, cycling through the given lengths.
     struct Pieces(Bytes, Vec<usize>, usize);
 
     impl ByteSource for Pieces {
@@ -167,13 +168,13 @@ mod tests {
         }
     }
 
-    /// The fields and the file of a form, or what is wrong with it.
+    /// Parses a form and returns its fields and its file.
     fn read(form: &[u8], pieces: Vec<usize>) -> Result<(FormFields, Vec<u8>)> {
         let mut source = Pieces(Bytes::copy_from_slice(form), pieces, 0);
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()
             .build();
-        runtime.expect("a runtime").block_on(async {
+        runtime.expect("the runtime should start").block_on(async {
             let Form { fields, mut file } = Form::read(&mut source, boundary(Some(CONTENT_TYPE))?).await?;
             let mut bytes = Vec::new();
             while let Some(data) = file.read().await? {
@@ -198,7 +199,7 @@ mod tests {
         form
     }
 
-    /// Bytes among which pieces of a border are frequent, but no whole one.
+    /// Generates bytes that often contain part of a boundary, but never a complete one.
     fn file() -> impl Strategy<Value = Vec<u8>> {
         let piece = prop_oneof![
             vec(any::<u8>(), 0..9),
@@ -214,12 +215,13 @@ mod tests {
             ])
             .prop_map(|text| text.as_bytes().to_vec()),
         ];
-        vec(piece, 0..20)
-            .prop_map(|pieces| pieces.concat())
-            .prop_filter("a whole border", |bytes| {
-                // The border behind the file may begin with the file's own end.
+        vec(piece, 0..20).prop_map(|pieces| pieces.concat()).prop_filter(
+            "contains a complete boundary",
+            |bytes| {
+                // The end of the file may look like the start of the boundary that follows it.
                 !bytes.windows(8).any(|window| window == b"\r\n--edge")
-            })
+            },
+        )
     }
 
     fn lengths() -> impl Strategy<Value = Vec<usize>> {
@@ -228,13 +230,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn forms_come_through_however_they_are_cut(
+        fn form_parses_however_it_is_split(
             names in proptest::collection::btree_map("[a-z]{1,8}x", "[ -~]{0,20}", 0..5),
             file in file(),
             lengths in lengths(),
         ) {
             let fields: Vec<(String, String)> = names.into_iter().collect();
-            let (read, bytes) = read(&form(&fields, &file), lengths).expect("a form");
+            let (read, bytes) = read(&form(&fields, &file), lengths).expect("the form should parse");
             prop_assert_eq!(bytes, file);
             for (name, value) in &fields {
                 prop_assert_eq!(read.get(name), Some(value.as_str()));
@@ -242,14 +244,14 @@ mod tests {
         }
 
         #[test]
-        fn a_form_that_is_cut_off_is_no_form(file in file(), lengths in lengths(), cut in 9..200_usize) {
+        fn rejects_truncated_form(file in file(), lengths in lengths(), cut in 9..200_usize) {
             let whole = form(&[("key".to_owned(), "k".to_owned())], &file);
             let end = whole.len().saturating_sub(cut);
             prop_assert!(read(&whole[..end], lengths).is_err());
         }
 
         #[test]
-        fn nothing_makes_the_reader_panic(
+        fn parser_does_not_panic_on_arbitrary_input(
             noise in vec(prop_oneof![
                 vec(any::<u8>(), 0..30),
                 proptest::sample::select(vec![
@@ -263,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_before_the_file_is_bounded() {
+    fn limits_size_of_data_before_the_file() {
         let code = |form: &[u8]| read(form, vec![7000]).map(|_| ()).map_err(|error| error.code());
         let field = |bytes: usize| form(&[("key".to_owned(), "k".repeat(bytes))], b"x");
         assert_eq!(code(&field(20_000)), Ok(()));
@@ -271,7 +273,7 @@ mod tests {
         for bytes in [20 * 1024, 40_000, 10_000_000] {
             assert_eq!(code(&field(bytes)), too_long, "{bytes}");
         }
-        // A part whose head never ends, a form that never begins, and parts without number.
+        // A part with endless headers, a form that never starts, and an excessive number of parts.
         let endless = format!("--edge\r\nContent-Disposition: {}", "x".repeat(10_000_000));
         assert_eq!(code(endless.as_bytes()), too_long);
         assert_eq!(code(&vec![b'-'; 10_000_000]), too_long);

@@ -1,6 +1,7 @@
-//! Answers that begin before it is known what they say. Clients give up when nothing comes for a while (the AWS SDKs
-//! after a minute), so what takes long is answered as Amazon S3 does: a head with 200, whitespace as long as it takes,
-//! and the document at the end, which is an Error if it failed after all (Amazon S3 API reference, "CopyObject").
+//! Responses that start before their outcome is known. Clients time out if they receive nothing for a while
+//! (the AWS SDKs after one minute). Slow operations therefore respond as Amazon S3 does: they send a 200
+//! status, then whitespace for as long as the operation takes, and finally the document, which is an Error
+//! document if the operation failed (Amazon S3 API reference, "CopyObject").
 
 use crate::error::Error;
 use bytes::Bytes;
@@ -9,27 +10,27 @@ use http_body::Frame;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
-use ullage_s3_protocol::answer::{LATE_DOCUMENT, STILL_AT_IT};
+use ullage_s3_protocol::responses::{KEEPALIVE_WHITESPACE, LATE_BODY_PREFIX};
 
-/// The body of an answer whose head was sent already. The work goes on while the body is sent, and ends when the client
-/// is gone, as it does before.
+/// The body of a response whose headers have already been sent. The operation continues while the body is
+/// polled. As with any other request, it is cancelled if the client disconnects.
 pub(crate) struct LateBody {
-    /// The beginning, until it was sent.
+    /// The start of the document. `None` once it has been sent.
     first: Option<Bytes>,
-    /// What makes the rest, until that was sent.
+    /// The future that produces the rest of the document. `None` once that has been sent.
     rest: Option<BoxFuture<'static, Bytes>>,
-    pulse: Interval,
+    keep_alive: Interval,
 }
 
 impl LateBody {
-    /// A body that says every `patience` that `rest` is still being made.
-    pub(crate) fn new(rest: BoxFuture<'static, Bytes>, patience: Duration) -> Self {
-        let mut pulse = interval_at(Instant::now() + patience, patience);
-        pulse.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    /// Creates a body that sends whitespace every `interval` until `rest` completes.
+    pub(crate) fn new(rest: BoxFuture<'static, Bytes>, interval: Duration) -> Self {
+        let mut keep_alive = interval_at(Instant::now() + interval, interval);
+        keep_alive.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self {
-            first: Some(Bytes::from_static(LATE_DOCUMENT.as_bytes())),
+            first: Some(Bytes::from_static(LATE_BODY_PREFIX.as_bytes())),
             rest: Some(rest),
-            pulse,
+            keep_alive,
         }
     }
 
@@ -49,7 +50,7 @@ impl LateBody {
             self.rest = None;
             return frame(bytes);
         }
-        std::task::ready!(self.pulse.poll_tick(cx));
-        frame(Bytes::from_static(STILL_AT_IT.as_bytes()))
+        std::task::ready!(self.keep_alive.poll_tick(cx));
+        frame(Bytes::from_static(KEEPALIVE_WHITESPACE.as_bytes()))
     }
 }

@@ -1,6 +1,6 @@
-//! Bodies on the connection, for all three APIs: requests as they are read, and responses as they are sent.
+//! Reading request bodies and sending response bodies, for all three APIs.
 
-pub(crate) mod answer_body;
 pub(crate) mod form;
 pub(crate) mod late;
 pub(crate) mod request_body;
+pub(crate) mod response_body;

@@ -1,9 +1,9 @@
-//! Request bodies: read as far as they are wanted, decoded and checked by the protocol layer, and done away
-//! with when they are not. Nothing here holds more of a body than what one read gave.
+//! Request bodies. They are read on demand, decoded and verified by the protocol layer, and discarded if they
+//! are not needed. Streamed bodies are buffered only one read at a time.
 
-use super::answer_body::AnswerBody;
+use super::response_body::ResponseBody;
 use crate::api::limits::{
-    ANONYMOUS_MEMORY, DOCUMENT_IDLE, DOCUMENT_MEMORY, DRAIN_BYTES_AFTER, DRAIN_BYTES_BEFORE,
+    ANONYMOUS_MEMORY, DOCUMENT_IDLE_TIMEOUT, DOCUMENT_MEMORY, DRAIN_BYTES_AFTER, DRAIN_BYTES_BEFORE,
     DRAIN_WAIT_AFTER, DRAIN_WAIT_BEFORE,
 };
 use crate::limits::BODY_BYTES_PER_S_MIN;
@@ -18,56 +18,60 @@ use prometheus::IntCounter;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 use ullage_s3_protocol::body::BodyDigests;
-use ullage_s3_protocol::{BodyDecoder, BodyPlan, ErrorCode, Result, S3Error, WantedDigests};
+use ullage_s3_protocol::{BodyDecoder, BodyPlan, ErrorCode, RequiredDigests, Result, S3Error};
 
-/// What comes after a request's head.
 #[derive(Debug)]
 pub(crate) struct RequestBody {
     incoming: Incoming,
     received: IntCounter,
-    /// The client waits for leave to send.
-    expects_leave: bool,
-    /// Nothing comes, so that no leave is ever given.
+    /// The client waits for `100 Continue` before it sends the body.
+    expects_continue: bool,
+    /// There is no body, so `100 Continue` is never sent.
     empty: bool,
-    /// Something was asked of it, so that leave was given.
-    begun: bool,
-    /// It broke off; nothing can be read any more.
+    /// The body has been polled, which sends `100 Continue`.
+    started: bool,
+    /// Reading failed, so nothing more can be read.
     broken: bool,
 }
 
-/// Memory for the documents of one listener.
+/// Creates the memory budget for the request documents of one listener.
 pub(crate) fn document_memory() -> Budget {
-    Budget::new(DOCUMENT_MEMORY, "memory for documents is used up")
+    Budget::new(
+        DOCUMENT_MEMORY,
+        "the memory budget for request bodies is exhausted",
+    )
 }
 
-/// Memory for the documents and forms of those whom nobody knows.
+/// Creates the memory budget for documents and forms from unauthenticated clients.
 pub(crate) fn anonymous_memory() -> Budget {
-    Budget::new(ANONYMOUS_MEMORY, "memory for documents of strangers is used up")
+    Budget::new(
+        ANONYMOUS_MEMORY,
+        "the memory budget for unauthenticated request bodies is exhausted",
+    )
 }
 
-/// What is to become of the connection after the answer.
+/// What to do with the connection after the response.
 #[derive(Debug)]
-pub(crate) enum Afterwards {
-    /// The next request may come.
+pub(crate) enum ConnectionAction {
+    /// Keep it open for the next request.
     KeepAlive,
-    /// Close it.
     Close,
-    /// Read on for a while, so that the client sees the answer, then close it.
+    /// Keep reading for a while, so that the client sees the response, and then close it.
     DrainAndClose(RequestBody),
 }
 
-impl Afterwards {
-    /// Tells the client, and reads on behind the answer where that is due.
+impl ConnectionAction {
+    /// Sets `Connection: close` if necessary, and starts draining the rest of the body where required.
     ///
-    /// After a chunked transfer the connection is not used again: what stood beside Transfer-Encoding in the
-    /// head (a Content-Length, in whatever order) is no longer to be seen here, and another reader on the way
-    /// may have believed it (RFC 9112, section 6.1).
-    pub(crate) fn apply(self, parts: &Parts, response: &mut Response<AnswerBody>) {
+    /// The connection is never reused after a chunked request. Any Content-Length that accompanied
+    /// Transfer-Encoding, in either order, is not visible here, and an intermediary may have trusted it (RFC
+    /// 9112, section 6.1).
+    pub(crate) fn apply(self, parts: &Parts, response: &mut Response<ResponseBody>) {
         let close = match self {
             Self::KeepAlive => parts.headers.contains_key(header::TRANSFER_ENCODING),
             Self::Close => true,
             Self::DrainAndClose(body) => {
-                // Bounded in bytes and time, and there is one per connection.
+                // The task is limited in bytes and time, and there is at most one per connection.
                 tokio::spawn(body.linger());
                 true
             }
@@ -80,33 +84,33 @@ impl Afterwards {
 }
 
 impl RequestBody {
-    /// The body behind these headers. `received` counts its bytes.
+    /// `received` counts the bytes that are read.
     pub(crate) fn new(incoming: Incoming, headers: &HeaderMap, received: IntCounter) -> Self {
-        let expects_leave = headers
+        let expects_continue = headers
             .get(header::EXPECT)
             .is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"));
         Self {
             empty: incoming.is_end_stream(),
             incoming,
             received,
-            expects_leave,
-            begun: false,
+            expects_continue,
+            started: false,
             broken: false,
         }
     }
 
-    /// The next bytes off the wire; `None` at the end. Gives the client leave to send, if it waits for that:
-    /// call this for authenticated requests only. May be dropped and called again.
+    /// Returns the next bytes from the connection, or `None` at the end. This sends `100 Continue` if the
+    /// client is waiting for it, so call it only for authenticated requests. Cancel-safe.
     ///
     /// # Errors
-    /// IncompleteBody when the client is gone or breaks HTTP's framing.
+    /// IncompleteBody if the client disconnects or violates HTTP framing.
     pub(crate) async fn read(&mut self) -> Result<Option<Bytes>> {
-        self.begun = true;
+        self.started = true;
         loop {
             match self.incoming.frame().await {
                 None => return Ok(None),
                 Some(Ok(frame)) => {
-                    // HTTP's own trailers say nothing in S3.
+                    // S3 does not use HTTP trailers.
                     if let Ok(data) = frame.into_data() {
                         self.received.inc_by(data.len() as u64);
                         return Ok(Some(data));
@@ -120,26 +124,25 @@ impl RequestBody {
         }
     }
 
-    /// Reads a document whole, verified. Its bound is the plan's; it has its place in `memory` until it is dropped.
+    /// Reads and verifies a whole document, up to the size limit in `plan`. It counts against `memory` until
+    /// it is dropped.
     ///
     /// # Errors
-    /// What the decoder finds, SlowDown when there is no memory, RequestTimeout for a client that stopped sending
-    /// or sends too slowly.
+    /// Any decoder error; SlowDown if the memory budget is exhausted; RequestTimeout if the client stalls or
+    /// sends too slowly.
     pub(crate) async fn document(&mut self, plan: BodyPlan, memory: &Budget) -> Result<Bytes> {
-        let (document, _) = self.document_and_answer(plan, memory, |_| 0).await?;
+        let (document, _) = self.document_with_response_memory(plan, memory, |_| 0).await?;
         Ok(document)
     }
 
-    /// As [`RequestBody::document`], with memory for the answer, whose bytes at most follow from those of the
-    /// document: reserved together, so that what a document asks for is not begun without it.
-    ///
-    /// # Errors
-    /// As [`RequestBody::document`].
-    pub(crate) async fn document_and_answer(
+    /// Like [`RequestBody::document`], but also reserves memory for the response. `response_bytes` computes
+    /// the maximum response size from the document size. Both are reserved together, so that an operation
+    /// never starts without the memory for its response.
+    pub(crate) async fn document_with_response_memory(
         &mut self,
         plan: BodyPlan,
         memory: &Budget,
-        answer_bytes: impl Fn(u64) -> u64,
+        response_bytes: impl Fn(u64) -> u64,
     ) -> Result<(Bytes, Reservation)> {
         let bytes_max = if self.incoming.is_end_stream() {
             0
@@ -147,16 +150,17 @@ impl RequestBody {
             plan.bytes_max()
         };
         let reserved = memory
-            .admit(bytes_max.saturating_add(answer_bytes(bytes_max)))
+            .admit(bytes_max.saturating_add(response_bytes(bytes_max)))
             .await;
         let mut reserved = reserved.map_err(|_| S3Error::from(ErrorCode::SlowDown))?;
         let for_document = reserved.split(bytes_max);
-        let until = Instant::now() + DOCUMENT_IDLE + Duration::from_secs(bytes_max / BODY_BYTES_PER_S_MIN);
-        let mut decoder = BodyDecoder::new(plan, WantedDigests::default());
+        let deadline =
+            Instant::now() + DOCUMENT_IDLE_TIMEOUT + Duration::from_secs(bytes_max / BODY_BYTES_PER_S_MIN);
+        let mut decoder = BodyDecoder::new(plan, RequiredDigests::default());
         let mut slices = Vec::new();
         let mut document = BytesMut::new();
         loop {
-            let read = timeout_at(until.min(Instant::now() + DOCUMENT_IDLE), self.read()).await;
+            let read = timeout_at(deadline.min(Instant::now() + DOCUMENT_IDLE_TIMEOUT), self.read()).await;
             let Some(data) = read.map_err(|_| S3Error::from(ErrorCode::RequestTimeout))?? else {
                 break;
             };
@@ -169,38 +173,41 @@ impl RequestBody {
         Ok((for_document.hold(document.freeze()), reserved))
     }
 
-    /// Does away with what was not read, before the answer is given.
-    pub(crate) async fn settle(mut self) -> Afterwards {
-        if self.empty && self.expects_leave {
-            // Right away a final answer, without leave: the AWS CLI (botocore before 1.44) takes its status for
-            // that of the next request on the connection too, and that one's answer for an empty one.
-            return Afterwards::Close;
+    /// Discards the unread part of the body before the response is sent, and decides what happens to the
+    /// connection.
+    pub(crate) async fn discard_unread(mut self) -> ConnectionAction {
+        if self.empty && self.expects_continue {
+            // The final response is sent without `100 Continue`. The AWS CLI (botocore before 1.44) then
+            // reuses its status for the next request on the connection, and treats that request's response as
+            // empty.
+            return ConnectionAction::Close;
         }
         if self.incoming.is_end_stream() {
-            return Afterwards::KeepAlive;
+            return ConnectionAction::KeepAlive;
         }
-        if self.broken || (self.expects_leave && !self.begun) {
-            // A client that was not given leave sends its next request at best, and its body at worst.
-            return Afterwards::Close;
+        if self.broken || (self.expects_continue && !self.started) {
+            // A client that did not receive `100 Continue` may send either its next request or the body, so
+            // the connection cannot be reused.
+            return ConnectionAction::Close;
         }
         let left = self.incoming.size_hint().upper();
         if left.is_some_and(|left| left <= DRAIN_BYTES_BEFORE)
             && self.drain(DRAIN_BYTES_BEFORE, DRAIN_WAIT_BEFORE).await
         {
-            return Afterwards::KeepAlive;
+            return ConnectionAction::KeepAlive;
         }
         if self.broken {
-            return Afterwards::Close;
+            return ConnectionAction::Close;
         }
-        Afterwards::DrainAndClose(self)
+        ConnectionAction::DrainAndClose(self)
     }
 
-    /// Reads on after the answer, for a while.
+    /// Keeps reading for a while after the response has been sent.
     pub(crate) async fn linger(mut self) {
         self.drain(DRAIN_BYTES_AFTER, DRAIN_WAIT_AFTER).await;
     }
 
-    /// Whether the end came within so many bytes and so much time.
+    /// Discards data, and returns whether the body ended within `bytes_max` bytes and `wait`.
     async fn drain(&mut self, bytes_max: u64, wait: Duration) -> bool {
         let reading = async {
             let mut bytes = 0_u64;
@@ -217,9 +224,9 @@ impl RequestBody {
     }
 }
 
-/// Where the bytes of an object or a part come from.
+/// A source of the bytes of an object or a part.
 pub(crate) trait ByteSource: Send {
-    /// The next bytes; `None` after the last ones.
+    /// Returns the next bytes, or `None` at the end.
     fn read(&mut self) -> impl Future<Output = Result<Option<Bytes>>> + Send;
 }
 
@@ -229,20 +236,19 @@ impl ByteSource for RequestBody {
     }
 }
 
-/// An object's or a part's bytes: decoded while they come, and judged after the last one.
+/// The bytes of an object or a part. They are decoded as they arrive and verified after the last one.
 #[derive(Debug)]
 pub(crate) struct DecodedBody<'a, S> {
     source: &'a mut S,
     decoder: Option<BodyDecoder>,
-    /// Slices of one read, in reverse.
+    /// The slices from one read, in reverse order.
     decoded: Vec<Bytes>,
     ended: bool,
     digests: Option<BodyDigests>,
 }
 
 impl<'a, S: ByteSource> DecodedBody<'a, S> {
-    /// Begins on a body.
-    pub(crate) fn new(source: &'a mut S, plan: BodyPlan, wanted: WantedDigests) -> Self {
+    pub(crate) fn new(source: &'a mut S, plan: BodyPlan, wanted: RequiredDigests) -> Self {
         Self {
             source,
             decoder: Some(BodyDecoder::new(plan, wanted)),
@@ -252,11 +258,11 @@ impl<'a, S: ByteSource> DecodedBody<'a, S> {
         }
     }
 
-    /// The next bytes of the object; `None` after the last one, when there are as many as were said. Whether they are
-    /// the right ones is for [`DecodedBody::digests`] to say.
+    /// Returns the next bytes of the object, or `None` at the end if the length is as declared. The content
+    /// is verified separately, by [`DecodedBody::digests`].
     ///
     /// # Errors
-    /// When the body is not what was said.
+    /// Fails if the body does not match what the headers declared.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>> {
         loop {
             if let Some(slice) = self.decoded.pop() {
@@ -279,11 +285,12 @@ impl<'a, S: ByteSource> DecodedBody<'a, S> {
         }
     }
 
-    /// The digests of the whole, verified: nothing may become of the body before. The later they are asked for, the
-    /// more of them is made beside those of other bodies.
+    /// Verifies and returns the digests of the whole body. The body must not be committed before this
+    /// succeeds. The later it is called, the more of the hashing is batched with that of other bodies.
     ///
     /// # Errors
-    /// What the body is not; IncompleteBody before [`DecodedBody::next`] has answered `None`, and after an error.
+    /// Fails if verification fails. IncompleteBody if [`DecodedBody::next`] has not returned `None` yet, or
+    /// after an earlier error.
     pub(crate) fn digests(&mut self) -> Result<BodyDigests> {
         if let Some(digests) = self.digests {
             return Ok(digests);

@@ -10,7 +10,7 @@ use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
 use jsonwebtoken::{AlgorithmFamily, DecodingKey};
 use serde_json::Value;
 
-/// A key, with its id if it has one.
+/// A key, with its ID if it has one.
 pub(super) type Key = (Option<String>, DecodingKey);
 
 /// Returns `None` for keys of other kinds and uses, which a set may hold, and for symmetric keys: anyone could sign with a
@@ -48,7 +48,7 @@ mod tests {
     use super::normalize;
 
     #[test]
-    fn numbers_are_normalized_whatever_their_padding_alphabet_and_leading_zeros() {
+    fn normalizes_padding_alphabet_and_leading_zeros() {
         for encoded in ["-_8", "-_8=", "+/8=", "APv/", "AAD7_w=="] {
             assert_eq!(normalize(encoded, 0).as_deref(), Some("-_8"), "{encoded}");
             assert_eq!(normalize(encoded, 3).as_deref(), Some("APv_"), "{encoded}");

@@ -1,5 +1,6 @@
-//! The public keys of OpenID Connect issuers. Only servers that the operator has listed are ever asked, whatever tokens,
-//! providers or discovery documents name; redirects are not followed.
+//! Fetches and caches the public keys of OpenID Connect issuers. Only servers that the operator has listed
+//! are ever contacted, whatever URLs appear in tokens, providers or discovery documents. Redirects are not
+//! followed.
 
 mod jwk;
 
@@ -13,113 +14,115 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tracing::warn;
 
-/// How long keys are used: one that its issuer withdraws counts for so long still.
-const KEYS_KEPT: Duration = Duration::from_secs(600);
-/// Least time between two fetches from an issuer; strangers can cause one by naming a new key.
-const FETCH_PAUSE: Duration = Duration::from_secs(30);
-/// How long each of the two documents may take.
-const FETCH_PATIENCE: Duration = Duration::from_secs(10);
-/// Most bytes of each.
+/// How long keys are cached. A key that its issuer withdraws is still accepted for up to this long.
+const KEY_CACHE_TTL: Duration = Duration::from_secs(600);
+/// Minimum time between two fetches from an issuer. Unauthenticated clients can trigger a fetch by naming an
+/// unknown key.
+const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(30);
+/// The timeout for each of the two documents: the discovery document and the key set.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum size of each of the two documents.
 const DOCUMENT_BYTES_MAX: usize = 512 * 1024;
-/// Most keys of an issuer (Amazon: 100).
+/// Maximum number of keys per issuer. Amazon's limit is also 100.
 const KEYS_MAX: usize = 100;
 
-type Fetched<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+type FetchResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 /// Why an issuer's keys are not available. The messages are returned to the client.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum KeysError {
-    #[error("The issuer {0:.255} is not among the oidc_issuers of this store: ask its operator.")]
+    #[error("The issuer {0:.255} is not listed in this store's oidc_issuers setting. Contact the operator.")]
     NotAllowed(String),
-    #[error("The keys of {0} cannot be fetched; the gateway's log says why.")]
+    #[error("The signing keys of {0} could not be fetched. See the gateway's log for the cause.")]
     Unreachable(String),
 }
 
 /// The issuers that the operator allows.
 #[derive(Debug)]
 pub(crate) struct Issuers {
-    /// By their URLs without a trailing slash.
-    known: Vec<(String, Arc<Mutex<Known>>)>,
+    /// Keyed by URL, without a trailing slash.
+    caches: Vec<(String, Arc<Mutex<IssuerKeyCache>>)>,
     files: OidcFiles,
 }
 
-/// Times are monotonic.
+/// The cached keys of one issuer. Times are from the monotonic clock.
 #[derive(Debug, Default)]
-struct Known {
+struct IssuerKeyCache {
     keys: Vec<Key>,
-    good_until: Duration,
+    expires: Duration,
     next_fetch: Duration,
 }
 
 impl Issuers {
     pub(crate) fn new(urls: &[String], files: OidcFiles) -> Self {
-        let known = urls
+        let caches = urls
             .iter()
             .map(|url| url.trim())
             .filter(|url| !url.is_empty())
             .map(|url| (url.trim_end_matches('/').to_owned(), Arc::default()))
             .collect();
-        Self { known, files }
+        Self { caches, files }
     }
 
-    /// The issuer's keys of this id; all, for a token that names none.
+    /// Returns the issuer's keys with this ID, or all of its keys if the token has no key ID.
     pub(super) async fn keys(
         &self,
         issuer: &str,
         id: Option<&str>,
         now: Duration,
     ) -> Result<Vec<DecodingKey>, KeysError> {
-        let Some((url, known)) = self
-            .known
+        let Some((url, cache)) = self
+            .caches
             .iter()
             .find(|(url, _)| url == issuer.trim_end_matches('/'))
         else {
             return Err(KeysError::NotAllowed(issuer.to_owned()));
         };
         let unreachable = || KeysError::Unreachable(url.clone());
-        let is_meant = |key: &Key| id.is_none() || key.0.as_deref() == id;
-        let mut known = Arc::clone(known).lock_owned().await;
-        if (now >= known.good_until || !known.keys.iter().any(is_meant)) && now >= known.next_fetch {
-            known.next_fetch = now + FETCH_PAUSE;
+        let matches_id = |key: &Key| id.is_none() || key.0.as_deref() == id;
+        let mut cache = Arc::clone(cache).lock_owned().await;
+        if (now >= cache.expires || !cache.keys.iter().any(matches_id)) && now >= cache.next_fetch {
+            cache.next_fetch = now + MIN_FETCH_INTERVAL;
             let (url, listed, files) = (url.clone(), self.listed(), self.files.clone());
-            // A task of its own: a client that hangs up does not use up the turn of all others.
+            // Fetch in a separate task. Otherwise a client that disconnects would cancel the fetch, and all
+            // others would have to wait for the next one.
             let fetch = tokio::spawn(async move {
                 match fetch_keys(&url, &listed, files).await {
-                    Ok(keys) => (known.keys, known.good_until) = (keys, now + KEYS_KEPT),
+                    Ok(keys) => (cache.keys, cache.expires) = (keys, now + KEY_CACHE_TTL),
                     Err(error) => warn!(
                         issuer = url,
                         ?error,
-                        "cannot fetch the keys of an OpenID Connect issuer"
+                        "failed to fetch the signing keys of an OpenID Connect issuer"
                     ),
                 }
-                known
+                cache
             });
-            known = fetch.await.map_err(|_| unreachable())?;
+            cache = fetch.await.map_err(|_| unreachable())?;
         }
-        if now >= known.good_until {
+        if now >= cache.expires {
             return Err(unreachable());
         }
-        Ok(known
+        Ok(cache
             .keys
             .iter()
-            .filter(|key| is_meant(key))
+            .filter(|key| matches_id(key))
             .map(|(_, key)| key.clone())
             .collect())
     }
 
     fn listed(&self) -> Vec<Url> {
-        self.known
+        self.caches
             .iter()
             .filter_map(|(url, _)| Url::parse(url).ok())
             .collect()
     }
 }
 
-/// By way of OpenID Connect Discovery 1.0, section 4.
-async fn fetch_keys(issuer: &str, listed: &[Url], files: OidcFiles) -> Fetched<Vec<Key>> {
+/// Fetches the keys using OpenID Connect Discovery 1.0, section 4.
+async fn fetch_keys(issuer: &str, listed: &[Url], files: OidcFiles) -> FetchResult<Vec<Key>> {
     let read = tokio::task::spawn_blocking(move || (files.certificates(), files.bearer_token()));
     let (certificates, token) = read.await?;
-    // The token belongs to one issuer at most, and must not keep the others from working.
+    // The token belongs to at most one issuer, so failing to read it must not affect the others.
     let token = token.unwrap_or_else(|error| {
         warn!(
             issuer,
@@ -131,31 +134,35 @@ async fn fetch_keys(issuer: &str, listed: &[Url], files: OidcFiles) -> Fetched<V
     let discovery = Url::parse(&format!("{issuer}/.well-known/openid-configuration"))?;
     let discovery = fetch(discovery, &certificates, token.as_ref()).await?;
     if discovery["issuer"].as_str().map(|it| it.trim_end_matches('/')) != Some(issuer) {
-        return Err("its discovery document names another issuer".into());
+        return Err("the discovery document names a different issuer".into());
     }
-    let place = Url::parse(
+    let jwks_url = Url::parse(
         discovery["jwks_uri"]
             .as_str()
-            .ok_or("its discovery document has no jwks_uri")?,
+            .ok_or("the discovery document has no jwks_uri")?,
     )?;
-    if !listed.iter().any(|url| url.origin() == place.origin()) {
-        let origin = place.origin().ascii_serialization();
-        return Err(
-            format!("its keys are at {origin}: add that to oidc_issuers if it is to be asked").into(),
-        );
+    if !listed.iter().any(|url| url.origin() == jwks_url.origin()) {
+        let origin = jwks_url.origin().ascii_serialization();
+        return Err(format!(
+            "the issuer's keys are hosted at {origin}: add it to oidc_issuers to allow fetching them"
+        )
+        .into());
     }
-    let set = fetch(place, &certificates, token.as_ref()).await?;
-    let keys = set["keys"].as_array().ok_or("its jwks_uri answers no keys")?;
+    let set = fetch(jwks_url, &certificates, token.as_ref()).await?;
+    let keys = set["keys"]
+        .as_array()
+        .ok_or("the response from jwks_uri has no \"keys\" array")?;
     Ok(keys.iter().filter_map(signing_key).take(KEYS_MAX).collect())
 }
 
-async fn fetch(url: Url, certificates: &[Certificate], token: Option<&BearerToken>) -> Fetched<Value> {
+async fn fetch(url: Url, certificates: &[Certificate], token: Option<&BearerToken>) -> FetchResult<Value> {
     let mut client = reqwest::Client::builder()
         .redirect(reqwest::redirect::Policy::none())
-        .timeout(FETCH_PATIENCE);
+        .timeout(FETCH_TIMEOUT);
     let is_plain = url.scheme() == "http";
     if is_plain {
-        // Small systems have no certificates of authorities, and a proxy could change keys that come without TLS.
+        // Minimal systems have no CA certificates, and a proxy could tamper with keys that are fetched
+        // without TLS.
         client = client.tls_certs_only([]).no_proxy();
     } else {
         client = client.tls_certs_merge(certificates.iter().cloned());
@@ -164,18 +171,18 @@ async fn fetch(url: Url, certificates: &[Certificate], token: Option<&BearerToke
     if let Some(token) = token.filter(|_| !is_plain) {
         request = request.bearer_auth(token.text.as_str());
     }
-    let mut answer = request.send().await?;
-    if !answer.status().is_success() {
-        let advice = match answer.status().as_u16() {
+    let mut response = request.send().await?;
+    if !response.status().is_success() {
+        let advice = match response.status().as_u16() {
             401 | 403 => "; if it requires a bearer token, check the setting oidc_token_file",
             _ => "",
         };
-        return Err(format!("{} returned {}{advice}", answer.url(), answer.status()).into());
+        return Err(format!("{} returned {}{advice}", response.url(), response.status()).into());
     }
     let mut bytes = Vec::new();
-    while let Some(chunk) = answer.chunk().await? {
+    while let Some(chunk) = response.chunk().await? {
         if bytes.len() + chunk.len() > DOCUMENT_BYTES_MAX {
-            return Err(format!("{} answers more than {DOCUMENT_BYTES_MAX} bytes", answer.url()).into());
+            return Err(format!("{} returned more than {DOCUMENT_BYTES_MAX} bytes", response.url()).into());
         }
         bytes.extend_from_slice(&chunk);
     }

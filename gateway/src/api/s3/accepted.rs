@@ -1,6 +1,9 @@
-//! What a request may say beside what its operation reads. As in S3, headers and parameters are ignored that S3 does not have, or has
-//! for other cases. Refused is what would make something else of the request: parameters that choose another operation or object,
-//! and headers that S3 has for the operation and this gateway does not do, which are in the operation's row.
+//! Checks the headers and parameters that a request's operation does not read. As in S3, those that S3 does
+//! not define, or defines only for other cases, are ignored.
+//!
+//! A request is rejected if ignoring something would change its meaning. That applies to parameters that
+//! select another operation or object, and to headers that S3 defines for the operation but this gateway does
+//! not implement. Those headers are listed in the operation's row.
 
 use super::operations::Operation;
 use super::route::{is_distinguishing, route};
@@ -8,78 +11,86 @@ use crate::api::reservations::RESERVATION_HEADER;
 use http::Method;
 use ullage_s3_protocol::{Head, Result, S3Error, conditions};
 
-/// Calls of S3 Control name an account. They are another service's, though their paths may look like an object's.
+/// S3 Control requests name an account in this header. They are meant for another service, although their
+/// paths may look like object paths.
 pub(super) const ACCOUNT: &str = "x-amz-account-id";
-/// How headers and parameters of Ullage's own begin. One that is not read would be missed, but for the name of a reservation: many
-/// clients send headers of their users with every request, and what stores nothing needs no room.
-const OWN: &str = "x-ullage-";
-/// Parameters that act on some operation but choose none.
-const ACTING: [&str; 3] = ["versionId", "partNumber", "uploadId"];
-/// Parameters by which other stores write into an object, or make it of others (Ceph, Google, Huawei): a plain write would
-/// replace it.
-const WRITING_ELSEWHERE: [&str; 4] = ["append", "compose", "modify", "truncate"];
+/// The prefix of Ullage's own headers and parameters. One that the operation does not read is rejected,
+/// because the client expects it to have an effect. The reservation header is the exception: many clients
+/// send custom headers with every request, and a request that stores nothing needs no space.
+const ULLAGE_PREFIX: &str = "x-ullage-";
+/// Parameters that affect some operations but do not select one.
+const SIGNIFICANT_PARAMETERS: [&str; 3] = ["versionId", "partNumber", "uploadId"];
+/// Parameters with which other stores (Ceph, Google, Huawei) modify an object in place or compose it from
+/// others. Treating such a request as a plain write would replace the object.
+const FOREIGN_WRITE_PARAMETERS: [&str; 4] = ["append", "compose", "modify", "truncate"];
 
-/// Refuses parameters and headers that act and are not offered.
+/// Rejects unsupported parameters and headers that would change the meaning of the request.
 ///
 /// # Errors
-/// NotImplemented naming the field.
+/// NotImplemented, naming the parameter or header.
 pub(super) fn check(head: &Head<'_>, operation: &Operation) -> Result<()> {
-    let changes = !matches!(*head.method(), Method::GET | Method::HEAD);
+    let is_write = !matches!(*head.method(), Method::GET | Method::HEAD);
     for (name, value) in head.query() {
-        check_parameter(operation, changes, name, value)?;
+        check_parameter(operation, is_write, name, value)?;
     }
     for (name, value) in head.headers() {
         check_header(operation, name.as_str(), value.as_bytes())?;
     }
-    if changes && !operation.conditional {
-        conditions::refuse_all(head)?;
+    if is_write && !operation.conditional {
+        conditions::reject_all(head)?;
     }
     Ok(())
 }
 
-fn check_parameter(operation: &Operation, changes: bool, name: &str, value: &str) -> Result<()> {
+fn check_parameter(operation: &Operation, is_write: bool, name: &str, value: &str) -> Result<()> {
     if operation.reads_parameter(name) {
         return Ok(());
     }
     let lower = name.to_ascii_lowercase();
     if lower.starts_with("x-amz-") {
-        // A header that a presigner moved here.
+        // This is a header that a presigner moved into the query.
         return check_header(operation, &lower, value.as_bytes());
     }
-    // `?versionid=1` on a DELETE means one version, and would take away the live one.
-    let meant = |known: &str| known == name || (changes && known.eq_ignore_ascii_case(name));
-    let acts = ACTING.into_iter().any(meant) || is_distinguishing(meant);
-    if acts || lower.starts_with(OWN) || (changes && WRITING_ELSEWHERE.contains(&lower.as_str())) {
-        return Err(S3Error::parameter_not_offered(name));
+    // A DELETE with `?versionid=1` is meant for one version. Ignoring the parameter would delete the current
+    // one.
+    let matches_name = |known: &str| known == name || (is_write && known.eq_ignore_ascii_case(name));
+    let is_significant =
+        SIGNIFICANT_PARAMETERS.into_iter().any(matches_name) || is_distinguishing(matches_name);
+    if is_significant
+        || lower.starts_with(ULLAGE_PREFIX)
+        || (is_write && FOREIGN_WRITE_PARAMETERS.contains(&lower.as_str()))
+    {
+        return Err(S3Error::unsupported_parameter(name));
     }
     Ok(())
 }
 
-/// Whether this parameter says something to the operation that the request asks for. Others are ignored, and so
-/// nothing that a policy's condition may see.
+/// Returns whether the request's operation reads this parameter. Ignored parameters must not be visible to
+/// policy conditions.
 pub(crate) fn reads_parameter(head: &Head<'_>, name: &str) -> bool {
     route(head).is_ok_and(|operation| operation.reads_parameter(name))
 }
 
-/// The same of a header.
+/// Like [`reads_parameter`], for a header.
 pub(crate) fn reads_header(head: &Head<'_>, name: &str) -> bool {
     route(head).is_ok_and(|operation| operation.headers.contains(&name))
 }
 
-/// What is ignored may say anything, in any encoding.
+/// An ignored header may have any value, in any encoding.
 fn check_header(operation: &Operation, name: &str, value: &[u8]) -> Result<()> {
-    let is_missed = name.starts_with(OWN) && name != RESERVATION_HEADER && !operation.headers.contains(&name);
-    if is_missed || (name == ACCOUNT && !operation.headers.contains(&name)) {
-        return Err(S3Error::header_not_offered(name));
+    let is_unread_extension =
+        name.starts_with(ULLAGE_PREFIX) && name != RESERVATION_HEADER && !operation.headers.contains(&name);
+    if is_unread_extension || (name == ACCOUNT && !operation.headers.contains(&name)) {
+        return Err(S3Error::unsupported_header(name));
     }
-    let mut refused = operation.refuses.iter().copied().flatten();
-    let Some(header) = refused.find(|header| header.name == name) else {
+    let mut unsupported = operation.rejects.iter().copied().flatten();
+    let Some(header) = unsupported.find(|header| header.name == name) else {
         return Ok(());
     };
     let value = value.trim_ascii();
-    let is_done_anyway = |harmless: &&str| value.eq_ignore_ascii_case(harmless.as_bytes());
-    if value.is_empty() || header.unless.iter().any(is_done_anyway) {
+    let is_harmless = |harmless: &&str| value.eq_ignore_ascii_case(harmless.as_bytes());
+    if value.is_empty() || header.unless.iter().any(is_harmless) {
         return Ok(());
     }
-    Err(S3Error::header_not_offered(name))
+    Err(S3Error::unsupported_header(name))
 }

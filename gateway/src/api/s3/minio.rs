@@ -44,14 +44,15 @@ pub(super) async fn health(shared: &ApiContext, parts: &Parts) -> Option<Reply> 
         Some(store) => bucket_exists(store).await,
         None => None,
     };
-    // While that is unknown, a client with credentials is taken to want an object, and must not get a probe's response.
+    // While it is unknown whether the bucket exists, assume that a client with credentials wants an object.
+    // It must not get a probe response.
     let has_credentials = parts.headers.contains_key(header::AUTHORIZATION)
         || head.has_parameter("X-Amz-Signature")
         || head.has_parameter("Signature");
     let was_seen = || {
         shared
             .store()
-            .is_some_and(|store| store.directory().bucket_last_seen(BUCKET).is_some())
+            .is_some_and(|store| store.settings_cache().bucket_last_seen(BUCKET).is_some())
     };
     if exists.unwrap_or_else(|| has_credentials || was_seen()) {
         return None;
@@ -69,11 +70,8 @@ pub(super) async fn health(shared: &ApiContext, parts: &Parts) -> Option<Reply> 
     Some(reply)
 }
 
-/// Refuses the requests of `mc admin` and `mc watch`.
-///
-/// # Errors
-/// NotImplemented, naming what to use instead.
-pub(super) async fn refuse_extensions(store: &Store, head: &Head<'_>) -> Result<()> {
+/// Rejects the requests of `mc admin` and `mc watch` with a NotImplemented error that names the alternative.
+pub(super) async fn reject_extensions(store: &Store, head: &Head<'_>) -> Result<()> {
     if head.method() == Method::GET && head.key().is_none() && head.has_parameter("events") {
         let message = "MinIO's ListenBucketNotification is not implemented. Add a webhook or NATS target with \
                        `ullage admin target add`, and name it in the bucket's notification configuration.";
@@ -95,7 +93,7 @@ pub(super) async fn refuse_extensions(store: &Store, head: &Head<'_>) -> Result<
 /// Whether a bucket named `minio` exists; `None` if the metadata service does not respond in time.
 async fn bucket_exists(store: &Store) -> Option<bool> {
     // On the heap, so that the lookup does not enlarge the future of every request.
-    let lookup = Box::pin(store.directory().bucket(BUCKET));
+    let lookup = Box::pin(store.settings_cache().bucket(BUCKET));
     match tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await {
         Ok(Ok(_)) => Some(true),
         Ok(Err(Error::Rejected(Rejection::NoSuchBucket))) => Some(false),

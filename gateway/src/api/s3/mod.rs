@@ -13,12 +13,12 @@ mod request;
 pub mod route;
 
 pub(crate) use accepted::{reads_header, reads_parameter};
-pub use operations::{Here, Operation, RefusedHeader, operations};
+pub use operations::{Operation, RejectedHeader, Support, operations};
 pub use request::Request;
 pub use route::route;
 
 #[cfg(test)]
-mod hostile_tests;
+mod fuzz_tests;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]

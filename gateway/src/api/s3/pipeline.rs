@@ -1,22 +1,23 @@
-//! One S3 request from head to answer: the order of the checks. What S3 demands is in [`ullage_s3_protocol`], what an
-//! operation does in [`crate::api::s3::operations`].
+//! The S3 request pipeline, which defines the order of the checks between receiving a request head and
+//! sending the response. The protocol rules are in [`ullage_s3_protocol`], and the handlers are in
+//! [`crate::api::s3::operations`].
 
 use super::call::authorize::{Authorization, Caller, RequestFacts};
-use super::call::level::KnownLevel;
-use super::call::progress::{Progress, in_time};
-use super::call::trail::{self, Answered};
-use super::call::{Answer, Call};
-use super::operations::operation::{Discovery, Work};
-use super::operations::own_request::Origin;
-use super::operations::website_visits;
+use super::call::level::CachedFormatLevel;
+use super::call::progress::{Progress, wait_or_respond_early};
+use super::call::trail::{self, CompletedRequest};
+use super::call::{Call, OperationResponse};
+use super::operations::internal_request::InternalRequestContext;
+use super::operations::operation::{Discovery, Dispatch};
+use super::operations::website_endpoint;
 use super::route::selects_operation;
 use super::{Operation, minio, operations};
 use crate::api::context::{Api, ApiContext, drop_session_cookie};
 use crate::api::identity::identify_signer;
-use crate::api::io::answer_body::AnswerBody;
 use crate::api::io::late::LateBody;
-use crate::api::io::request_body::{Afterwards, RequestBody, anonymous_memory, document_memory};
-use crate::api::metrics::{ServerMetrics, Unfinished};
+use crate::api::io::request_body::{ConnectionAction, RequestBody, anonymous_memory, document_memory};
+use crate::api::io::response_body::ResponseBody;
+use crate::api::metrics::{CancellationGuard, ServerMetrics};
 use crate::api::{iam, s3};
 use crate::cluster::session::origin;
 use crate::data::store::Store;
@@ -31,33 +32,33 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use tracing::{Instrument as _, Span, debug_span, error, field};
-use ullage_s3_protocol::answer::BUCKET_REGION;
 use ullage_s3_protocol::refusal::Refusal;
+use ullage_s3_protocol::responses::BUCKET_REGION;
 use ullage_s3_protocol::time::UnixMs;
 use ullage_s3_protocol::website::error_page;
 use ullage_s3_protocol::{
     Authenticated, Credential, ErrorCode, Head, Realm, Reply, RequestIds, Result, S3Error,
 };
 
-/// Name of the service in S3's signatures.
+/// The service name in S3 signatures.
 const SERVICE: &str = "s3";
 
-/// The names under which the S3 listener counts requests.
+/// Returns the operation labels for the S3 listener's request metrics.
 pub(crate) fn operation_names() -> Vec<&'static str> {
     let names = operations().map(|operation| operation.name);
     names.chain([iam::OPERATION]).collect()
 }
 
-/// Answers S3.
+/// Serves the S3 API.
 #[derive(Debug)]
 pub(crate) struct S3Api {
     shared: Arc<ApiContext>,
     metrics: Arc<ServerMetrics>,
     documents: Budget,
-    /// The same for callers whom nobody knows, and for forms.
-    anonymous: Budget,
-    level: KnownLevel,
-    /// `x-amz-id-2` of all answers.
+    /// A separate document memory budget for unauthenticated callers and for forms.
+    anonymous_documents: Budget,
+    level: CachedFormatLevel,
+    /// The `x-amz-id-2` header of every response.
     host_id: String,
 }
 
@@ -68,8 +69,8 @@ impl S3Api {
             shared,
             metrics,
             documents: document_memory(),
-            anonymous: anonymous_memory(),
-            level: KnownLevel::default(),
+            anonymous_documents: anonymous_memory(),
+            level: CachedFormatLevel::default(),
             host_id,
         }
     }
@@ -81,7 +82,7 @@ impl S3Api {
         }
     }
 
-    /// What every signature must be made for.
+    /// Returns the region and service that requests must be signed for.
     fn realm(&self) -> Realm<'_> {
         Realm {
             region: &self.shared.config.region,
@@ -94,7 +95,7 @@ impl S3Api {
         }
     }
 
-    /// Who asks: whoever signed, or nobody known if there are no credentials at all.
+    /// Identifies the caller by the request's signature. A request without any credentials is anonymous.
     async fn authenticate(
         &self,
         head: &Head<'_>,
@@ -115,23 +116,24 @@ impl S3Api {
         Ok((authenticated, identity.caller()))
     }
 
-    /// Checks and performs. Every `?` is an answer; nothing before the operation itself reads the body.
+    /// Validates and executes a request. Every error becomes a response. The body is not read before the
+    /// operation itself starts.
     async fn perform(
         &self,
         parts: &Parts,
         body: &mut RequestBody,
         (request_id, peer): (u64, Peer),
         progress: &Progress,
-    ) -> Result<Answer> {
+    ) -> Result<OperationResponse> {
         let Some(store) = self.shared.serving() else {
             return Err(S3Error::new(
                 ErrorCode::ServiceUnavailable,
-                "The server is starting or stopping. Try again in a moment.",
+                "The server is starting up or shutting down. Try again in a moment.",
             )
-            .because(Refusal::NotReady));
+            .with_cause(Refusal::NotReady));
         };
         if self.shared.websites.is_host_of(parts) {
-            let origin = Origin {
+            let origin = InternalRequestContext {
                 shared: &self.shared,
                 store,
                 level: &self.level,
@@ -140,37 +142,40 @@ impl S3Api {
                 progress,
                 authorization: &Authorization::default(),
             };
-            return Box::pin(website_visits::serve(origin, parts)).await;
+            return Box::pin(website_endpoint::serve(origin, parts)).await;
         }
         let head = Head::parse(parts, &self.shared.endpoint)?;
-        if iam::is_asked(&head) {
-            progress.asks(iam::OPERATION);
-            let asked = iam::Asked {
+        if iam::is_iam_request(&head) {
+            progress.set_operation(iam::OPERATION);
+            let routed = iam::IncomingIamRequest {
                 shared: &self.shared,
                 store,
                 metrics: &self.metrics,
                 head: &head,
                 peer,
                 request_id,
-                memory: &self.anonymous,
+                memory: &self.anonymous_documents,
             };
-            return Ok(Answer::Whole(asked.answer(body).await));
+            return Ok(OperationResponse::Whole(routed.respond(body).await));
         }
-        minio::refuse_extensions(store, &head).await?;
-        // Whoever is not known learns nothing, not even which operations there are.
+        minio::reject_extensions(store, &head).await?;
+        // Routing errors are reported only after authentication, so that an anonymous caller cannot even
+        // learn which operations exist.
         let route = s3::route(&head);
-        let asked = route.as_ref().ok().copied();
-        if let Some(operation) = asked {
-            progress.asks(operation.name);
+        let routed = route.as_ref().ok().copied();
+        if let Some(operation) = routed {
+            progress.set_operation(operation.name);
             Span::current().record("operation", operation.name);
         }
-        let work = asked.map(|operation| &operation.work);
-        if let Some(Work::Preflight) = work {
-            return operations::preflight(store, &head).await.map(Answer::Whole);
+        let dispatch = routed.map(|operation| &operation.dispatch);
+        if let Some(Dispatch::Preflight) = dispatch {
+            return operations::preflight(store, &head)
+                .await
+                .map(OperationResponse::Whole);
         }
         let now = UnixMs(self.shared.clock.wall().0);
-        if let Some(Work::Form) = work {
-            let posted = operations::Posted {
+        if let Some(Dispatch::Form) = dispatch {
+            let form = operations::FormUpload {
                 shared: &self.shared,
                 store,
                 level: &self.level,
@@ -180,18 +185,18 @@ impl S3Api {
                 now,
                 request_id,
                 progress,
-                memory: &self.anonymous,
+                memory: &self.anonymous_documents,
             };
-            // On the heap, as few requests are forms.
-            let answer = Box::pin(operations::post_object(&posted, body)).await;
-            return answer.map(Answer::Whole);
+            // Boxed, because few requests are form uploads.
+            let result = Box::pin(operations::post_object(&form, body)).await;
+            return result.map(OperationResponse::Whole);
         }
-        let discovery = asked.map_or(Discovery::None, |operation| operation.discovery);
+        let discovery = routed.map_or(Discovery::None, |operation| operation.discovery);
         if discovery == Discovery::RegionHeader {
             progress.name_region();
         }
         let (authenticated, caller) = self.authenticate(&head, discovery, store, now).await?;
-        if caller.is_anonymous() && !asked.is_some_and(Operation::is_offered) {
+        if caller.is_anonymous() && !routed.is_some_and(Operation::is_supported) {
             return Err(ErrorCode::AccessDenied.into());
         }
         let request = s3::Request::parse(&head, route?, &authenticated);
@@ -210,7 +215,7 @@ impl S3Api {
             admitted: OnceLock::new(),
             request: RequestFacts {
                 head: &head,
-                acting: &head,
+                effective_head: &head,
                 peer,
                 now,
                 scheme: authenticated.scheme(),
@@ -227,17 +232,17 @@ impl S3Api {
             wire: body,
             plan: request.body,
             memory: if call.caller.is_anonymous() {
-                &self.anonymous
+                &self.anonymous_documents
             } else {
                 &self.documents
             },
         };
-        let answer = operations::perform(&call, body, &*request.typed).await;
-        trail::note_call(&call);
-        answer
+        let result = operations::perform(&call, body, &*request.typed).await;
+        trail::record_call(&call);
+        result
     }
 
-    async fn add_cors_headers(&self, parts: &Parts, response: &mut Response<AnswerBody>) {
+    async fn add_cors_headers(&self, parts: &Parts, response: &mut Response<ResponseBody>) {
         if let Some(store) = self.shared.serving()
             && parts.headers.contains_key(header::ORIGIN)
             && parts.method != Method::OPTIONS
@@ -254,36 +259,36 @@ impl S3Api {
 
     fn response(
         &self,
-        answer: Answer,
+        result: OperationResponse,
         method: &Method,
         ids: &RequestIds,
         started: Instant,
-    ) -> Response<AnswerBody> {
-        match answer {
-            Answer::Whole(reply) => {
+    ) -> Response<ResponseBody> {
+        match result {
+            OperationResponse::Whole(reply) => {
                 let response = reply.into_http(method, ids);
                 self.metrics.sent.inc_by(response.body().len() as u64);
-                response.map(AnswerBody::whole)
+                response.map(ResponseBody::whole)
             }
-            Answer::Events(reply, events) => {
+            OperationResponse::Events(reply, events) => {
                 let sent = self.metrics.sent.clone();
                 let events = events.inspect(move |event| sent.inc_by(event.len() as u64));
-                let body = AnswerBody::Streamed(events.map(Ok).boxed());
+                let body = ResponseBody::Streamed(events.map(Ok).boxed());
                 reply.into_http(method, ids).map(|_| body)
             }
-            Answer::Object {
+            OperationResponse::Object {
                 reply,
                 first,
                 rest,
                 bytes,
             } => {
                 let sent = self.metrics.sent.clone();
-                reply.into_http(method, ids).map(|_| AnswerBody::Object {
+                reply.into_http(method, ids).map(|_| ResponseBody::Object {
                     first: Some(first),
                     rest,
                     left: bytes,
                     sent,
-                    unfinished: Unfinished::new(&self.metrics.cancelled),
+                    cancellation: CancellationGuard::new(&self.metrics.cancelled),
                     last_byte: self.metrics.last_byte.clone(),
                     started,
                 })
@@ -293,40 +298,40 @@ impl S3Api {
 }
 
 impl S3Api {
-    /// Performs, and answers what goes wrong.
+    /// Executes the request, and converts an error or a panic to an error response.
     async fn outcome(
         &self,
         parts: &Parts,
         body: &mut RequestBody,
         (request_id, peer): (u64, Peer),
         progress: &Progress,
-    ) -> Answer {
+    ) -> OperationResponse {
         let ids = self.ids(request_id);
         let started = self.shared.clock.monotonic();
         let span = debug_span!("s3", request_id = %ids.request_id, operation = field::Empty);
         let performed = self.perform(parts, body, (request_id, peer), progress);
         let performed = AssertUnwindSafe(performed.instrument(span)).catch_unwind().await;
-        let answer = performed.unwrap_or_else(|_| {
-            error!(request_id = %ids.request_id, "a request panicked");
+        let result = performed.unwrap_or_else(|_| {
+            error!(request_id = %ids.request_id, "S3 request handler panicked");
             Err(ErrorCode::InternalError.into())
         });
-        let answered = Answered {
+        let completed = CompletedRequest {
             shared: &self.shared,
             parts,
             peer,
             ids: &ids,
             progress,
             started,
-            error: answer.as_ref().err().map(S3Error::code),
+            error: result.as_ref().err().map(S3Error::code),
         };
-        let mut answer = answer.unwrap_or_else(|error| {
-            self.metrics.refused(&error);
+        let mut result = result.unwrap_or_else(|error| {
+            self.metrics.record_rejection(&error);
             if error.code() == ErrorCode::InternalError {
-                // What failed was logged where it was seen; this says whose request it was.
-                let operation = progress.asked().unwrap_or_default();
-                error!(request_id = %ids.request_id, operation, "answered InternalError");
+                // The cause was logged where it occurred. This line identifies the request.
+                let operation = progress.operation().unwrap_or_default();
+                error!(request_id = %ids.request_id, operation, "S3 request failed with InternalError");
             }
-            Answer::Whole(if self.shared.websites.is_host_of(parts) {
+            OperationResponse::Whole(if self.shared.websites.is_host_of(parts) {
                 error_page(&error, &ids)
             } else if parts.headers.contains_key(s3::accepted::ACCOUNT) {
                 Reply {
@@ -340,78 +345,83 @@ impl S3Api {
             })
         });
         // The region is the same for all buckets, so the header reveals nothing about this one.
-        if progress.names_region() && answered.error != Some(ErrorCode::NoSuchBucket) {
+        if progress.names_region() && completed.error != Some(ErrorCode::NoSuchBucket) {
             let name = HeaderName::from_static(BUCKET_REGION);
-            answer.reply_mut().set(name, &self.shared.config.region);
+            result.reply_mut().set(name, &self.shared.config.region);
         }
-        answered.close(&mut answer);
-        answer
+        completed.finish(&mut result);
+        result
     }
 
-    /// The body that follows a head which was sent before the outcome was known.
-    fn late(
+    /// Returns the body for a response whose head was sent before the outcome was known.
+    fn late_body(
         self: Arc<Self>,
-        work: BoxFuture<'static, (Answer, RequestBody)>,
+        work: BoxFuture<'static, (OperationResponse, RequestBody)>,
         (progress, started): (Arc<Progress>, Instant),
-    ) -> AnswerBody {
-        let patience = self.shared.answer_patience;
+    ) -> ResponseBody {
+        let keepalive_interval = self.shared.keep_alive_interval;
         let in_flight = InFlight::new(&self.metrics);
         let rest = async move {
-            let (answer, _) = work.await;
-            let (Answer::Whole(reply) | Answer::Events(reply, _) | Answer::Object { reply, .. }) = answer;
+            let (outcome, _) = work.await;
+            let (OperationResponse::Whole(reply)
+            | OperationResponse::Events(reply, _)
+            | OperationResponse::Object { reply, .. }) = outcome;
             self.metrics
-                .answered(progress.asked(), reply.status, started.elapsed());
+                .record_response(progress.operation(), reply.status, started.elapsed());
             let rest = reply.into_late_rest();
             self.metrics.sent.inc_by(rest.len() as u64);
             in_flight.end();
             rest
         };
-        AnswerBody::Late(LateBody::new(rest.boxed(), patience))
+        ResponseBody::Late(LateBody::new(rest.boxed(), keepalive_interval))
     }
 }
 
 impl Api for S3Api {
-    async fn answer(self: Arc<Self>, request: Request<Incoming>, peer: Peer) -> Response<AnswerBody> {
+    async fn respond(self: Arc<Self>, request: Request<Incoming>, peer: Peer) -> Response<ResponseBody> {
         let started = Instant::now();
         let request_id = self.shared.random.number();
         let ids = self.ids(request_id);
         let (mut parts, incoming) = request.into_parts();
         // Probes are not S3 requests: they are neither counted nor logged.
         if let Some(reply) = minio::health(&self.shared, &parts).await {
-            return reply.into_http(&parts.method, &ids).map(AnswerBody::whole);
+            return reply.into_http(&parts.method, &ids).map(ResponseBody::whole);
         }
         let in_flight = InFlight::new(&self.metrics);
         drop_session_cookie(&mut parts.headers);
         let (parts, progress) = (Arc::new(parts), Arc::new(Progress::default()));
         let mut body = RequestBody::new(incoming, &parts.headers, self.metrics.received.clone());
-        // On the heap: the states of all operations together are too large for every connection's task.
+        // Boxed, because the combined states of all operations are too large for every connection's task.
         let mut work = {
             let is_post = parts.method == Method::POST;
             let (api, parts, progress) = (Arc::clone(&self), Arc::clone(&parts), Arc::clone(&progress));
             let work = async move {
-                let answer = api.outcome(&parts, &mut body, (request_id, peer), &progress);
-                (answer.await, body)
+                let outcome = api.outcome(&parts, &mut body, (request_id, peer), &progress);
+                (outcome.await, body)
             };
             origin::scope(peer.address, request_id, is_post, work).boxed()
         };
-        let Some((answer, body)) = in_time(&mut work, &progress, self.shared.answer_patience).await else {
+        let Some((outcome, body)) =
+            wait_or_respond_early(&mut work, &progress, self.shared.keep_alive_interval).await
+        else {
             let mut response = Reply::late()
                 .with_encryption(progress.encryption())
                 .into_http(&parts.method, &ids)
-                .map(AnswerBody::whole);
+                .map(ResponseBody::whole);
             self.add_cors_headers(&parts, &mut response).await;
-            // There is nothing left to be read, but it is not worth finding out.
-            Afterwards::Close.apply(&parts, &mut response);
+            // The request body has been read completely, but it is simpler to close the connection than to
+            // verify that.
+            ConnectionAction::Close.apply(&parts, &mut response);
             in_flight.end();
-            return response.map(|_| self.late(work, (progress, started)));
+            return response.map(|_| self.late_body(work, (progress, started)));
         };
-        let mut response = self.response(answer, &parts.method, &ids, started);
+        let mut response = self.response(outcome, &parts.method, &ids, started);
         self.add_cors_headers(&parts, &mut response).await;
-        body.settle().await.apply(&parts, &mut response);
+        body.discard_unread().await.apply(&parts, &mut response);
         self.metrics
-            .answered(progress.asked(), response.status(), started.elapsed());
-        let is_whole = matches!(response.body(), AnswerBody::Whole(_)) && response.status().is_success();
-        if is_whole && progress.asked() == Some("GetObject") {
+            .record_response(progress.operation(), response.status(), started.elapsed());
+        let is_whole = matches!(response.body(), ResponseBody::Whole(_)) && response.status().is_success();
+        if is_whole && progress.operation() == Some("GetObject") {
             self.metrics.last_byte.observe(started.elapsed().as_secs_f64());
         }
         in_flight.end();
@@ -419,17 +429,20 @@ impl Api for S3Api {
     }
 }
 
-/// Counts a request while it is being answered, and as cancelled if it is dropped before.
-struct InFlight(prometheus::IntGauge, Unfinished);
+/// Counts a request as in flight, and as cancelled if this is dropped before `end` is called.
+struct InFlight(prometheus::IntGauge, CancellationGuard);
 
 impl InFlight {
     fn new(metrics: &ServerMetrics) -> Self {
         metrics.in_flight.inc();
-        Self(metrics.in_flight.clone(), Unfinished::new(&metrics.cancelled))
+        Self(
+            metrics.in_flight.clone(),
+            CancellationGuard::new(&metrics.cancelled),
+        )
     }
 
     fn end(mut self) {
-        self.1.ended();
+        self.1.disarm();
     }
 }
 

@@ -1,42 +1,40 @@
-//! A routed request, parsed by its operation's handler. Parsing needs an [`Authenticated`], so no operation runs without a
-//! verified signature or an explicit anonymous caller.
+//! A routed request, parsed by its operation's handler. Parsing needs an [`Authenticated`], so no operation
+//! runs without a verified signature or an explicit anonymous caller.
 
 use super::accepted;
 use super::operations::Operation;
-use super::operations::operation::{TypedRequest, Work};
+use super::operations::operation::{Dispatch, TypedRequest};
 use std::borrow::Cow;
 use ullage_s3_protocol::head::Level;
 use ullage_s3_protocol::names::check_bucket_name;
 use ullage_s3_protocol::{Authenticated, BodyPlan, ErrorCode, Head, Result, S3Error};
 
-/// A request, understood.
+/// A parsed S3 request.
 #[derive(Debug)]
 pub struct Request {
-    /// What is asked for.
     pub operation: &'static Operation,
-    /// The request as its operation reads it.
+    /// The request, parsed into the operation's own type.
     pub(crate) typed: Box<dyn TypedRequest>,
-    /// `x-amz-expected-bucket-owner`: refuse with AccessDenied if the bucket
-    /// has another owner.
+    /// `x-amz-expected-bucket-owner`: the request fails with AccessDenied if the bucket has a different
+    /// owner.
     pub expected_bucket_owner: Option<String>,
-    /// What the head says of the body.
+    /// How to decode and verify the body, as specified by the head.
     pub body: BodyPlan,
 }
 
 impl Request {
-    /// Reads the request of an operation that is offered.
+    /// Parses the request for a supported operation.
     ///
     /// # Errors
-    /// NotImplemented for operations, headers and parameters that are not
-    /// offered; InvalidArgument and its kin for what cannot be read;
-    /// InvalidBucketName; the errors of [`BodyPlan::new`].
+    /// NotImplemented for unsupported operations, headers and parameters; InvalidArgument or a similar code
+    /// for malformed values; InvalidBucketName; the errors of [`BodyPlan::new`].
     pub fn parse(
         head: &Head<'_>,
         operation: &'static Operation,
         authenticated: &Authenticated,
     ) -> Result<Self> {
-        let Work::Handler(handler) = operation.work else {
-            return Err(S3Error::operation_not_offered(operation.name));
+        let Dispatch::Handler(handler) = operation.dispatch else {
+            return Err(S3Error::unsupported_operation(operation.name));
         };
         accepted::check(head, operation)?;
         if head.level() != Level::Service {
@@ -67,11 +65,11 @@ impl Request {
         })
     }
 
-    /// The typed request.
+    /// Downcasts the typed request to `R`.
     #[cfg(test)]
     pub(super) fn typed<R: Clone + 'static>(&self) -> R {
         let typed = self.typed.as_any().downcast_ref::<R>();
-        typed.expect("requests of this type").clone()
+        typed.expect("the request should have the expected type").clone()
     }
 }
 

@@ -1,4 +1,5 @@
-//! Which operation of S3 a request asks for: by its method, what it names, and the parameters and headers that choose one.
+//! Routes a request to an S3 operation by its method, its target (service, bucket or object), and the
+//! parameters and headers that select an operation.
 
 use super::accepted::ACCOUNT;
 use super::operations::{Operation, operations};
@@ -8,18 +9,19 @@ use std::sync::LazyLock;
 use ullage_s3_protocol::head::Level;
 use ullage_s3_protocol::{ErrorCode, Head, Result, S3Error};
 
-/// The requests that ask for an operation: of this method, for this level, with all of these parameters.
+/// Matches the requests that have this method, this level and all of these query parameters.
 #[derive(Debug)]
 pub(crate) struct Route {
     method: Verb,
     level: Level,
     parameters: &'static [&'static str],
-    refined: Refined,
+    refinement: RouteRefinement,
 }
 
-/// What tells an operation from the one that the same request would ask for without it. Alone it chooses nothing.
+/// An extra condition that distinguishes an operation from the one that the request would select without it.
+/// It never selects an operation on its own.
 #[derive(Debug)]
-enum Refined {
+enum RouteRefinement {
     No,
     ByParameter(&'static str),
     ByValue(&'static str, &'static str),
@@ -27,7 +29,7 @@ enum Refined {
     ByControlPath(&'static str),
 }
 
-/// A method of HTTP that S3 uses.
+/// An HTTP method that S3 uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verb {
     Get,
@@ -51,91 +53,98 @@ impl Verb {
         })
     }
 
-    /// Requests that name no bucket.
+    /// Matches requests that name no bucket.
     pub(crate) const fn service(self, parameters: &'static [&'static str]) -> Route {
-        self.of_level(Level::Service, parameters)
+        self.at_level(Level::Service, parameters)
     }
 
-    /// Requests that name a bucket alone.
+    /// Matches requests that name a bucket but no key.
     pub(crate) const fn bucket(self, parameters: &'static [&'static str]) -> Route {
-        self.of_level(Level::Bucket, parameters)
+        self.at_level(Level::Bucket, parameters)
     }
 
-    /// Requests that name an object.
+    /// Matches requests that name an object.
     pub(crate) const fn object(self, parameters: &'static [&'static str]) -> Route {
-        self.of_level(Level::Object, parameters)
+        self.at_level(Level::Object, parameters)
     }
 
-    const fn of_level(self, level: Level, parameters: &'static [&'static str]) -> Route {
+    const fn at_level(self, level: Level, parameters: &'static [&'static str]) -> Route {
         Route {
             method: self,
             level,
             parameters,
-            refined: Refined::No,
+            refinement: RouteRefinement::No,
         }
     }
 }
 
 impl Route {
-    /// With this parameter too.
+    /// Also requires this parameter.
     pub(crate) const fn with(self, parameter: &'static str) -> Self {
-        let refined = Refined::ByParameter(parameter);
-        Self { refined, ..self }
+        let refinement = RouteRefinement::ByParameter(parameter);
+        Self { refinement, ..self }
     }
 
-    /// With this parameter too, and this value of it.
+    /// Also requires this parameter to have this value.
     pub(crate) const fn with_value(self, parameter: &'static str, value: &'static str) -> Self {
-        let refined = Refined::ByValue(parameter, value);
-        Self { refined, ..self }
+        let refinement = RouteRefinement::ByValue(parameter, value);
+        Self { refinement, ..self }
     }
 
-    /// With this header too, or the parameter that a presigner made of it.
+    /// Also requires this header, or the query parameter that replaces it in a presigned URL.
     pub(crate) const fn with_header(self, name: &'static str) -> Self {
-        let refined = Refined::ByHeader(name);
-        Self { refined, ..self }
+        let refinement = RouteRefinement::ByHeader(name);
+        Self { refinement, ..self }
     }
 
-    /// Calls of S3 Control whose path begins so.
-    pub(crate) const fn of_control(self, path: &'static str) -> Self {
-        let refined = Refined::ByControlPath(path);
-        Self { refined, ..self }
+    /// Matches S3 Control requests whose path starts with `path`.
+    pub(crate) const fn with_control_path(self, path: &'static str) -> Self {
+        let refinement = RouteRefinement::ByControlPath(path);
+        Self { refinement, ..self }
     }
 
-    /// Whether this parameter is one of those that choose the operation.
-    pub(crate) fn is_chosen_by(&self, name: &str) -> bool {
+    /// Returns whether this parameter is one of those that select the operation.
+    pub(crate) fn is_selected_by(&self, name: &str) -> bool {
         self.parameters.contains(&name)
-            || matches!(self.refined, Refined::ByParameter(of) | Refined::ByValue(of, _) if of == name)
+            || matches!(self.refinement, RouteRefinement::ByParameter(of) | RouteRefinement::ByValue(of, _) if of == name)
     }
 
     fn matches(&self, verb: Verb, level: Level, head: &Head<'_>) -> bool {
         self.method == verb
             && self.level == level
             && self.parameters.iter().all(|name| head.has_parameter(name))
-            && match self.refined {
-                Refined::No => true,
-                Refined::ByParameter(name) => head.has_parameter(name),
-                Refined::ByValue(name, value) => head.query().iter().any(|(n, v)| n == name && v == value),
-                Refined::ByHeader(name) => has_amz(head, name),
-                Refined::ByControlPath(path) => head.raw_path().starts_with(path) && has_amz(head, ACCOUNT),
+            && match self.refinement {
+                RouteRefinement::No => true,
+                RouteRefinement::ByParameter(name) => head.has_parameter(name),
+                RouteRefinement::ByValue(name, value) => {
+                    head.query().iter().any(|(n, v)| n == name && v == value)
+                }
+                RouteRefinement::ByHeader(name) => has_amz(head, name),
+                RouteRefinement::ByControlPath(path) => {
+                    head.raw_path().starts_with(path) && has_amz(head, ACCOUNT)
+                }
             }
     }
 
-    /// How much it asks for: of the routes that a request has, the one that asks for most is meant.
-    fn precision(&self) -> (usize, u8) {
-        let refinement = match self.refined {
-            Refined::No => 0,
-            Refined::ByParameter(_) | Refined::ByValue(..) | Refined::ByHeader(_) => 1,
-            Refined::ByControlPath(_) => 2,
+    /// If several routes match a request, the one with the highest specificity wins.
+    fn specificity(&self) -> (usize, u8) {
+        let refinement = match self.refinement {
+            RouteRefinement::No => 0,
+            RouteRefinement::ByParameter(_) | RouteRefinement::ByValue(..) | RouteRefinement::ByHeader(_) => {
+                1
+            }
+            RouteRefinement::ByControlPath(_) => 2,
         };
         (self.parameters.len(), refinement)
     }
 }
 
-/// True if a parameter that is `meant` chooses some operation of S3, so that no other operation may ignore it.
-pub(super) fn is_distinguishing(meant: impl Fn(&str) -> bool) -> bool {
+/// Returns whether any parameter that satisfies `predicate` selects an S3 operation, in which case no other
+/// operation may ignore it.
+pub(super) fn is_distinguishing(predicate: impl Fn(&str) -> bool) -> bool {
     operations()
         .flat_map(|operation| operation.route.parameters)
-        .any(|name| meant(name))
+        .any(|name| predicate(name))
 }
 
 /// Returns whether a query parameter of exactly this name selects some operation.
@@ -143,27 +152,25 @@ pub(super) fn selects_operation(name: &str) -> bool {
     is_distinguishing(|known| known == name)
 }
 
-/// True for the header or the query parameter a presigner moved it to.
+/// Returns whether the request has this header, or the query parameter that replaces it in a presigned URL.
 fn has_amz(head: &Head<'_>, name: &str) -> bool {
     head.headers().contains_key(name) || head.query().iter().any(|(n, _)| n.eq_ignore_ascii_case(name))
 }
 
-/// All operations, those that ask for most first.
-static BY_PRECISION: LazyLock<Vec<&'static Operation>> = LazyLock::new(|| {
+/// All operations, with the most specific routes first.
+static BY_SPECIFICITY: LazyLock<Vec<&'static Operation>> = LazyLock::new(|| {
     let mut all: Vec<_> = operations().collect();
-    all.sort_by_key(|operation| Reverse(operation.route.precision()));
+    all.sort_by_key(|operation| Reverse(operation.route.specificity()));
     all
 });
 
-/// The operation that a request asks for, offered or not.
-///
-/// # Errors
-/// MethodNotAllowed if S3 has no operation of this method at this level.
+/// Returns the operation that a request selects, even if it is unsupported. Fails with MethodNotAllowed if S3
+/// has no operation for this method at this level.
 pub fn route(head: &Head<'_>) -> Result<&'static Operation> {
     let level = head.level();
     Verb::of(head.method())
         .and_then(|verb| {
-            let mut all = BY_PRECISION.iter().copied();
+            let mut all = BY_SPECIFICITY.iter().copied();
             all.find(|operation| operation.route.matches(verb, level, head))
         })
         .ok_or_else(|| {

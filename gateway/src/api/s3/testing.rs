@@ -1,4 +1,4 @@
-//! For tests only: the steps of a server from a signed request to the typed request.
+//! Test helpers that run the server's steps from a signed request to a typed request.
 
 use super::request::Request;
 use super::route::route;
@@ -6,15 +6,15 @@ use http::request::Parts;
 use ullage_s3_protocol::testing::{authenticate, signed};
 use ullage_s3_protocol::{Endpoint, Head, Result};
 
-/// All steps of a server up to the typed request.
-pub(super) fn understand(parts: &Parts, endpoint: &Endpoint) -> Result<Request> {
+/// Parses, routes and authenticates a request, as the server does.
+pub(super) fn parse_request(parts: &Parts, endpoint: &Endpoint) -> Result<Request> {
     let head = Head::parse(parts, endpoint)?;
     let operation = route(&head)?;
     let authenticated = authenticate(&head)?;
     Request::parse(&head, operation, &authenticated)
 }
 
-/// Signs and understands a request in path style.
+/// Signs and parses a path-style request.
 pub(super) fn request(method: &str, target: &str, headers: &[(&str, &str)]) -> Result<Request> {
-    understand(&signed(method, target, headers, None), &Endpoint::default())
+    parse_request(&signed(method, target, headers, None), &Endpoint::default())
 }

@@ -1,12 +1,11 @@
-//! The layer as a server uses it, from a signed request to its answer, with
-//! aws-sigv4 as the client.
+//! Tests of the S3 layer as the server uses it, from a signed request to its response, with aws-sigv4 as the
+//! client.
 
 use super::request::Request;
-use super::testing::{request, understand};
+use super::testing::{parse_request, request};
 use bytes::Bytes;
 use proptest::prelude::*;
 use std::time::Duration;
-use ullage_s3_protocol::answer::{ObjectInfo, ReadAnswer, StoredAnswer};
 use ullage_s3_protocol::body::BodyDigests;
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm, ObjectChecksum};
 use ullage_s3_protocol::conditions::{ReadConditions, WriteCondition};
@@ -15,11 +14,12 @@ use ullage_s3_protocol::percent::{self, Slash};
 use ullage_s3_protocol::request_xml::DeleteObjectsBody;
 use ullage_s3_protocol::requests::read::ReadObject;
 use ullage_s3_protocol::requests::write::PutObject;
+use ullage_s3_protocol::responses::{ObjectInfo, ObjectReadResponse, PutObjectResponse};
 use ullage_s3_protocol::testing::{self, now, signed};
-use ullage_s3_protocol::{Authenticated, BodyDecoder, Endpoint, ErrorCode, Head, Result, WantedDigests};
+use ullage_s3_protocol::{Authenticated, BodyDecoder, Endpoint, ErrorCode, Head, RequiredDigests, Result};
 
 fn receive(request: Request, wire: &[u8]) -> Result<(Vec<u8>, BodyDigests)> {
-    let wanted = WantedDigests {
+    let wanted = RequiredDigests {
         md5: true,
         checksum: Some(ChecksumAlgorithm::Crc64Nvme),
     };
@@ -36,8 +36,8 @@ fn put_and_get() {
     let operation: PutObject = put.typed();
     let (bytes, digests) = receive(put, b"hello").unwrap();
     assert_eq!(bytes, b"hello");
-    let etag = ETag::of_md5(&digests.md5.unwrap());
-    let stored = StoredAnswer {
+    let etag = ETag::from_md5(&digests.md5.unwrap());
+    let stored = PutObjectResponse {
         etag: etag.clone(),
         checksum: digests.checksum,
         headers: Vec::new(),
@@ -59,8 +59,8 @@ fn put_and_get() {
     };
     let get = request("GET", "/buck/k", &[("range", "bytes=1-")]).unwrap();
     let read: ReadObject = get.typed();
-    let Ok(ReadAnswer::Bytes(reply, Some(range))) = info.answer(&read) else {
-        panic!("no bytes")
+    let Ok(ObjectReadResponse::Bytes(reply, Some(range))) = info.respond(&read) else {
+        panic!("expected a response with a byte range")
     };
     assert_eq!((range.start, range.length, reply.status.as_u16()), (1, 4, 206));
     assert_eq!(reply.headers["content-range"], "bytes 1-4/5");
@@ -68,7 +68,7 @@ fn put_and_get() {
 }
 
 #[test]
-fn a_document_is_read_after_it_was_verified() {
+fn document_is_verified_before_it_is_parsed() {
     let document = b"<Delete><Object><Key>a&#x1;b</Key></Object><Quiet>true</Quiet></Delete>";
     let checksum = Checksum::of(ChecksumAlgorithm::Crc32, document).to_base64();
     let length = document.len().to_string();
@@ -86,22 +86,22 @@ fn a_document_is_read_after_it_was_verified() {
 }
 
 #[test]
-fn presigned_urls_of_the_sdk_are_understood() {
+fn parses_presigned_urls_from_the_sdk() {
     let week = Some(Duration::from_secs(604_800));
     let parts = signed("GET", "/buck/a%20b/%C3%A9?response-content-type=a%2Fb", &[], week);
-    let request = understand(&parts, &Endpoint::default()).unwrap();
+    let request = parse_request(&parts, &Endpoint::default()).unwrap();
     assert_eq!(request.typed::<ReadObject>().key, "a b/é");
 }
 
 #[test]
-fn a_presigned_put_may_repeat_that_its_payload_is_unsigned() {
+fn presigned_put_may_repeat_unsigned_payload_header() {
     const EMPTY: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
-    let life = Some(Duration::from_secs(60));
+    let expires_in = Some(Duration::from_secs(60));
     let put = |target: &str| {
-        let mut parts = signed("PUT", target, &[("content-length", "5")], life);
+        let mut parts = signed("PUT", target, &[("content-length", "5")], expires_in);
         let value = http::HeaderValue::from_static("UNSIGNED-PAYLOAD");
         parts.headers.insert("x-amz-content-sha256", value);
-        understand(&parts, &Endpoint::default())
+        parse_request(&parts, &Endpoint::default())
             .map(|request| request.operation.name)
             .map_err(|error| error.code())
     };
@@ -110,26 +110,26 @@ fn a_presigned_put_may_repeat_that_its_payload_is_unsigned() {
         put("/buck/k?X-Amz-Content-Sha256=UNSIGNED-PAYLOAD"),
         Ok("PutObject")
     );
-    let contradicts = format!("/buck/k?X-Amz-Content-Sha256={EMPTY}");
-    assert_eq!(put(&contradicts), Err(ErrorCode::InvalidArgument));
+    let conflicting = format!("/buck/k?X-Amz-Content-Sha256={EMPTY}");
+    assert_eq!(put(&conflicting), Err(ErrorCode::InvalidArgument));
 }
 
 #[test]
-fn virtual_hosts_are_signed_as_they_are_sent() {
+fn verifies_signature_of_virtual_hosted_request() {
     let parts = signed("GET", "/k", &[("host", "buck.s3.example.org")], None);
-    let request = understand(&parts, &Endpoint::new(["s3.example.org"])).unwrap();
+    let request = parse_request(&parts, &Endpoint::new(["s3.example.org"])).unwrap();
     let read: ReadObject = request.typed();
     assert_eq!((read.bucket.as_str(), read.key.as_str()), ("buck", "k"));
 }
 
 #[test]
-fn anonymous_callers_are_refused_whatever_they_send() {
+fn rejects_anonymous_callers_regardless_of_headers() {
     for headers in [
         &[][..],
         &[("x-amz-content-sha256", "STREAMING-UNSIGNED-PAYLOAD-TRAILER")],
     ] {
         let parts = testing::parts("PUT", "/buck/k", headers);
-        let got = understand(&parts, &Endpoint::default());
+        let got = parse_request(&parts, &Endpoint::default());
         assert_eq!(
             got.map(|_| ()).map_err(|e| e.code()),
             Err(ErrorCode::AccessDenied)
@@ -138,7 +138,7 @@ fn anonymous_callers_are_refused_whatever_they_send() {
 }
 
 #[test]
-fn only_signed_requests_choose_the_answers_headers() {
+fn only_signed_requests_may_override_response_headers() {
     let overridden = |target: &str| {
         let parts = testing::parts("GET", target, &[]);
         let head = Head::parse(&parts, &Endpoint::default())?;
@@ -146,14 +146,14 @@ fn only_signed_requests_choose_the_answers_headers() {
         Request::parse(&head, operation, &Authenticated::anonymous(&head)?).map(drop)
     };
     assert_eq!(overridden("/buck/k"), Ok(()));
-    let refused = overridden("/buck/k?response-content-type=text%2Fhtml").map_err(|error| error.code());
-    assert_eq!(refused, Err(ErrorCode::InvalidRequest));
+    let rejected = overridden("/buck/k?response-content-type=text%2Fhtml").map_err(|error| error.code());
+    assert_eq!(rejected, Err(ErrorCode::InvalidRequest));
 }
 
 proptest! {
-    /// Any key and any query signed by another implementation verify here.
+    /// Requests with any key and query string verify when another implementation signs them.
     #[test]
-    fn foreign_signatures_verify(
+    fn verifies_signatures_from_another_implementation(
         key in "[a-z%/+ ~*'()=&?#é€\u{1}.-]{1,30}",
         prefix in "[a-z%/+ ~*'()=&?#é.-]{0,20}",
         value in "[!-~]([ !-~]{0,20}[!-~])?",
@@ -164,9 +164,9 @@ proptest! {
             percent::encode(&key, Slash::Keep),
             percent::encode(&prefix, Slash::Encode)
         );
-        let life = presigned.then_some(Duration::from_secs(60));
-        let parts = signed("PUT", &target, &[("content-length", "0"), ("x-amz-meta-note", &value)], life);
-        let request = understand(&parts, &Endpoint::default());
+        let expires_in = presigned.then_some(Duration::from_secs(60));
+        let parts = signed("PUT", &target, &[("content-length", "0"), ("x-amz-meta-note", &value)], expires_in);
+        let request = parse_request(&parts, &Endpoint::default());
         match request.map(|request| request.typed::<PutObject>()) {
             Ok(put) => {
                 prop_assert_eq!(put.key, key);
@@ -176,9 +176,9 @@ proptest! {
         }
     }
 
-    /// No target and no headers make the layer panic.
+    /// No request target or header value makes the layer panic.
     #[test]
-    fn strange_requests_do_not_panic(
+    fn malformed_requests_do_not_panic(
         method in prop_oneof![Just("GET"), Just("PUT"), Just("POST"), Just("DELETE"), Just("HEAD")],
         target in "/[a-z%/0-9]{0,20}\\?[a-zA-Z%&=/0-9-]{0,60}",
         authorization in "(AWS4-HMAC-SHA256 )?[A-Za-z=,;/0-9 -]{0,60}",
@@ -188,7 +188,7 @@ proptest! {
             [("authorization", authorization.as_str()), ("range", &range), ("if-match", &range), ("x-amz-date", &range)];
         let parts = testing::parts(method, &target, &headers);
         let endpoint = Endpoint::default();
-        prop_assert!(understand(&parts, &endpoint).is_err());
+        prop_assert!(parse_request(&parts, &endpoint).is_err());
         let parts = testing::parts(method, &target, &[("range", &range), ("if-match", &range)]);
         if let Ok(head) = Head::parse(&parts, &endpoint) {
             let _ = super::route::route(&head);

@@ -1,5 +1,5 @@
 use super::{Flows, LIMIT_MIN, RATE_MIN, RATE_TTL};
-use crate::cluster::paths::Way;
+use crate::cluster::paths::Direction;
 use crate::environment::SystemClock;
 use futures::FutureExt as _;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ fn flows() -> Flows {
 async fn measures_the_link_over_all_transfers_and_not_while_it_is_idle() {
     let flows = flows();
     for _ in 0..2 {
-        let mut first = flows.admit(VENDOR, Way::Read, 100_000).await;
-        let mut second = flows.admit(VENDOR, Way::Read, 100_000).await;
+        let mut first = flows.admit(VENDOR, Direction::Read, 100_000).await;
+        let mut second = flows.admit(VENDOR, Direction::Read, 100_000).await;
         for _ in 0..4 {
             sleep(SECOND / 4).await;
             first.progressed(25_000);
@@ -29,26 +29,26 @@ async fn measures_the_link_over_all_transfers_and_not_while_it_is_idle() {
         drop((first, second));
         sleep(10 * SECOND).await;
     }
-    assert!(flows.rate(VENDOR, Way::Read).unwrap().abs_diff(200_000) < 100);
-    assert_eq!(flows.rate(VENDOR, Way::Write), None);
+    assert!(flows.rate(VENDOR, Direction::Read).unwrap().abs_diff(200_000) < 100);
+    assert_eq!(flows.rate(VENDOR, Direction::Write), None);
     sleep(RATE_TTL).await;
-    assert_eq!(flows.rate(VENDOR, Way::Read), None);
+    assert_eq!(flows.rate(VENDOR, Direction::Read), None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn admits_in_order_and_forgets_cancelled_waiters() {
     let flows = flows();
-    let large = flows.admit(VENDOR, Way::Write, 4 * MIB).await;
-    let mut waiters = [(); 3].map(|()| Box::pin(flows.admit(VENDOR, Way::Write, MIB)));
+    let large = flows.admit(VENDOR, Direction::Write, 4 * MIB).await;
+    let mut waiters = [(); 3].map(|()| Box::pin(flows.admit(VENDOR, Direction::Write, MIB)));
     assert!(waiters.iter_mut().all(|waiter| waiter.now_or_never().is_none()));
-    assert!(flows.try_admit(VENDOR, Way::Write, 1).is_none());
+    assert!(flows.try_admit(VENDOR, Direction::Write, 1).is_none());
     let [cancelled, second, mut third] = waiters;
     drop((cancelled, large));
     assert!((&mut third).now_or_never().is_none());
     drop(second.await);
     // It has been admitted by now, but was never polled again.
     drop(third);
-    let load = flows.load(VENDOR, Way::Write);
+    let load = flows.load(VENDOR, Direction::Write);
     assert_eq!((load.in_flight, load.queued), (0, 0));
 }
 
@@ -56,20 +56,20 @@ async fn admits_in_order_and_forgets_cancelled_waiters() {
 async fn the_limit_covers_a_long_fast_link_after_two_round_trips() {
     let flows = flows();
     for _ in 0..2 {
-        let limit = flows.load(VENDOR, Way::Write).limit();
-        let mut permit = flows.admit(VENDOR, Way::Write, limit).await;
+        let limit = flows.load(VENDOR, Direction::Write).limit();
+        let mut permit = flows.admit(VENDOR, Direction::Write, limit).await;
         sleep(SECOND / 10).await;
         permit.progressed(limit);
     }
-    assert!(flows.load(VENDOR, Way::Write).limit() > 12_500_000);
+    assert!(flows.load(VENDOR, Direction::Write).limit() > 12_500_000);
 }
 
 #[tokio::test(start_paused = true)]
 async fn small_transfers_neither_lower_the_rate_nor_look_stalled() {
     let flows = flows();
-    let mut previous = flows.admit(VENDOR, Way::Read, 100).await;
+    let mut previous = flows.admit(VENDOR, Direction::Read, 100).await;
     for _ in 0..20 {
-        let next = flows.admit(VENDOR, Way::Read, 100).await;
+        let next = flows.admit(VENDOR, Direction::Read, 100).await;
         sleep(SECOND).await;
         previous.progressed(100);
         previous = next;
@@ -82,12 +82,12 @@ async fn small_transfers_neither_lower_the_rate_nor_look_stalled() {
 async fn a_trickle_counts_as_a_stall_and_the_minimum_rate_does_not() {
     for (rate, is_stalled) in [(u64::from(RATE_MIN), false), (100, true)] {
         let flows = flows();
-        let mut permit = flows.admit(VENDOR, Way::Read, LIMIT_MIN).await;
+        let mut permit = flows.admit(VENDOR, Direction::Read, LIMIT_MIN).await;
         for _ in 0..10 {
             sleep(SECOND).await;
             permit.progressed(rate);
         }
-        let stalled = flows.stalled(VENDOR, Way::Read, 5 * SECOND).now_or_never();
+        let stalled = flows.stalled(VENDOR, Direction::Read, 5 * SECOND).now_or_never();
         assert_eq!(stalled.is_some(), is_stalled);
     }
 }
@@ -96,20 +96,20 @@ async fn a_trickle_counts_as_a_stall_and_the_minimum_rate_does_not() {
 async fn a_probe_behind_a_queue_does_not_raise_the_round_trip() {
     let flows = flows();
     flows.probed(VENDOR, SECOND / 10);
-    let permit = flows.admit(VENDOR, Way::Write, MIB).await;
+    let permit = flows.admit(VENDOR, Direction::Write, MIB).await;
     flows.probed(VENDOR, SECOND);
-    assert_eq!(flows.load(VENDOR, Way::Read).round_trip, SECOND / 10);
+    assert_eq!(flows.load(VENDOR, Direction::Read).round_trip, SECOND / 10);
     drop(permit);
     flows.probed(VENDOR, SECOND / 2);
-    assert_eq!(flows.load(VENDOR, Way::Read).round_trip, SECOND / 2);
+    assert_eq!(flows.load(VENDOR, Direction::Read).round_trip, SECOND / 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_transfer_that_becomes_urgent_passes_the_queue() {
     let flows = flows();
-    let running = flows.admit(VENDOR, Way::Read, MIB).await;
-    let mut earlier = flows.enqueue(VENDOR, Way::Read, MIB, 1);
-    let mut later = flows.enqueue(VENDOR, Way::Read, MIB, 2);
+    let running = flows.admit(VENDOR, Direction::Read, MIB).await;
+    let mut earlier = flows.enqueue(VENDOR, Direction::Read, MIB, 1);
+    let mut later = flows.enqueue(VENDOR, Direction::Read, MIB, 2);
     later.set_priority(0);
     drop(running);
     assert!((&mut earlier).now_or_never().is_none());

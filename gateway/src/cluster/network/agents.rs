@@ -1,9 +1,10 @@
-//! Vendor agents over the network. Where they are is what the last sign of life said; each must prove to be the
-//! vendor that is meant. An outbound-only vendor is called over the connections that it has made to the vendor port.
+//! The network client for vendor agents. Their addresses come from the latest session renewal, and each agent
+//! must authenticate as the expected vendor. An outbound-only vendor is called over the connections that it
+//! has opened to the vendor port.
 
 use super::vendor_port::PortState;
-use super::{LANE_CALLS, LANE_CHUNKS, LANE_READS, probing, put};
-use crate::cluster::agent_client::{AgentClient, ChunkStream, Echo, ReportStream, StoredStream};
+use super::{CHANNEL_CALLS, CHANNEL_READS, CHANNEL_WRITES, probing, put};
+use crate::cluster::agent_client::{AgentClient, ChunkStream, ProbeResult, ReportStream, StoredStream};
 use crate::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatError, LocalFats};
 use crate::environment::{Clock, Randomness};
 use crate::limits::{PROOF_WAIT, REFUSAL_BYTES_MAX, TABLE_WAIT};
@@ -19,16 +20,16 @@ use std::time::Duration;
 use ullage_model::codec;
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
 use ullage_model::limits::{COPIES_PER_BATCH, FRAME_BYTES, FRAME_TAG_BYTES};
-use ullage_protocol::chunk::{ChunkHeader, ChunkRefusal, ListCopiesReply, ListCopiesRequest, ReadRequest};
-use ullage_protocol::metad::{Done, VendorInfo};
+use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, ListCopiesReply, ListCopiesRequest, ReadRequest};
+use ullage_protocol::metad::{EmptyMessage, VendorInfo};
 use ullage_protocol::probe::ProbeCookie;
 use ullage_protocol::proof::{ProveReply, ProveRequest};
 use ullage_protocol::routes;
-use ullage_transport::client::{Answer, CallError, Client, Target};
+use ullage_transport::client::{CallError, Client, IncomingBody, Target};
 use ullage_transport::identity::{Expect, Identity};
 use ullage_transport::network::Network;
 
-/// Calls to vendor agents. Clones share everything.
+/// Clones share all state.
 #[derive(Clone, Debug)]
 pub struct NetworkAgents {
     pub(super) client: Client,
@@ -38,7 +39,7 @@ pub struct NetworkAgents {
 }
 
 impl NetworkAgents {
-    /// Nobody is known yet: see [`AgentClient::learn`].
+    /// Creates a client that knows no vendors until [`AgentClient::update_vendors`] is called.
     #[must_use]
     pub fn new(
         client: Client,
@@ -54,20 +55,20 @@ impl NetworkAgents {
         }
     }
 
-    fn target(&self, vendor: VendorId, lane: u8) -> Option<Target> {
+    fn target(&self, vendor: VendorId, channel: u8) -> Option<Target> {
         let addresses = self.addresses.read().unwrap_or_else(PoisonError::into_inner);
         Some(Target {
             address: addresses.get(&vendor)?.clone(),
             expect: Expect::Exactly(Identity::Vendor(vendor)),
-            lane,
+            channel,
         })
     }
 
-    pub(super) fn known_target(&self, vendor: VendorId, lane: u8) -> Result<Target, ChunkRefusal> {
-        let unknown = || ChunkRefusal::Link(format!("no address of {vendor} is known"));
-        let target = self.target(vendor, lane).ok_or_else(unknown)?;
+    pub(super) fn known_target(&self, vendor: VendorId, channel: u8) -> Result<Target, ChunkRejection> {
+        let unknown = || ChunkRejection::Link(format!("this gateway has no address for vendor {vendor}"));
+        let target = self.target(vendor, channel).ok_or_else(unknown)?;
         if target.is_reversed() && self.port.address().is_none() {
-            return Err(ChunkRefusal::Link(format!(
+            return Err(ChunkRejection::Link(format!(
                 "{vendor} is outbound-only, and this gateway has no vendor_listen setting"
             )));
         }
@@ -80,17 +81,19 @@ impl NetworkAgents {
         after: Option<CopyId>,
         limit: usize,
     ) -> Result<ListCopiesReply, LocalFatError> {
-        let target = self.target(vendor, LANE_CALLS);
+        let target = self.target(vendor, CHANNEL_CALLS);
         let target = target.ok_or(LocalFatError::Unreachable(vendor))?;
         let request = ListCopiesRequest {
             after,
             limit: limit.clamp(1, COPIES_PER_BATCH),
         };
-        let asked = self.client.call(&target, routes::COPIES, &request, TABLE_WAIT);
-        asked.await.map_err(|error: CallError<ChunkRefusal>| match error {
-            CallError::Application(refusal) => LocalFatError::Failed(format!("{vendor}: {refusal}")),
-            error => LocalFatError::Failed(format!("{vendor}: {error}")),
-        })
+        let response = self.client.call(&target, routes::COPIES, &request, TABLE_WAIT);
+        response
+            .await
+            .map_err(|error: CallError<ChunkRejection>| match error {
+                CallError::Application(refusal) => LocalFatError::Failed(format!("{vendor}: {refusal}")),
+                error => LocalFatError::Failed(format!("{vendor}: {error}")),
+            })
     }
 }
 
@@ -100,15 +103,15 @@ impl AgentClient for NetworkAgents {
         to: VendorId,
         header: ChunkHeader,
         parts: ChunkStream,
-    ) -> BoxFuture<'static, Result<ReportStream, ChunkRefusal>> {
-        let target = self.known_target(to, LANE_CHUNKS);
+    ) -> BoxFuture<'static, Result<ReportStream, ChunkRejection>> {
+        let target = self.known_target(to, CHANNEL_WRITES);
         let client = self.client.clone();
         async move {
             let headers = headers(header.request_id);
             let target = target?;
             let body = put::body(&header, client.level(&target), parts);
             let response = client.open(&target, routes::CHUNK_PUT, headers, body).await;
-            Ok(put::reports(to, accepted(response).await?))
+            Ok(put::reports(to, success_body(response).await?))
         }
         .boxed()
     }
@@ -117,8 +120,8 @@ impl AgentClient for NetworkAgents {
         &self,
         to: VendorId,
         request: ReadRequest,
-    ) -> BoxFuture<'static, Result<StoredStream, ChunkRefusal>> {
-        let target = self.known_target(to, LANE_READS);
+    ) -> BoxFuture<'static, Result<StoredStream, ChunkRejection>> {
+        let target = self.known_target(to, CHANNEL_READS);
         let client = self.client.clone();
         async move {
             let headers = headers(request.request_id);
@@ -126,9 +129,9 @@ impl AgentClient for NetworkAgents {
             let body = Full::new(codec::encode_at(&request, client.level(&target)));
             let body = body.map_err(|never: Infallible| match never {}).boxed_unsync();
             let response = client.open(&target, routes::CHUNK_READ, headers, body).await;
-            let response = accepted(response).await?;
-            let most = u64::from(request.frames) * (FRAME_BYTES + FRAME_TAG_BYTES);
-            Ok(stored(response, most))
+            let response = success_body(response).await?;
+            let max_bytes = u64::from(request.frames) * (FRAME_BYTES + FRAME_TAG_BYTES);
+            Ok(stored_stream(response, max_bytes))
         }
         .boxed()
     }
@@ -137,30 +140,31 @@ impl AgentClient for NetworkAgents {
         &self,
         to: VendorId,
         request: ProveRequest,
-    ) -> BoxFuture<'static, Result<ProveReply, ChunkRefusal>> {
-        let target = self.known_target(to, LANE_READS);
+    ) -> BoxFuture<'static, Result<ProveReply, ChunkRejection>> {
+        let target = self.known_target(to, CHANNEL_READS);
         let client = self.client.clone();
         async move {
-            let asked = client
+            let response = client
                 .call(&target?, routes::CHUNK_PROVE, &request, PROOF_WAIT)
                 .await;
-            asked.map_err(|error: CallError<ChunkRefusal>| match error {
+            response.map_err(|error: CallError<ChunkRejection>| match error {
                 CallError::Application(refusal) => refusal,
-                error => ChunkRefusal::Link(error.to_string()),
+                error => ChunkRejection::Link(error.to_string()),
             })
         }
         .boxed()
     }
 
-    fn learn(&self, vendors: &[VendorInfo]) {
-        let told = vendors.iter().filter_map(|info| {
+    fn update_vendors(&self, vendors: &[VendorInfo]) {
+        let addresses_by_vendor = vendors.iter().filter_map(|info| {
             let address = &info.row.characteristics.address;
             (!address.is_empty()).then(|| (info.row.vendor, address.clone()))
         });
-        let told: BTreeMap<VendorId, String> = told.collect();
-        self.prober.keep(|vendor| told.contains_key(&vendor));
-        *self.addresses.write().unwrap_or_else(PoisonError::into_inner) = told;
-        self.port.learn(vendors, &self.client);
+        let addresses_by_vendor: BTreeMap<VendorId, String> = addresses_by_vendor.collect();
+        self.prober
+            .retain_vendors(|vendor| addresses_by_vendor.contains_key(&vendor));
+        *self.addresses.write().unwrap_or_else(PoisonError::into_inner) = addresses_by_vendor;
+        self.port.update_vendors(vendors, &self.client);
     }
 
     fn vendor_port(&self) -> Option<String> {
@@ -168,16 +172,17 @@ impl AgentClient for NetworkAgents {
     }
 
     fn allowance(&self, to: VendorId) -> Duration {
-        let target = self.target(to, LANE_CALLS);
+        let target = self.target(to, CHANNEL_CALLS);
         target.map_or(Duration::ZERO, |target| self.client.allowance(&target))
     }
 
     fn ping(&self, to: VendorId, timeout: Duration) -> Option<BoxFuture<'static, Result<(), String>>> {
-        let (target, client) = (self.target(to, LANE_CALLS)?, self.client.clone());
+        let (target, client) = (self.target(to, CHANNEL_CALLS)?, self.client.clone());
         let ping = async move {
-            // Every release serves this route, and needs no disk for it.
-            let response: Result<ProbeCookie, CallError<ChunkRefusal>> =
-                client.call(&target, routes::PROBE_COOKIE, &Done, timeout).await;
+            // Every release serves this route, and does so without disk I/O.
+            let response: Result<ProbeCookie, CallError<ChunkRejection>> = client
+                .call(&target, routes::PROBE_COOKIE, &EmptyMessage, timeout)
+                .await;
             match response {
                 Err(CallError::NotSent { reason, .. } | CallError::Unknown { reason, .. }) => Err(reason),
                 Ok(_) | Err(CallError::Status { .. } | CallError::Application(_)) => Ok(()),
@@ -191,12 +196,13 @@ impl AgentClient for NetworkAgents {
         let target = Target {
             address,
             expect: Expect::Exactly(Identity::Vendor(to)),
-            // No other request uses this lane, so the connection can be dropped afterwards.
-            lane: u8::MAX,
+            // No other request uses this channel, so the connection can be dropped afterwards.
+            channel: u8::MAX,
         };
         Box::pin(async move {
-            let response: Result<ProbeCookie, CallError<ChunkRefusal>> =
-                client.call(&target, routes::PROBE_COOKIE, &Done, timeout).await;
+            let response: Result<ProbeCookie, CallError<ChunkRejection>> = client
+                .call(&target, routes::PROBE_COOKIE, &EmptyMessage, timeout)
+                .await;
             client.forget(&target);
             !matches!(
                 response,
@@ -205,8 +211,8 @@ impl AgentClient for NetworkAgents {
         })
     }
 
-    fn probe(&self, to: VendorId) -> Option<BoxFuture<'static, Result<Echo, ChunkRefusal>>> {
-        let target = self.target(to, LANE_CALLS)?;
+    fn probe(&self, to: VendorId) -> Option<BoxFuture<'static, Result<ProbeResult, ChunkRejection>>> {
+        let target = self.target(to, CHANNEL_CALLS)?;
         let prober = Arc::clone(&self.prober);
         Some(async move { prober.probe(to, target).await }.boxed())
     }
@@ -221,11 +227,11 @@ impl LocalFats for NetworkAgents {
     ) -> BoxFuture<'_, Result<LocalCopies, LocalFatError>> {
         async move {
             let page = self.list(vendor, after, limit).await?;
-            let copies = page.copies.into_iter().map(|held| LocalCopy {
-                copy: held.copy,
-                plaintext_bytes: held.plaintext_bytes,
-                devices: held.devices,
-                complete: held.complete,
+            let copies = page.copies.into_iter().map(|entry| LocalCopy {
+                copy: entry.copy,
+                plaintext_bytes: entry.plaintext_bytes,
+                devices: entry.devices,
+                complete: entry.complete,
             });
             Ok(LocalCopies {
                 copies: copies.collect(),
@@ -240,7 +246,7 @@ impl LocalFats for NetworkAgents {
             match self.list(vendor, None, 1).await {
                 Ok(page) => page.devices,
                 Err(error) => {
-                    tracing::debug!(%vendor, %error, "a vendor does not tell where its devices are");
+                    tracing::debug!(%vendor, %error, "cannot get the vendor's device paths");
                     Vec::new()
                 }
             }
@@ -251,57 +257,60 @@ impl LocalFats for NetworkAgents {
 
 fn headers(request_id: u64) -> HeaderMap {
     let mut headers = HeaderMap::new();
-    // Hexadecimal digits can stand in a header.
+    // Cannot fail, because hexadecimal digits are valid in a header value.
     if let Ok(id) = HeaderValue::from_str(&format!("{request_id:016x}")) {
         headers.insert(routes::REQUEST_ID, id);
     }
     headers
 }
 
-/// The body of a response that takes the call; anything else is a refusal.
-pub(super) async fn accepted(
-    response: Result<Response<Answer>, CallError<Infallible>>,
-) -> Result<Answer, ChunkRefusal> {
-    let response = response.map_err(|error| ChunkRefusal::Link(error.to_string()))?;
+/// Returns the body of a successful response, and converts any other response into a rejection.
+pub(super) async fn success_body(
+    response: Result<Response<IncomingBody>, CallError<Infallible>>,
+) -> Result<IncomingBody, ChunkRejection> {
+    let response = response.map_err(|error| ChunkRejection::Link(error.to_string()))?;
     let status = response.status();
     if status == StatusCode::OK {
         return Ok(response.into_body());
     }
-    let words = Limited::new(response.into_body(), REFUSAL_BYTES_MAX)
+    let body_bytes = Limited::new(response.into_body(), REFUSAL_BYTES_MAX)
         .collect()
         .await;
-    let words = match words {
-        Ok(words) => words.to_bytes(),
+    let body_bytes = match body_bytes {
+        Ok(body_bytes) => body_bytes.to_bytes(),
         Err(error) if error.is::<LengthLimitError>() => Bytes::new(),
         Err(error) => {
-            return Err(ChunkRefusal::Link(format!(
-                "answered {status}, then broke: {error}"
+            return Err(ChunkRejection::Link(format!(
+                "the vendor returned {status}, and reading the response body failed: {error}"
             )));
         }
     };
     if status == StatusCode::CONFLICT {
-        let refusal = codec::decode::<ChunkRefusal>(&words);
-        return Err(refusal.unwrap_or_else(|error| ChunkRefusal::Link(error.to_string())));
+        let refusal = codec::decode::<ChunkRejection>(&body_bytes);
+        return Err(refusal.unwrap_or_else(|error| ChunkRejection::Link(error.to_string())));
     }
     Err(match status {
-        StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => ChunkRefusal::Overloaded,
-        _ => ChunkRefusal::Link(format!("answered {status}: {}", String::from_utf8_lossy(&words))),
+        StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => ChunkRejection::Overloaded,
+        _ => ChunkRejection::Link(format!(
+            "the vendor returned {status}: {}",
+            String::from_utf8_lossy(&body_bytes)
+        )),
     })
 }
 
-/// Stored bytes as they come, never more than `most`.
-fn stored(body: Answer, most: u64) -> StoredStream {
-    let bytes = stream::try_unfold((body, most), |(mut body, left)| async move {
+/// Streams the stored bytes in `body`, and fails if there are more than `max_bytes`.
+fn stored_stream(body: IncomingBody, max_bytes: u64) -> StoredStream {
+    let bytes = stream::try_unfold((body, max_bytes), |(mut body, left)| async move {
         loop {
             let frame = match body.frame().await {
                 None => return Ok(None),
-                Some(Err(error)) => return Err(ChunkRefusal::Link(error.to_string())),
+                Some(Err(error)) => return Err(ChunkRejection::Link(error.to_string())),
                 Some(Ok(frame)) => frame,
             };
             let Ok(bytes) = frame.into_data() else { continue };
             let Some(left) = left.checked_sub(bytes.len() as u64) else {
-                return Err(ChunkRefusal::Link(
-                    "more bytes came than were asked for".to_owned(),
+                return Err(ChunkRejection::Link(
+                    "the vendor sent more bytes than were requested".to_owned(),
                 ));
             };
             return Ok(Some((bytes, (body, left))));

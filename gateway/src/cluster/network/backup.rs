@@ -1,6 +1,6 @@
-//! A backup of the metadata as it comes from a metadata node.
+//! Streams a metadata backup from a metadata node.
 
-use super::LANE_READS;
+use super::CHANNEL_READS;
 use crate::cluster::metad_client::BackupBytes;
 use crate::limits::{METAD_PATIENCE, REFUSAL_BYTES_MAX};
 use futures::StreamExt as _;
@@ -9,64 +9,69 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use std::convert::Infallible;
 use std::io;
 use ullage_model::codec;
-use ullage_protocol::metad::{Done, MetadError};
+use ullage_protocol::metad::{EmptyMessage, MetadError};
 use ullage_protocol::routes;
-use ullage_transport::client::{Answer, Client, Target};
+use ullage_transport::client::{Client, IncomingBody, Target};
 use ullage_transport::identity::Expect;
 
-/// Asks the nodes at `addresses`, one after the other, until one has begun to answer.
+/// Tries the nodes at `addresses` in order until one of them starts to send a backup.
 pub(super) async fn backup(client: &Client, addresses: Vec<String>) -> Result<BackupBytes, MetadError> {
-    let mut last = MetadError::Unavailable("no metadata node is known".to_owned());
+    let mut last_error = MetadError::Unavailable("this gateway has no address of a metadata node".to_owned());
     for address in addresses {
         let target = Target {
             address,
             expect: Expect::AnyMetad,
-            lane: LANE_READS,
+            channel: CHANNEL_READS,
         };
-        let asked = tokio::time::timeout(METAD_PATIENCE, ask(client, &target)).await;
-        let no_answer = || {
+        let result = tokio::time::timeout(METAD_PATIENCE, request_backup(client, &target)).await;
+        let timed_out = || {
             Err(MetadError::Unavailable(format!(
-                "{} does not answer",
+                "backup request to metadata node {} timed out",
                 target.address
             )))
         };
-        match asked.unwrap_or_else(|_| no_answer()) {
+        match result.unwrap_or_else(|_| timed_out()) {
             Ok(bytes) => return Ok(bytes),
-            Err(error) => last = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
-async fn ask(client: &Client, target: &Target) -> Result<BackupBytes, MetadError> {
+async fn request_backup(client: &Client, target: &Target) -> Result<BackupBytes, MetadError> {
     let unavailable = |reason: String| MetadError::Unavailable(format!("{}: {reason}", target.address));
-    let body = Full::new(codec::encode_at(&Done, client.level(target)));
+    let body = Full::new(codec::encode_at(&EmptyMessage, client.level(target)));
     let body = body.map_err(|never: Infallible| match never {}).boxed_unsync();
     let opened = client.open(target, routes::BACKUP, HeaderMap::new(), body).await;
     let response = opened.map_err(|error| unavailable(error.to_string()))?;
     let status = response.status();
     if status == StatusCode::OK {
-        return Ok(bytes(response.into_body()));
+        return Ok(body_data(response.into_body()));
     }
-    let words = Limited::new(response.into_body(), REFUSAL_BYTES_MAX)
+    let body_bytes = Limited::new(response.into_body(), REFUSAL_BYTES_MAX)
         .collect()
         .await;
-    let words = words.map_err(|error| unavailable(error.to_string()))?.to_bytes();
+    let body_bytes = body_bytes
+        .map_err(|error| unavailable(error.to_string()))?
+        .to_bytes();
     if status == StatusCode::CONFLICT {
-        return Err(codec::decode(&words).unwrap_or_else(|error| unavailable(error.to_string())));
+        return Err(codec::decode(&body_bytes).unwrap_or_else(|error| unavailable(error.to_string())));
     }
-    let words = String::from_utf8_lossy(&words);
-    Err(unavailable(format!("answered {status}: {}", words.trim())))
+    let body_bytes = String::from_utf8_lossy(&body_bytes);
+    Err(unavailable(format!(
+        "the metadata node returned {status}: {}",
+        body_bytes.trim()
+    )))
 }
 
-fn bytes(body: Answer) -> BackupBytes {
+fn body_data(body: IncomingBody) -> BackupBytes {
     let frames = futures::stream::unfold(body, |mut body| async move {
         loop {
             match body.frame().await? {
                 Err(error) => return Some((Err(io::Error::other(error.to_string())), body)),
                 Ok(frame) => {
-                    if let Ok(bytes) = frame.into_data() {
-                        return Some((Ok(bytes), body));
+                    if let Ok(body_data) = frame.into_data() {
+                        return Some((Ok(body_data), body));
                     }
                 }
             }

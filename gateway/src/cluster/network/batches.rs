@@ -1,6 +1,6 @@
-//! Calls that come together travel together: while as many messages as may be are on their way, further calls wait,
-//! and go as one message when the next has been answered. A call that finds nothing on its way goes at once, so
-//! that one alone never waits.
+//! Batches concurrent calls to the metadata service. While the maximum number of batches is in flight,
+//! further calls are queued, and they are sent as one message as soon as a response frees a slot. A call that
+//! finds a free slot is sent at once, so batching never delays a lone call.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,42 +8,39 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use ullage_protocol::metad::MetadError;
 
-/// Messages on their way at a time. With one the nodes would have a little less to do, but where each has a machine of
-/// its own, a command would wait longer for its turn.
-const UNDER_WAY: usize = 2;
-/// Calls that may wait …
-const WAITING: usize = 16 * 1024;
-/// … and their bytes.
-const WAITING_BYTES: usize = 32 * 1024 * 1024;
+/// The maximum number of batches in flight. A limit of one would slightly reduce the load on the metadata
+/// nodes, but where each node has its own machine, commands would wait longer to be sent.
+const BATCHES_IN_FLIGHT_MAX: usize = 2;
+/// The maximum number of queued calls.
+const QUEUED_CALLS_MAX: usize = 16 * 1024;
+/// The maximum total size of the queued calls.
+const QUEUED_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// Bounds of one message.
+/// Limits on the size of one batch.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Bounds {
-    /// Calls in it.
+pub(super) struct BatchLimits {
     pub(super) calls: usize,
-    /// Their bytes; the first may exceed it.
+    /// The first call of a batch may exceed this limit.
     pub(super) bytes: usize,
 }
 
-/// A call that waits.
-struct Waiting<Req, Resp> {
+struct QueuedCall<Req, Resp> {
     number: u64,
     bytes: usize,
     request: Req,
-    tell: oneshot::Sender<Result<Resp, MetadError>>,
+    reply_tx: oneshot::Sender<Result<Resp, MetadError>>,
 }
 
 struct Queue<Req, Resp> {
-    waiting: VecDeque<Waiting<Req, Resp>>,
-    /// Of those.
+    waiting: VecDeque<QueuedCall<Req, Resp>>,
     waiting_bytes: usize,
     next: u64,
-    under_way: usize,
+    in_flight: usize,
 }
 
-/// Calls of one kind.
+/// Batches calls of one kind.
 pub(super) struct Batches<Req, Resp> {
-    bounds: Bounds,
+    limits: BatchLimits,
     queue: Mutex<Queue<Req, Resp>>,
 }
 
@@ -52,75 +49,80 @@ where
     Req: Send + 'static,
     Resp: Send + 'static,
 {
-    /// Nothing waits yet.
-    pub(super) fn new(bounds: Bounds) -> Arc<Self> {
+    pub(super) fn new(limits: BatchLimits) -> Arc<Self> {
         Arc::new(Self {
-            bounds,
+            limits,
             queue: Mutex::new(Queue {
                 waiting: VecDeque::new(),
                 waiting_bytes: 0,
                 next: 0,
-                under_way: 0,
+                in_flight: 0,
             }),
         })
     }
 
-    /// Makes a call of `bytes`, with whatever else waits; `send` sends a message and answers each of its calls in
-    /// their order. One that is not on its way within `patience` is not made.
+    /// Sends `request`, whose size is `bytes`, in a batch with any other queued calls. `send` sends one batch
+    /// and returns the results in the order of the calls. A call that is still queued after `timeout` is
+    /// withdrawn and never sent.
     pub(super) async fn call<F, Sent>(
         self: &Arc<Self>,
         request: Req,
         bytes: usize,
-        patience: Duration,
+        timeout: Duration,
         send: F,
     ) -> Result<Resp, MetadError>
     where
         F: Fn(Vec<Req>) -> Sent + Send + 'static,
         Sent: Future<Output = Vec<Result<Resp, MetadError>>> + Send,
     {
-        let (tell, mut told) = oneshot::channel();
-        let (number, turn) = {
+        let (reply_tx, mut reply_rx) = oneshot::channel();
+        let (number, slot) = {
             let mut queue = self.queue();
-            let is_full = queue.waiting.len() >= WAITING
-                || (!queue.waiting.is_empty() && queue.waiting_bytes + bytes > WAITING_BYTES);
+            let is_full = queue.waiting.len() >= QUEUED_CALLS_MAX
+                || (!queue.waiting.is_empty() && queue.waiting_bytes + bytes > QUEUED_BYTES_MAX);
             if is_full {
                 return Err(MetadError::Overloaded);
             }
             let number = queue.next;
             queue.next += 1;
             queue.waiting_bytes += bytes;
-            queue.waiting.push_back(Waiting {
+            queue.waiting.push_back(QueuedCall {
                 number,
                 bytes,
                 request,
-                tell,
+                reply_tx,
             });
-            let free = queue.under_way < UNDER_WAY;
-            queue.under_way += usize::from(free);
+            let free = queue.in_flight < BATCHES_IN_FLIGHT_MAX;
+            queue.in_flight += usize::from(free);
             (
                 number,
-                free.then(|| Turn {
-                    together: Arc::clone(self),
-                    over: false,
+                free.then(|| SendSlot {
+                    batches: Arc::clone(self),
+                    released: false,
                 }),
             )
         };
-        if let Some(turn) = turn {
-            // A task of its own: whoever began it may give up without harming the others.
-            tokio::spawn(async move { turn.run(send).await });
+        if let Some(slot) = slot {
+            // Use a separate task, so that cancelling this call does not affect the other calls in the batch.
+            tokio::spawn(async move { slot.run(send).await });
         }
-        let lost = || Err(MetadError::Unknown("the call was given up".to_owned()));
-        match tokio::time::timeout(patience, &mut told).await {
-            Ok(answered) => answered.unwrap_or_else(|_| lost()),
+        let cancelled = || {
+            Err(MetadError::Unknown(
+                "the batch that contained the request was cancelled".to_owned(),
+            ))
+        };
+        match tokio::time::timeout(timeout, &mut reply_rx).await {
+            Ok(result) => result.unwrap_or_else(|_| cancelled()),
             Err(_) if self.withdraw(number) => Err(MetadError::Unavailable(
-                "the calls before it have not been answered".to_owned(),
+                "the request timed out in the queue while earlier requests were waiting for a response"
+                    .to_owned(),
             )),
-            // It is on its way, which ends by itself.
-            Err(_) => told.await.unwrap_or_else(|_| lost()),
+            // The call is already in flight, and the send has its own timeout.
+            Err(_) => reply_rx.await.unwrap_or_else(|_| cancelled()),
         }
     }
 
-    /// Takes a call back, unless it is on its way.
+    /// Removes a call from the queue. Returns false if it is already in flight.
     fn withdraw(&self, number: u64) -> bool {
         let mut queue = self.queue();
         let at = queue
@@ -133,21 +135,21 @@ where
         true
     }
 
-    /// The calls of the next message, if any wait that somebody still wants answered.
-    fn take(&self) -> Vec<Waiting<Req, Resp>> {
+    /// Dequeues the calls for the next batch, skipping those that have been cancelled.
+    fn take(&self) -> Vec<QueuedCall<Req, Resp>> {
         let mut queue = self.queue();
         let mut taken = Vec::new();
         let mut bytes = 0;
         while let Some(first) = queue.waiting.front() {
-            let fits = taken.is_empty() || bytes + first.bytes <= self.bounds.bytes;
-            if taken.len() >= self.bounds.calls || !fits {
+            let fits = taken.is_empty() || bytes + first.bytes <= self.limits.bytes;
+            if taken.len() >= self.limits.calls || !fits {
                 break;
             }
             let Some(first) = queue.waiting.pop_front() else {
                 break;
             };
             queue.waiting_bytes -= first.bytes;
-            if !first.tell.is_closed() {
+            if !first.reply_tx.is_closed() {
                 bytes += first.bytes;
                 taken.push(first);
             }
@@ -160,17 +162,17 @@ where
     }
 }
 
-/// Leave to have messages on their way, one after the other.
-struct Turn<Req, Resp>
+/// Permission to have one batch in flight at a time.
+struct SendSlot<Req, Resp>
 where
     Req: Send + 'static,
     Resp: Send + 'static,
 {
-    together: Arc<Batches<Req, Resp>>,
-    over: bool,
+    batches: Arc<Batches<Req, Resp>>,
+    released: bool,
 }
 
-impl<Req, Resp> Turn<Req, Resp>
+impl<Req, Resp> SendSlot<Req, Resp>
 where
     Req: Send + 'static,
     Resp: Send + 'static,
@@ -180,39 +182,46 @@ where
         F: Fn(Vec<Req>) -> Sent + Send,
         Sent: Future<Output = Vec<Result<Resp, MetadError>>> + Send,
     {
-        while !self.is_over() {
-            let taken = self.together.take();
+        while !self.release_if_idle() {
+            let taken = self.batches.take();
             if taken.is_empty() {
                 continue;
             }
-            let (requests, tells): (Vec<_>, Vec<_>) =
-                taken.into_iter().map(|call| (call.request, call.tell)).unzip();
-            let mut answers = send(requests).await.into_iter();
-            for tell in tells {
-                let short = || Err(MetadError::Unknown("the answer is too short".to_owned()));
-                // Whoever has stopped waiting does not want to know.
-                drop(tell.send(answers.next().unwrap_or_else(short)));
+            let (requests, reply_txs): (Vec<_>, Vec<_>) = taken
+                .into_iter()
+                .map(|call| (call.request, call.reply_tx))
+                .unzip();
+            let mut results = send(requests).await.into_iter();
+            for reply_tx in reply_txs {
+                let missing = || {
+                    Err(MetadError::Unknown(
+                        "the batch response has fewer results than requests".to_owned(),
+                    ))
+                };
+                // The send fails only if the caller has stopped waiting.
+                drop(reply_tx.send(results.next().unwrap_or_else(missing)));
             }
         }
     }
 
-    /// Gives the turn back if nothing waits. Nothing is missed: whoever comes later finds the turn free.
-    fn is_over(&mut self) -> bool {
-        let mut queue = self.together.queue();
-        self.over = queue.waiting.is_empty();
-        queue.under_way -= usize::from(self.over);
-        self.over
+    /// Releases the slot if the queue is empty. No call is missed, because one that arrives later finds the
+    /// slot free.
+    fn release_if_idle(&mut self) -> bool {
+        let mut queue = self.batches.queue();
+        self.released = queue.waiting.is_empty();
+        queue.in_flight -= usize::from(self.released);
+        self.released
     }
 }
 
-impl<Req, Resp> Drop for Turn<Req, Resp>
+impl<Req, Resp> Drop for SendSlot<Req, Resp>
 where
     Req: Send + 'static,
     Resp: Send + 'static,
 {
     fn drop(&mut self) {
-        if !self.over {
-            self.together.queue().under_way -= 1;
+        if !self.released {
+            self.batches.queue().in_flight -= 1;
         }
     }
 }
@@ -222,33 +231,33 @@ mod tests {
     #![allow(
         clippy::unwrap_used,
         clippy::cast_possible_truncation,
-        reason = "a test fails by panicking; its numbers are small"
+        reason = "tests fail by panicking, and their numbers are small"
     )]
 
-    use super::{Arc, Batches, Bounds, Duration, MetadError, UNDER_WAY};
+    use super::{Arc, BATCHES_IN_FLIGHT_MAX, BatchLimits, Batches, Duration, MetadError};
     use std::sync::Mutex;
     use tokio::sync::Semaphore;
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
-    /// The messages that were sent, each answered when there is leave.
+    /// Records the batches that were sent, and responds to each when it gets a permit.
     #[derive(Clone)]
-    struct Sent {
+    struct MockSender {
         messages: Arc<Mutex<Vec<Vec<u32>>>>,
-        leave: Arc<Semaphore>,
+        permits: Arc<Semaphore>,
     }
 
-    impl Sent {
+    impl MockSender {
         fn new() -> Self {
             Self {
                 messages: Arc::default(),
-                leave: Arc::new(Semaphore::new(0)),
+                permits: Arc::new(Semaphore::new(0)),
             }
         }
 
         async fn send(self, message: Vec<u32>) -> Vec<Result<u32, MetadError>> {
             self.messages.lock().unwrap().push(message.clone());
-            self.leave.acquire().await.unwrap().forget();
+            self.permits.acquire().await.unwrap().forget();
             message.into_iter().map(|number| Ok(number * 10)).collect()
         }
 
@@ -258,100 +267,111 @@ mod tests {
     }
 
     fn call(
-        together: &Arc<Batches<u32, u32>>,
-        sent: &Sent,
+        batches: &Arc<Batches<u32, u32>>,
+        sent: &MockSender,
         number: u32,
-        patience: Duration,
+        timeout: Duration,
     ) -> tokio::task::JoinHandle<Result<u32, MetadError>> {
-        let (together, sent) = (Arc::clone(together), sent.clone());
+        let (batches, sent) = (Arc::clone(batches), sent.clone());
         tokio::spawn(async move {
             let send = move |message| sent.clone().send(message);
-            together.call(number, 10, patience, send).await
+            batches.call(number, 10, timeout, send).await
         })
     }
 
-    async fn settle() {
+    async fn run_pending_tasks() {
         for _ in 0..100 {
             tokio::task::yield_now().await;
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_waits_goes_together_within_bounds_and_in_order() {
-        let together = Batches::new(Bounds { calls: 4, bytes: 30 });
-        let sent = Sent::new();
+    async fn queued_calls_are_batched_in_order_within_limits() {
+        let batches = Batches::new(BatchLimits { calls: 4, bytes: 30 });
+        let sent = MockSender::new();
         let mut calls = Vec::new();
         for number in 0..9 {
-            calls.push(call(&together, &sent, number, PATIENCE));
-            settle().await;
+            calls.push(call(&batches, &sent, number, TIMEOUT));
+            run_pending_tasks().await;
         }
-        let alone: Vec<Vec<u32>> = (0..UNDER_WAY as u32).map(|number| vec![number]).collect();
-        assert_eq!(sent.messages(), alone, "the first ones go at once, by themselves");
-        sent.leave.add_permits(100);
+        let alone: Vec<Vec<u32>> = (0..BATCHES_IN_FLIGHT_MAX as u32)
+            .map(|number| vec![number])
+            .collect();
+        assert_eq!(
+            sent.messages(),
+            alone,
+            "the first calls are sent at once, one per batch"
+        );
+        sent.permits.add_permits(100);
         for (number, call) in calls.into_iter().enumerate() {
             assert_eq!(call.await.unwrap(), Ok(number as u32 * 10));
         }
-        let mut together_sent = sent.messages().split_off(UNDER_WAY);
-        together_sent.sort();
-        assert_eq!(together_sent, [vec![2, 3, 4], vec![5, 6, 7], vec![8]]);
-        let later = call(&together, &sent, 9, PATIENCE);
-        assert_eq!(later.await.unwrap(), Ok(90), "the turns were given back");
+        let mut batched = sent.messages().split_off(BATCHES_IN_FLIGHT_MAX);
+        batched.sort();
+        assert_eq!(batched, [vec![2, 3, 4], vec![5, 6, 7], vec![8]]);
+        let later = call(&batches, &sent, 9, TIMEOUT);
+        assert_eq!(later.await.unwrap(), Ok(90), "the send slots were released");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_waits_is_bounded_in_bytes() {
-        let bytes = super::WAITING_BYTES / 2;
-        let together = Batches::new(Bounds { calls: 4, bytes });
-        let sent = Sent::new();
+    async fn queue_is_limited_in_bytes() {
+        let bytes = super::QUEUED_BYTES_MAX / 2;
+        let batches = Batches::new(BatchLimits { calls: 4, bytes });
+        let sent = MockSender::new();
         let call = |number| {
-            let (together, sent) = (Arc::clone(&together), sent.clone());
+            let (batches, sent) = (Arc::clone(&batches), sent.clone());
             tokio::spawn(async move {
                 let send = move |message| sent.clone().send(message);
-                together.call(number, bytes, PATIENCE, send).await
+                batches.call(number, bytes, TIMEOUT, send).await
             })
         };
         let mut taken = Vec::new();
-        for number in 0..UNDER_WAY as u32 + 2 {
+        for number in 0..BATCHES_IN_FLIGHT_MAX as u32 + 2 {
             taken.push(call(number));
-            settle().await;
+            run_pending_tasks().await;
         }
         assert_eq!(call(9).await.unwrap(), Err(MetadError::Overloaded));
-        sent.leave.add_permits(100);
+        sent.permits.add_permits(100);
         for (number, call) in taken.into_iter().enumerate() {
             assert_eq!(call.await.unwrap(), Ok(number as u32 * 10));
         }
-        assert_eq!(call(9).await.unwrap(), Ok(90), "the room was given back");
+        assert_eq!(call(9).await.unwrap(), Ok(90), "the queue has capacity again");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_is_withdrawn_or_awaited_but_never_in_doubt_by_waiting() {
-        let together = Batches::new(Bounds { calls: 4, bytes: 30 });
-        let sent = Sent::new();
+    async fn timeout_withdraws_queued_call_but_waits_for_call_in_flight() {
+        let batches = Batches::new(BatchLimits { calls: 4, bytes: 30 });
+        let sent = MockSender::new();
         let short = Duration::from_secs(1);
-        let mut on_their_way = Vec::new();
-        for number in 0..UNDER_WAY as u32 {
-            on_their_way.push(call(&together, &sent, number, short));
-            // Each by itself: else the first message takes the other along, and leaves its turn free.
-            settle().await;
+        let mut in_flight = Vec::new();
+        for number in 0..BATCHES_IN_FLIGHT_MAX as u32 {
+            in_flight.push(call(&batches, &sent, number, short));
+            // Send each call separately. Otherwise the first batch includes the second call and leaves a slot
+            // free.
+            run_pending_tasks().await;
         }
-        let gave_up = call(&together, &sent, 7, PATIENCE);
-        let waits = call(&together, &sent, 8, short);
-        settle().await;
-        gave_up.abort();
-        let withdrawn = waits.await.unwrap();
+        let cancelled = call(&batches, &sent, 7, TIMEOUT);
+        let queued = call(&batches, &sent, 8, short);
+        run_pending_tasks().await;
+        cancelled.abort();
+        let withdrawn = queued.await.unwrap();
         assert!(
             matches!(withdrawn, Err(MetadError::Unavailable(_))),
             "{withdrawn:?}"
         );
-        sent.leave.add_permits(100);
-        for (number, call) in on_their_way.into_iter().enumerate() {
-            assert_eq!(call.await.unwrap(), Ok(number as u32 * 10), "late, but answered");
+        sent.permits.add_permits(100);
+        for (number, call) in in_flight.into_iter().enumerate() {
+            assert_eq!(
+                call.await.unwrap(),
+                Ok(number as u32 * 10),
+                "a call in flight gets its response even after the timeout"
+            );
         }
-        settle().await;
+        run_pending_tasks().await;
         assert_eq!(
             sent.messages().len(),
-            UNDER_WAY,
-            "nobody wanted the others answered"
+            BATCHES_IN_FLIGHT_MAX,
+            "cancelled and withdrawn calls are not sent"
         );
     }
 }

@@ -1,8 +1,9 @@
-//! The metadata service over the network. Short commands and questions that come at the same time travel together.
+//! The network client for the metadata service. Small commands and queries that are issued concurrently are
+//! sent in batches.
 
-use super::{LANE_CALLS, backup};
-use crate::cluster::metad_client::{Answered, BackupBytes, MetadClient};
-use crate::cluster::network::batches::{Batches, Bounds};
+use super::{CHANNEL_CALLS, backup};
+use crate::cluster::metad_client::{BackupBytes, MetadClient, MetadFuture};
+use crate::cluster::network::batches::{BatchLimits, Batches};
 use crate::environment::Randomness;
 use crate::limits::{MEMBERS_EVERY, METAD_PATIENCE, METAD_PATIENCE_ALLOCATE, METAD_PATIENCE_MEMBERS};
 use bytes::Bytes;
@@ -13,31 +14,30 @@ use std::time::Duration;
 use ullage_model::codec::{self, Versioned};
 use ullage_model::command::Command;
 use ullage_model::ids::SessionId;
-use ullage_model::limits::{COMMANDS_TOGETHER, COMMANDS_TOGETHER_BYTES, QUERIES_TOGETHER};
+use ullage_model::limits::{COMMAND_BATCH_BYTES_MAX, COMMANDS_PER_BATCH, QUERIES_PER_BATCH};
 use ullage_model::query::Query;
 use ullage_model::reply::Reply;
 use ullage_protocol::address_check::{AddressCheckOrders, AddressCheckReport};
 use ullage_protocol::enrol::{InviteReply, InviteRequest};
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::{
-    AllocateRequest, AllocateReservedRequest, Done, EndSessionRequest, MetadError, OpenSessionReply,
+    AllocateRequest, AllocateReservedRequest, EmptyMessage, EndSessionRequest, MetadError, OpenSessionReply,
     OpenSessionRequest, ProvisionalFat, QueryManyReply, QueryManyRequest, QueryReply, RenewSessionReply,
     RenewSessionRequest, ReportDamagedRequest, ReserveRequest, ResolveRequest, StatusReply, SubmitManyReply,
-    SubmitManyRequest, SubmitReply, SubmitRequest, Submitted,
+    SubmitManyRequest, SubmitReply, SubmitRequest, SubmitResult,
 };
 use ullage_protocol::reachability::ReachabilityReport;
+use ullage_protocol::repair::RepairStatusReply;
 use ullage_protocol::routes;
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
-use ullage_protocol::upkeep::UpkeepReply;
 use ullage_transport::client::Client;
 use ullage_transport::metad_nodes::MetadNodes;
 
-/// Calls to the metadata service.
 pub struct NetworkMetad {
     nodes: Arc<MetadNodes>,
     random: Arc<dyn Randomness>,
     commands: Arc<Batches<Bytes, SubmitReply>>,
-    questions: Arc<Batches<Query, QueryReply>>,
+    queries: Arc<Batches<Query, QueryReply>>,
 }
 
 impl fmt::Debug for NetworkMetad {
@@ -49,85 +49,91 @@ impl fmt::Debug for NetworkMetad {
 }
 
 impl NetworkMetad {
-    /// Calls to the nodes at `addresses` (`host:port`), and to those that the membership names later.
+    /// Creates a client for the nodes at `addresses` (`host:port`), and for any nodes that it later finds in
+    /// the membership.
     #[must_use]
     pub fn new(client: Client, addresses: Vec<String>, random: Arc<dyn Randomness>) -> Self {
-        let drawn = Arc::clone(&random);
-        let nodes = MetadNodes::new(client, LANE_CALLS, addresses, Box::new(move || drawn.number()));
+        let jitter_source = Arc::clone(&random);
+        let nodes = MetadNodes::new(
+            client,
+            CHANNEL_CALLS,
+            addresses,
+            Box::new(move || jitter_source.number()),
+        );
         Self {
             nodes: Arc::new(nodes),
             random,
-            commands: Batches::new(Bounds {
-                calls: COMMANDS_TOGETHER,
-                bytes: COMMANDS_TOGETHER_BYTES,
+            commands: Batches::new(BatchLimits {
+                calls: COMMANDS_PER_BATCH,
+                bytes: COMMAND_BATCH_BYTES_MAX,
             }),
-            questions: Batches::new(Bounds {
-                calls: QUERIES_TOGETHER,
+            queries: Batches::new(BatchLimits {
+                calls: QUERIES_PER_BATCH,
                 bytes: usize::MAX,
             }),
         }
     }
 
-    /// Learns the addresses of the members every now and then, so that a group all of whose nodes were replaced, one
-    /// after the other, is still found. Never ends.
-    pub async fn follow_members(&self) {
+    /// Periodically refreshes the addresses of the members, so that the gateway still finds the group after
+    /// all of its nodes have been replaced one by one. Never returns.
+    pub async fn refresh_members(&self) {
         loop {
             let [jitter, ..] = self.random.number().to_le_bytes();
             let jitter = MEMBERS_EVERY * u32::from(jitter) / 1024;
             tokio::time::sleep(MEMBERS_EVERY + jitter).await;
             if let Err(error) = self.members(MembersRequest::List).await {
-                tracing::debug!(%error, "the metadata service does not tell its members");
+                tracing::debug!(%error, "cannot list the members of the metadata service");
             }
         }
     }
 
-    async fn ask<Req, Resp>(
+    async fn call<Req, Resp>(
         &self,
         path: &'static str,
         request: &Req,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Resp, MetadError>
     where
         Req: Versioned + Sync,
         Resp: Versioned,
     {
-        self.nodes.ask(path, request, patience).await
+        self.nodes.call(path, request, timeout).await
     }
 
-    async fn ask_and_learn<Req>(
+    async fn call_and_record_leader<Req>(
         &self,
         path: &'static str,
         request: &Req,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<SubmitReply, MetadError>
     where
         Req: Versioned + Sync,
     {
-        let reply: SubmitReply = self.ask(path, request, patience).await?;
-        learn_leader(&self.nodes, reply.leader.as_ref());
+        let reply: SubmitReply = self.call(path, request, timeout).await?;
+        record_leader(&self.nodes, reply.leader.as_ref());
         Ok(reply)
     }
 }
 
-/// Follows the word of a node that passed a call on.
-fn learn_leader(nodes: &MetadNodes, leader: Option<&String>) {
+/// Records the leader's address, as reported by a node that forwarded a call.
+fn record_leader(nodes: &MetadNodes, leader: Option<&String>) {
     if let Some(leader) = leader {
-        nodes.addresses().passed_on_to(leader);
+        nodes.addresses().forwarded_to(leader);
     }
 }
 
 async fn submit_many(nodes: &MetadNodes, commands: Vec<Bytes>) -> Vec<Result<SubmitReply, MetadError>> {
     let count = commands.len();
     let request = SubmitManyRequest { commands };
-    let asked = nodes.ask::<_, SubmitManyReply>(routes::SUBMIT_MANY, &request, METAD_PATIENCE);
-    let reply = match asked.await {
+    let response = nodes.call::<_, SubmitManyReply>(routes::SUBMIT_MANY, &request, METAD_PATIENCE);
+    let reply = match response.await {
         Ok(reply) => reply,
         Err(error) => return vec![Err(error); count],
     };
-    learn_leader(nodes, reply.leader.as_ref());
-    let answer = |answer: Result<Submitted, MetadError>| {
-        let Submitted { index, reply } = answer?;
-        // It is decided: whatever is wrong with the answer, nobody may take it for refused.
+    record_leader(nodes, reply.leader.as_ref());
+    let result = |result: Result<SubmitResult, MetadError>| {
+        let SubmitResult { index, reply } = result?;
+        // The command has been decided, so a reply that cannot be decoded must not be treated as a rejection.
         let reply = codec::decode(&reply).map_err(|error| MetadError::Unknown(error.to_string()))?;
         Ok(SubmitReply {
             index,
@@ -135,61 +141,64 @@ async fn submit_many(nodes: &MetadNodes, commands: Vec<Bytes>) -> Vec<Result<Sub
             leader: None,
         })
     };
-    reply.answers.into_iter().map(answer).collect()
+    reply.answers.into_iter().map(result).collect()
 }
 
 async fn query_many(nodes: &MetadNodes, queries: Vec<Query>) -> Vec<Result<QueryReply, MetadError>> {
     let count = queries.len();
     let request = QueryManyRequest { queries };
-    let asked = nodes.ask::<_, QueryManyReply>(routes::QUERY_MANY, &request, METAD_PATIENCE);
-    match asked.await {
-        Ok(QueryManyReply { index, answers }) => {
+    let response = nodes.call::<_, QueryManyReply>(routes::QUERY_MANY, &request, METAD_PATIENCE);
+    match response.await {
+        Ok(QueryManyReply {
+            index,
+            answers: results,
+        }) => {
             let reply = |answer| {
                 Ok(QueryReply {
                     index,
                     answer: answer?,
                 })
             };
-            answers.into_iter().map(reply).collect()
+            results.into_iter().map(reply).collect()
         }
         Err(error) => vec![Err(error); count],
     }
 }
 
 impl MetadClient for NetworkMetad {
-    fn open_session(&self, request: OpenSessionRequest) -> Answered<'_, OpenSessionReply> {
-        async move { self.ask(routes::SESSION_OPEN, &request, METAD_PATIENCE).await }.boxed()
+    fn open_session(&self, request: OpenSessionRequest) -> MetadFuture<'_, OpenSessionReply> {
+        async move { self.call(routes::SESSION_OPEN, &request, METAD_PATIENCE).await }.boxed()
     }
 
-    fn renew_session(&self, request: RenewSessionRequest) -> Answered<'_, RenewSessionReply> {
-        async move { self.ask(routes::SESSION_RENEW, &request, METAD_PATIENCE).await }.boxed()
+    fn renew_session(&self, request: RenewSessionRequest) -> MetadFuture<'_, RenewSessionReply> {
+        async move { self.call(routes::SESSION_RENEW, &request, METAD_PATIENCE).await }.boxed()
     }
 
-    fn allocate(&self, request: AllocateRequest) -> Answered<'_, ProvisionalFat> {
+    fn allocate(&self, request: AllocateRequest) -> MetadFuture<'_, ProvisionalFat> {
         async move {
-            self.ask(routes::ALLOCATE, &request, METAD_PATIENCE_ALLOCATE)
+            self.call(routes::ALLOCATE, &request, METAD_PATIENCE_ALLOCATE)
                 .await
         }
         .boxed()
     }
 
-    fn allocate_reserved(&self, request: AllocateReservedRequest) -> Answered<'_, ProvisionalFat> {
+    fn allocate_reserved(&self, request: AllocateReservedRequest) -> MetadFuture<'_, ProvisionalFat> {
         async move {
-            self.ask(routes::ALLOCATE_RESERVED, &request, METAD_PATIENCE_ALLOCATE)
+            self.call(routes::ALLOCATE_RESERVED, &request, METAD_PATIENCE_ALLOCATE)
                 .await
         }
         .boxed()
     }
 
-    fn reserve(&self, request: ReserveRequest) -> Answered<'_, SubmitReply> {
+    fn reserve(&self, request: ReserveRequest) -> MetadFuture<'_, SubmitReply> {
         async move {
-            self.ask_and_learn(routes::RESERVE, &request, METAD_PATIENCE_ALLOCATE)
+            self.call_and_record_leader(routes::RESERVE, &request, METAD_PATIENCE_ALLOCATE)
                 .await
         }
         .boxed()
     }
 
-    fn submit(&self, request: SubmitRequest) -> Answered<'_, SubmitReply> {
+    fn submit(&self, request: SubmitRequest) -> MetadFuture<'_, SubmitReply> {
         async move {
             let SubmitRequest {
                 session,
@@ -202,7 +211,7 @@ impl MetadClient for NetworkMetad {
                 command,
             };
             let bytes = codec::encode(&command);
-            if bytes.len() > COMMANDS_TOGETHER_BYTES
+            if bytes.len() > COMMAND_BATCH_BYTES_MAX
                 && let Command::InSession {
                     session,
                     sequence,
@@ -214,7 +223,9 @@ impl MetadClient for NetworkMetad {
                     sequence,
                     command,
                 };
-                return self.ask_and_learn(routes::SUBMIT, &request, METAD_PATIENCE).await;
+                return self
+                    .call_and_record_leader(routes::SUBMIT, &request, METAD_PATIENCE)
+                    .await;
             }
             let nodes = Arc::clone(&self.nodes);
             let send = move |commands| {
@@ -227,95 +238,102 @@ impl MetadClient for NetworkMetad {
         .boxed()
     }
 
-    fn resolve(&self, request: ResolveRequest) -> Answered<'_, SubmitReply> {
+    fn resolve(&self, request: ResolveRequest) -> MetadFuture<'_, SubmitReply> {
         async move {
-            self.ask_and_learn(routes::RESOLVE, &request, METAD_PATIENCE)
+            self.call_and_record_leader(routes::RESOLVE, &request, METAD_PATIENCE)
                 .await
         }
         .boxed()
     }
 
-    fn query(&self, query: Query) -> Answered<'_, QueryReply> {
+    fn query(&self, query: Query) -> MetadFuture<'_, QueryReply> {
         async move {
-            if query.goes_alone() {
-                return self.ask(routes::QUERY, &query, METAD_PATIENCE).await;
+            if query.is_sent_alone() {
+                return self.call(routes::QUERY, &query, METAD_PATIENCE).await;
             }
             let nodes = Arc::clone(&self.nodes);
             let send = move |queries| {
                 let nodes = Arc::clone(&nodes);
                 async move { query_many(&nodes, queries).await }
             };
-            self.questions.call(query, 0, METAD_PATIENCE, send).await
+            self.queries.call(query, 0, METAD_PATIENCE, send).await
         }
         .boxed()
     }
 
-    fn report_damaged(&self, request: ReportDamagedRequest) -> Answered<'_, ()> {
+    fn report_damaged(&self, request: ReportDamagedRequest) -> MetadFuture<'_, ()> {
         async move {
-            let Done = self.ask(routes::REPORT_DAMAGED, &request, METAD_PATIENCE).await?;
+            let EmptyMessage = self
+                .call(routes::REPORT_DAMAGED, &request, METAD_PATIENCE)
+                .await?;
             Ok(())
         }
         .boxed()
     }
 
-    fn end_session(&self, session: SessionId) -> Answered<'_, ()> {
+    fn end_session(&self, session: SessionId) -> MetadFuture<'_, ()> {
         async move {
             let request = EndSessionRequest { session };
-            let Done = self.ask(routes::SESSION_END, &request, METAD_PATIENCE).await?;
+            let EmptyMessage = self.call(routes::SESSION_END, &request, METAD_PATIENCE).await?;
             Ok(())
         }
         .boxed()
     }
 
-    fn operate(&self, command: Command) -> Answered<'_, Reply> {
-        async move { self.ask(routes::OPERATE, &command, METAD_PATIENCE).await }.boxed()
+    fn operate(&self, command: Command) -> MetadFuture<'_, Reply> {
+        async move { self.call(routes::OPERATE, &command, METAD_PATIENCE).await }.boxed()
     }
 
-    fn status(&self) -> Answered<'_, StatusReply> {
-        async move { self.ask(routes::STATUS, &Done, METAD_PATIENCE).await }.boxed()
+    fn status(&self) -> MetadFuture<'_, StatusReply> {
+        async move { self.call(routes::STATUS, &EmptyMessage, METAD_PATIENCE).await }.boxed()
     }
 
-    fn members(&self, request: MembersRequest) -> Answered<'_, MembersReply> {
+    fn members(&self, request: MembersRequest) -> MetadFuture<'_, MembersReply> {
         async move {
-            // A member that is added must catch up first.
-            let patience = match request {
+            // A new member must catch up first, which takes longer.
+            let timeout = match request {
                 MembersRequest::List => METAD_PATIENCE,
                 _ => METAD_PATIENCE_MEMBERS,
             };
-            let members: MembersReply = self.ask(routes::MEMBERS, &request, patience).await?;
+            let members: MembersReply = self.call(routes::MEMBERS, &request, timeout).await?;
             self.nodes.addresses().learn(&members);
             Ok(members)
         }
         .boxed()
     }
 
-    fn upkeep(&self) -> Answered<'_, UpkeepReply> {
-        async move { self.ask(routes::UPKEEP, &Done, METAD_PATIENCE).await }.boxed()
-    }
-
-    fn request_scrub(&self, request: ScrubRequest) -> Answered<'_, ScrubResponse> {
-        // The leader waits for the vendor's confirmation.
-        async move { self.ask(routes::SCRUB, &request, METAD_PATIENCE_ALLOCATE).await }.boxed()
-    }
-
-    fn report_reachability(&self, report: ReachabilityReport) -> Answered<'_, ()> {
+    fn repair_status(&self) -> MetadFuture<'_, RepairStatusReply> {
         async move {
-            let Done = self.ask(routes::REACHABILITY, &report, METAD_PATIENCE).await?;
+            self.call(routes::REPAIR_STATUS, &EmptyMessage, METAD_PATIENCE)
+                .await
+        }
+        .boxed()
+    }
+
+    fn request_scrub(&self, request: ScrubRequest) -> MetadFuture<'_, ScrubResponse> {
+        // The leader waits for the vendor's confirmation.
+        async move { self.call(routes::SCRUB, &request, METAD_PATIENCE_ALLOCATE).await }.boxed()
+    }
+
+    fn report_reachability(&self, report: ReachabilityReport) -> MetadFuture<'_, ()> {
+        async move {
+            let EmptyMessage = self.call(routes::REACHABILITY, &report, METAD_PATIENCE).await?;
             Ok(())
         }
         .boxed()
     }
 
-    fn invite(&self, request: InviteRequest) -> Answered<'_, InviteReply> {
-        async move { self.ask(routes::INVITE, &request, METAD_PATIENCE).await }.boxed()
+    fn invite(&self, request: InviteRequest) -> MetadFuture<'_, InviteReply> {
+        async move { self.call(routes::INVITE, &request, METAD_PATIENCE).await }.boxed()
     }
 
-    fn exchange_address_checks(&self, report: AddressCheckReport) -> Answered<'_, AddressCheckOrders> {
-        async move { self.ask(routes::ADDRESS_CHECKS, &report, METAD_PATIENCE).await }.boxed()
+    fn exchange_address_checks(&self, report: AddressCheckReport) -> MetadFuture<'_, AddressCheckOrders> {
+        async move { self.call(routes::ADDRESS_CHECKS, &report, METAD_PATIENCE).await }.boxed()
     }
 
-    fn backup(&self) -> Answered<'_, BackupBytes> {
-        // The one that answered last is likely to lead, and has other things to do.
+    fn backup(&self) -> MetadFuture<'_, BackupBytes> {
+        // Try the node that responded last at the end, because it is probably the leader and has other work
+        // to do.
         let others_first = self.nodes.addresses().known().iter().rev().cloned().collect();
         async move { backup::backup(self.nodes.client(), others_first).await }.boxed()
     }

@@ -1,6 +1,6 @@
-//! The other services as this gateway reaches them over the network: the same traits that calls within one process
-//! implement. What is said is `ullage_protocol`, how it travels is `ullage_transport`; what to do when it
-//! fails is the data path's business, except for finding a metadata node that answers.
+//! Network clients for the other services. They implement the same traits as the in-process clients.
+//! `ullage_protocol` defines the messages and `ullage_transport` carries them. These clients look for a
+//! metadata node that responds, but leave all other failure handling to the data path.
 
 mod agents;
 mod backup;
@@ -16,11 +16,11 @@ pub use metad::NetworkMetad;
 pub use vendor_port::VENDOR_PORT_ROUTES;
 pub(crate) use vendor_port::VendorPort;
 
-/// Connections for calls that are small and urgent.
-const LANE_CALLS: u8 = 0;
-/// Connections for chunks on their way to vendors.
-const LANE_CHUNKS: u8 = 1;
-/// Connections for chunks on their way from vendors.
-const LANE_READS: u8 = 2;
-// An outbound-only vendor makes one connection for each lane.
-const _: () = assert!(LANE_READS + 1 == ullage_protocol::outbound::LANES);
+/// The connection channel for small, latency-sensitive calls.
+const CHANNEL_CALLS: u8 = 0;
+/// The connection channel for chunks that are written to vendors.
+const CHANNEL_WRITES: u8 = 1;
+/// The connection channel for chunks that are read from vendors.
+const CHANNEL_READS: u8 = 2;
+// An outbound-only vendor opens one connection for each channel.
+const _: () = assert!(CHANNEL_READS + 1 == ullage_protocol::outbound::CONNECTIONS_PER_GATEWAY);

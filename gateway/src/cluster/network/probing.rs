@@ -1,8 +1,8 @@
-//! One probe of a path: a datagram that the vendor sends back, by a cookie that the vendor gave over a proven
-//! connection. Where datagrams do not come through, the round trip of a call stands in. When paths are probed is
-//! `path_probes.rs`.
+//! Sends a single probe to a vendor. A probe is a UDP datagram that the vendor echoes. It carries a cookie
+//! that the vendor issued over an authenticated connection. Where UDP does not get through, the round trip of
+//! an RPC is measured instead. `path_probes.rs` schedules the probes.
 
-use crate::cluster::agent_client::Echo;
+use crate::cluster::agent_client::ProbeResult;
 use crate::environment::{Clock, Randomness};
 use crate::limits::{PROBE_CALL_WAIT, PROBE_RETRIED, PROBE_WAIT, PROBES_UNANSWERED};
 use std::collections::HashMap;
@@ -13,54 +13,52 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use ullage_model::ids::VendorId;
-use ullage_protocol::chunk::ChunkRefusal;
-use ullage_protocol::metad::Done;
+use ullage_protocol::chunk::ChunkRejection;
+use ullage_protocol::metad::EmptyMessage;
 use ullage_protocol::probe::{COOKIE_MS, PROBE_BYTES, Probe, ProbeCookie};
 use ullage_protocol::routes;
 use ullage_transport::client::{CallError, Client, Target};
 use ullage_transport::network::{DATAGRAM_TTL, Datagrams, Network};
 
-/// Cookies are asked for again at half of their life.
-const COOKIE_KEPT: Duration = Duration::from_millis(COOKIE_MS / 2);
+/// A cookie is refreshed halfway through its lifetime.
+const COOKIE_REFRESH_AFTER: Duration = Duration::from_millis(COOKIE_MS / 2);
 
-/// Probes that wait for their answers, by nonce.
-type Waiting = Arc<Mutex<HashMap<u64, oneshot::Sender<Answered>>>>;
+/// Probes that are waiting for a reply, by nonce.
+type PendingProbes = Arc<Mutex<HashMap<u64, oneshot::Sender<ProbeReply>>>>;
 
-/// An answer that came.
-struct Answered {
+struct ProbeReply {
     at: Duration,
     probe: Probe,
-    /// Time to live left in the answer.
+    /// The IP TTL that remained in the reply.
     ttl: Option<u8>,
 }
 
-/// Sends probes.
 #[derive(Debug)]
 pub(super) struct PathProber {
     client: Client,
     network: Arc<dyn Network>,
     clock: Arc<dyn Clock>,
     random: Arc<dyn Randomness>,
-    waiting: Waiting,
-    /// For IPv4 and for IPv6, once one was needed.
+    pending: PendingProbes,
+    /// One socket for IPv4 and one for IPv6, each opened on first use.
     sockets: tokio::sync::Mutex<[Option<Socket>; 2]>,
-    paths: Mutex<HashMap<VendorId, Known>>,
+    paths: Mutex<HashMap<VendorId, ProbeState>>,
 }
 
-impl std::fmt::Debug for Answered {
+impl std::fmt::Debug for ProbeReply {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Answered({:?})", self.probe)
+        write!(f, "ProbeReply({:?})", self.probe)
     }
 }
 
-/// What is known of a way to a vendor.
+/// The probing state of one vendor.
 #[derive(Clone, Debug, Default)]
-struct Known {
+struct ProbeState {
     address: String,
     cookie: Option<(ProbeCookie, Duration)>,
-    /// UDP has been answered here.
-    answers: bool,
-    /// UDP probes in a row that were not.
+    /// Whether the vendor has been replying to UDP probes.
+    replies_to_udp: bool,
+    /// The number of consecutive UDP probes without a reply.
     unanswered: u32,
     probes: u32,
 }
@@ -89,126 +87,136 @@ impl PathProber {
             network,
             clock,
             random,
-            waiting: Waiting::default(),
+            pending: PendingProbes::default(),
             sockets: tokio::sync::Mutex::default(),
             paths: Mutex::default(),
         }
     }
 
-    /// Forgets vendors that are not meant.
-    pub(super) fn keep(&self, is_meant: impl Fn(VendorId) -> bool) {
-        self.paths().retain(|vendor, _| is_meant(*vendor));
+    /// Forgets the vendors for which `should_keep` returns false.
+    pub(super) fn retain_vendors(&self, should_keep: impl Fn(VendorId) -> bool) {
+        self.paths().retain(|vendor, _| should_keep(*vendor));
     }
 
     /// Measures the path to `vendor` at `target` once.
-    pub(super) async fn probe(&self, vendor: VendorId, target: Target) -> Result<Echo, ChunkRefusal> {
-        let mut known = self.known(vendor, &target.address);
-        known.probes = known.probes.wrapping_add(1);
-        let by_call_only = target.is_reversed()
-            || known.unanswered >= PROBES_UNANSWERED && !known.probes.is_multiple_of(PROBE_RETRIED);
-        let probed = if by_call_only {
-            self.by_call(&target, 0, &mut known).await
+    pub(super) async fn probe(
+        &self,
+        vendor: VendorId,
+        target: Target,
+    ) -> Result<ProbeResult, ChunkRejection> {
+        let mut state = self.state(vendor, &target.address);
+        state.probes = state.probes.wrapping_add(1);
+        let rpc_only = target.is_reversed()
+            || state.unanswered >= PROBES_UNANSWERED && !state.probes.is_multiple_of(PROBE_RETRIED);
+        let probed = if rpc_only {
+            self.probe_by_rpc(&target, 0, &mut state).await
         } else {
-            self.by_datagram(vendor, &target, &mut known).await
+            self.probe_by_udp(vendor, &target, &mut state).await
         };
-        self.paths().insert(vendor, known);
+        self.paths().insert(vendor, state);
         probed
     }
 
-    async fn by_datagram(
+    async fn probe_by_udp(
         &self,
         vendor: VendorId,
         target: &Target,
-        known: &mut Known,
-    ) -> Result<Echo, ChunkRefusal> {
+        state: &mut ProbeState,
+    ) -> Result<ProbeResult, ChunkRejection> {
         let now = self.clock.monotonic();
-        let cookie = match known.cookie {
-            Some((cookie, at)) if now.saturating_sub(at) < COOKIE_KEPT => cookie,
+        let cookie = match state.cookie {
+            Some((cookie, at)) if now.saturating_sub(at) < COOKIE_REFRESH_AFTER => cookie,
             _ => {
                 let cookie = self.cookie(target).await?;
-                known.cookie = Some((cookie, now));
+                state.cookie = Some((cookie, now));
                 cookie
             }
         };
         match self.echo(target, cookie).await {
             Ok(Some(echo)) => {
-                known.answers = true;
-                known.unanswered = 0;
+                state.replies_to_udp = true;
+                state.unanswered = 0;
                 return Ok(echo);
             }
             Ok(None) => {}
-            Err(error) => tracing::debug!(%vendor, %error, "cannot send a probe"),
+            Err(error) => tracing::debug!(%vendor, %error, "cannot send a UDP probe to the vendor"),
         }
-        known.unanswered = known.unanswered.saturating_add(1);
-        // One that never answered may sit behind a filter: that says nothing about its availability. One whose
-        // cookies were forgotten with its process gives new ones.
-        let lost = u32::from(known.answers);
-        known.answers &= known.unanswered < PROBES_UNANSWERED;
-        known.cookie = None;
-        self.by_call(target, lost, known).await
+        state.unanswered = state.unanswered.saturating_add(1);
+        // A vendor that has never replied may be behind a firewall, so its lost probes say nothing about its
+        // availability. The cookie is discarded because the vendor may have restarted and forgotten it.
+        let lost = u32::from(state.replies_to_udp);
+        state.replies_to_udp &= state.unanswered < PROBES_UNANSWERED;
+        state.cookie = None;
+        self.probe_by_rpc(target, lost, state).await
     }
 
-    /// The shorter of two calls: the first may have had to connect.
-    async fn by_call(&self, target: &Target, lost: u32, known: &mut Known) -> Result<Echo, ChunkRefusal> {
+    /// Makes two RPCs and returns the shorter round trip, because the first may have had to connect.
+    async fn probe_by_rpc(
+        &self,
+        target: &Target,
+        lost: u32,
+        state: &mut ProbeState,
+    ) -> Result<ProbeResult, ChunkRejection> {
         let mut round_trip = Duration::MAX;
         for _ in 0..2 {
             let began = self.clock.monotonic();
             let cookie = self.cookie(target).await?;
             let now = self.clock.monotonic();
-            known.cookie = Some((cookie, now));
+            state.cookie = Some((cookie, now));
             round_trip = round_trip.min(now.saturating_sub(began));
         }
-        Ok(Echo {
+        Ok(ProbeResult {
             round_trip,
             hops: None,
             lost,
         })
     }
 
-    async fn cookie(&self, target: &Target) -> Result<ProbeCookie, ChunkRefusal> {
-        let asked = self
+    async fn cookie(&self, target: &Target) -> Result<ProbeCookie, ChunkRejection> {
+        let response = self
             .client
-            .call(target, routes::PROBE_COOKIE, &Done, PROBE_CALL_WAIT);
-        asked.await.map_err(|error| match error {
+            .call(target, routes::PROBE_COOKIE, &EmptyMessage, PROBE_CALL_WAIT);
+        response.await.map_err(|error| match error {
             CallError::Application(refusal) => refusal,
-            error => ChunkRefusal::Link(error.to_string()),
+            error => ChunkRejection::Link(error.to_string()),
         })
     }
 
-    /// Sends one datagram; `None` when no answer comes in time.
-    async fn echo(&self, target: &Target, cookie: ProbeCookie) -> io::Result<Option<Echo>> {
+    /// Sends one datagram. Returns `None` if no reply arrives in time.
+    async fn echo(&self, target: &Target, cookie: ProbeCookie) -> io::Result<Option<ProbeResult>> {
         let to = self.network.resolve(&target.address).await?;
         let datagrams = self.socket(to).await?;
-        let (sender, answer) = oneshot::channel();
-        let waits = Wait {
+        let (sender, reply_rx) = oneshot::channel();
+        let guard = PendingProbeGuard {
             nonce: self.random.number(),
-            waiting: Arc::clone(&self.waiting),
+            pending: Arc::clone(&self.pending),
         };
-        lock(&self.waiting).insert(waits.nonce, sender);
+        lock(&self.pending).insert(guard.nonce, sender);
         let probe = Probe {
             reply: false,
             ttl_left: 0,
-            nonce: waits.nonce,
+            nonce: guard.nonce,
             cookie,
         };
         let began = self.clock.monotonic();
         datagrams.send(&probe.encode(), to).await?;
-        let answered = tokio::time::timeout(PROBE_WAIT + self.client.allowance(target), answer).await;
-        let Ok(Ok(answered)) = answered else {
+        let reply = tokio::time::timeout(PROBE_WAIT + self.client.allowance(target), reply_rx).await;
+        let Ok(Ok(reply)) = reply else {
             return Ok(None);
         };
-        // The way there if the vendor saw it, else the way back.
-        let left = Some(answered.probe.ttl_left)
-            .filter(|left| *left > 0)
-            .or(answered.ttl);
-        Ok(Some(Echo {
-            round_trip: answered.at.saturating_sub(began),
-            hops: left.and_then(|left| DATAGRAM_TTL.checked_sub(left)),
+        // Use the TTL of the outbound path if the vendor could read it, and otherwise that of the return
+        // path.
+        let ttl_left = Some(reply.probe.ttl_left)
+            .filter(|ttl_left| *ttl_left > 0)
+            .or(reply.ttl);
+        Ok(Some(ProbeResult {
+            round_trip: reply.at.saturating_sub(began),
+            hops: ttl_left.and_then(|ttl_left| DATAGRAM_TTL.checked_sub(ttl_left)),
             lost: 0,
         }))
     }
 
-    /// The socket for addresses like `to`.
+    /// Returns the socket for the address family of `to`.
     async fn socket(&self, to: SocketAddr) -> io::Result<Arc<dyn Datagrams>> {
         let mut sockets = self.sockets.lock().await;
         let (slot, local) = if to.is_ipv4() {
@@ -225,7 +233,7 @@ impl PathProber {
                 let datagrams: Arc<dyn Datagrams> = Arc::from(self.network.datagrams(local).await?);
                 let receiving = receive(
                     Arc::clone(&datagrams),
-                    Arc::clone(&self.waiting),
+                    Arc::clone(&self.pending),
                     Arc::clone(&self.clock),
                 );
                 slot.insert(Socket {
@@ -237,42 +245,42 @@ impl PathProber {
         Ok(Arc::clone(&socket.datagrams))
     }
 
-    fn known(&self, vendor: VendorId, address: &str) -> Known {
-        let known = self.paths().get(&vendor).cloned();
-        known
-            .filter(|known| known.address == address)
-            .unwrap_or_else(|| Known {
+    fn state(&self, vendor: VendorId, address: &str) -> ProbeState {
+        let state = self.paths().get(&vendor).cloned();
+        state
+            .filter(|state| state.address == address)
+            .unwrap_or_else(|| ProbeState {
                 address: address.to_owned(),
-                ..Known::default()
+                ..ProbeState::default()
             })
     }
 
-    fn paths(&self) -> MutexGuard<'_, HashMap<VendorId, Known>> {
+    fn paths(&self) -> MutexGuard<'_, HashMap<VendorId, ProbeState>> {
         lock(&self.paths)
     }
 }
 
-/// Takes a probe off the list when nobody waits for it any more.
-struct Wait {
+/// Removes a probe from the pending probes when its caller stops waiting.
+struct PendingProbeGuard {
     nonce: u64,
-    waiting: Waiting,
+    pending: PendingProbes,
 }
 
-impl Drop for Wait {
+impl Drop for PendingProbeGuard {
     fn drop(&mut self) {
-        lock(&self.waiting).remove(&self.nonce);
+        lock(&self.pending).remove(&self.nonce);
     }
 }
 
-/// Hands answers to those who wait for them. Whoever sends something else is passed over: a nonce cannot be guessed.
-/// Ends when the socket fails; the next probe makes another one.
-async fn receive(datagrams: Arc<dyn Datagrams>, waiting: Waiting, clock: Arc<dyn Clock>) {
+/// Dispatches replies to the pending probes. Other datagrams are ignored, which is safe because nonces cannot
+/// be guessed. Returns when the socket fails; the next probe then opens a new one.
+async fn receive(datagrams: Arc<dyn Datagrams>, pending: PendingProbes, clock: Arc<dyn Clock>) {
     let mut bytes = [0; 2 * PROBE_BYTES];
     loop {
         let received = match datagrams.receive(&mut bytes).await {
             Ok(received) => received,
             Err(error) => {
-                tracing::debug!(%error, "the socket of the probes failed");
+                tracing::debug!(%error, "the UDP socket for vendor probes failed");
                 return;
             }
         };
@@ -281,10 +289,10 @@ async fn receive(datagrams: Arc<dyn Datagrams>, waiting: Waiting, clock: Arc<dyn
         let Some(probe) = probe.filter(|probe| probe.reply) else {
             continue;
         };
-        if let Some(waits) = lock(&waiting).remove(&probe.nonce) {
+        if let Some(reply_tx) = lock(&pending).remove(&probe.nonce) {
             let ttl = received.ttl;
-            // Whoever waited may have just given up.
-            let _ = waits.send(Answered { at, probe, ttl });
+            // The caller may have just timed out.
+            let _ = reply_tx.send(ProbeReply { at, probe, ttl });
         }
     }
 }

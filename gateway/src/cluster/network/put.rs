@@ -1,5 +1,6 @@
-//! A chunk on the wire, as `ullage_protocol::routes::CHUNK_PUT` says: the header as a framed message, the stored
-//! bytes, their digest; back come framed reports, as they arise.
+//! The wire format of a chunk write (`ullage_protocol::routes::CHUNK_PUT`). The request contains the header
+//! as a framed message, the stored bytes, and their digest. The response streams framed reports as the hops
+//! produce them.
 
 use crate::cluster::agent_client::{ChunkStream, ReportStream};
 use crate::limits::REPORT_BYTES_MAX;
@@ -11,11 +12,11 @@ use std::io;
 use ullage_model::codec;
 use ullage_model::ids::VendorId;
 use ullage_protocol::chunk::{ChunkHeader, ChunkPart, HopReport};
-use ullage_transport::client::{Answer, StreamBody as RequestBody};
+use ullage_transport::client::{IncomingBody, StreamBody as RequestBody};
 use ullage_transport::frame::{framed, messages};
 
-/// The request's body, for a vendor that knows format `level`. It ends with the digest; an error of the sender resets the stream, so that nobody takes what
-/// came for a chunk.
+/// Builds the request body for a vendor that supports format `level`. The body ends with the digest. A sender
+/// error resets the stream, so that the vendor cannot mistake a partial body for a complete chunk.
 pub(super) fn body(header: &ChunkHeader, level: u32, parts: ChunkStream) -> RequestBody {
     let head = stream::once(std::future::ready(Ok(framed(&codec::encode_at(header, level)))));
     let parts = parts.map(|part| match part {
@@ -26,21 +27,21 @@ pub(super) fn body(header: &ChunkHeader, level: u32, parts: ChunkStream) -> Requ
     StreamBody::new(head.chain(parts).map(|bytes| bytes.map(Frame::data))).boxed_unsync()
 }
 
-/// The reports in a response's body. What is no report ends them, as a broken connection does: hops that were not
-/// heard of until then have not stored.
-pub(super) fn reports(from: VendorId, body: Answer) -> ReportStream {
+/// Decodes the reports in a response body. An invalid message ends the stream, as a broken connection does.
+/// Hops that have not reported by then are treated as not having stored the chunk.
+pub(super) fn reports(from: VendorId, body: IncomingBody) -> ReportStream {
     let reports = messages(body, REPORT_BYTES_MAX).map(move |message| {
         let message = message.map_err(|error| error.to_string())?;
         codec::decode::<HopReport>(&message).map_err(|error| error.to_string())
     });
-    let sound = reports.scan((), move |(), report| {
+    let valid = reports.scan((), move |(), report| {
         std::future::ready(match report {
             Ok(report) => Some(report),
             Err(reason) => {
-                tracing::debug!(vendor = %from, reason, "the reports of a chunk broke off");
+                tracing::debug!(vendor = %from, reason, "the report stream of a chunk write ended with an error");
                 None
             }
         })
     });
-    sound.boxed()
+    valid.boxed()
 }

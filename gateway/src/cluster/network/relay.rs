@@ -1,11 +1,12 @@
 //! Relays a chunk from one vendor to another that the first cannot connect to.
 //!
-//! The gateway reads only the chunk's header, to find the target. It streams the ciphertext one way and the reports the
-//! other way, so a relay holds no more than its HTTP/2 windows. The target checks the access token as for any chunk.
-//! It sees the gateway as the sender, so the gateway must refuse revoked vendors in its place.
+//! The gateway reads only the chunk's header, to find the target. It streams the ciphertext in one direction
+//! and the reports in the other, so a relay buffers no more than its HTTP/2 windows. The target checks the
+//! access token as for any chunk. It sees the gateway as the sender, so the gateway must reject revoked
+//! vendors on its behalf.
 
-use super::agents::accepted;
-use super::{LANE_CHUNKS, NetworkAgents};
+use super::agents::success_body;
+use super::{CHANNEL_WRITES, NetworkAgents};
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use http::HeaderMap;
@@ -21,21 +22,22 @@ use tokio::time::timeout;
 use ullage_model::codec;
 use ullage_model::ids::VendorId;
 use ullage_model::units::stored_bytes;
-use ullage_protocol::chunk::{ChunkHeader, ChunkRefusal};
+use ullage_protocol::chunk::{ChunkHeader, ChunkRejection};
 use ullage_protocol::routes;
-use ullage_transport::api::{StreamRequest, StreamResponse, level_of, refusal, streamed};
-use ullage_transport::client::Answer;
+use ullage_transport::api::{StreamRequest, StreamResponse, error_response, level_of, streaming_response};
+use ullage_transport::client::IncomingBody;
 use ullage_transport::frame::{FrameReader, framed};
 use ullage_transport::identity::{Identity, Peer};
 
-/// Chunks that are relayed at a time, in total and for one sender.
+/// The maximum number of concurrent relays, in total and for one sender.
 const RELAYS_MAX: usize = 64;
 const RELAYS_PER_SENDER: usize = 8;
-/// From this many relays on, only senders without a relay are admitted. A few dishonest vendors therefore cannot lock
-/// the others out. Timeouts cannot prevent that, because a vendor can start a new relay whenever one ends.
+/// Once this many relays are running, only senders without a relay are admitted. A few dishonest vendors
+/// therefore cannot lock the others out. Timeouts cannot prevent that, because a vendor can start a new relay
+/// whenever one ends.
 const RELAYS_SHARED: usize = 32;
 const HEADER_BYTES_MAX: usize = 64 * 1024;
-/// Bytes of the digest that follows a chunk.
+/// The length of the digest that follows a chunk.
 const DIGEST_BYTES: u64 = 32;
 /// How long the header may take to arrive and be accepted by the target.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -89,16 +91,16 @@ impl Relay {
         let level = level_of(request.headers());
         let slot = match self.admit(peer) {
             Ok(slot) => slot,
-            Err(refused) => return refusal(&refused, level),
+            Err(rejection) => return error_response(&rejection, level),
         };
         let progress = Arc::new(Notify::new());
         let opened = timeout(ACCEPT_TIMEOUT, self.open(request, Arc::clone(&progress))).await;
-        let late = |_| Err(link(&"the target did not accept the chunk in time"));
-        let reports = match opened.unwrap_or_else(late) {
+        let timed_out = |_| Err(link(&"the target did not accept the chunk in time"));
+        let reports = match opened.unwrap_or_else(timed_out) {
             Ok(reports) => reports,
-            Err(refused) => return refusal(&refused, level),
+            Err(rejection) => return error_response(&rejection, level),
         };
-        // A task of its own, so that the timeout also ends a relay whose sender does not read the response.
+        // Use a separate task, so that the timeout also ends a relay whose sender does not read the response.
         let (output, mut response) = mpsc::channel(1);
         let port = Arc::clone(&self.agents.port);
         tokio::spawn(async move {
@@ -112,20 +114,20 @@ impl Relay {
             }
             drop(slot);
         });
-        streamed(stream::poll_fn(move |context| response.poll_recv(context)))
+        streaming_response(stream::poll_fn(move |context| response.poll_recv(context)))
     }
 
-    fn admit(self: &Arc<Self>, peer: Peer) -> Result<Slot, ChunkRefusal> {
-        let Peer::Known(Identity::Vendor(sender)) = peer else {
-            return Err(ChunkRefusal::Grant(format!("{peer} is not a vendor")));
+    fn admit(self: &Arc<Self>, peer: Peer) -> Result<Slot, ChunkRejection> {
+        let Peer::Authenticated(Identity::Vendor(sender)) = peer else {
+            return Err(ChunkRejection::Grant(format!("{peer} is not a vendor")));
         };
         match self.agents.port.is_revoked(sender) {
             Some(false) => {}
-            Some(true) => return Err(ChunkRefusal::Grant(format!("{sender} is revoked"))),
+            Some(true) => return Err(ChunkRejection::Grant(format!("{sender} is revoked"))),
             None => return Err(link(&format!("the gateway does not know {sender} yet"))),
         }
         if !take_slot(&mut self.running(), sender) {
-            return Err(ChunkRefusal::Overloaded);
+            return Err(ChunkRejection::Overloaded);
         }
         Ok(Slot {
             relay: Arc::clone(self),
@@ -134,7 +136,11 @@ impl Relay {
     }
 
     /// Starts the request to the target, and returns the body of its response.
-    async fn open(&self, request: StreamRequest, progress: Arc<Notify>) -> Result<Answer, ChunkRefusal> {
+    async fn open(
+        &self,
+        request: StreamRequest,
+        progress: Arc<Notify>,
+    ) -> Result<IncomingBody, ChunkRejection> {
         // The reports are passed on unread, so the target must encode them for the sender's format level.
         let mut headers = HeaderMap::new();
         headers.insert(routes::FORMAT_LEVEL, level_of(request.headers()).into());
@@ -143,15 +149,15 @@ impl Relay {
             .message(HEADER_BYTES_MAX)
             .await
             .map_err(|error| link(&error))?;
-        let encoded = encoded.ok_or(ChunkRefusal::Cut)?;
+        let encoded = encoded.ok_or(ChunkRejection::Cut)?;
         let header: ChunkHeader =
-            codec::decode(&encoded).map_err(|error| ChunkRefusal::Header(error.to_string()))?;
+            codec::decode(&encoded).map_err(|error| ChunkRejection::Header(error.to_string()))?;
         let hop = header.route.first();
-        let hop = hop.ok_or_else(|| ChunkRefusal::Header("its route is empty".to_owned()))?;
+        let hop = hop.ok_or_else(|| ChunkRejection::Header("its route is empty".to_owned()))?;
         if header.plaintext_bytes > ullage_model::limits::CHUNK_BYTES_MAX {
-            return Err(ChunkRefusal::Header("the chunk is too long".to_owned()));
+            return Err(ChunkRejection::Header("the chunk is too long".to_owned()));
         }
-        let target = self.agents.known_target(hop.vendor, LANE_CHUNKS)?;
+        let target = self.agents.known_target(hop.vendor, CHANNEL_WRITES)?;
         let relayed_bytes = self.relayed_bytes.clone();
         let expected = stored_bytes(header.plaintext_bytes) + DIGEST_BYTES;
         let data = stream::try_unfold((reader, expected), move |(mut reader, left)| {
@@ -170,7 +176,7 @@ impl Relay {
         });
         let body = stream::iter([Ok(framed(&encoded))]).chain(data);
         let body = StreamBody::new(body.map(|bytes| bytes.map(Frame::data))).boxed_unsync();
-        accepted(
+        success_body(
             self.agents
                 .client
                 .open(&target, routes::CHUNK_PUT, headers, body)
@@ -191,7 +197,7 @@ fn take_slot(running: &mut BTreeMap<VendorId, usize>, sender: VendorId) -> bool 
     is_free
 }
 
-async fn pass_reports(reports: Answer, output: &mpsc::Sender<io::Result<Bytes>>) {
+async fn pass_reports(reports: IncomingBody, output: &mpsc::Sender<io::Result<Bytes>>) {
     let mut reports = reports.into_data_stream();
     while let Some(bytes) = reports.next().await {
         if output.send(bytes).await.is_err() {
@@ -200,8 +206,8 @@ async fn pass_reports(reports: Answer, output: &mpsc::Sender<io::Result<Bytes>>)
     }
 }
 
-fn link(reason: &impl ToString) -> ChunkRefusal {
-    ChunkRefusal::Link(reason.to_string())
+fn link(reason: &impl ToString) -> ChunkRejection {
+    ChunkRejection::Link(reason.to_string())
 }
 
 #[cfg(test)]
@@ -211,7 +217,7 @@ mod tests {
     use ullage_model::ids::VendorId;
 
     #[test]
-    fn vendors_that_hold_all_shared_slots_leave_one_relay_to_each_of_the_others() {
+    fn other_vendors_get_one_relay_each_when_shared_slots_are_taken() {
         let mut running = BTreeMap::new();
         for vendor in 1..=40 {
             let taken = (0..20).filter(|_| take_slot(&mut running, VendorId(vendor)));

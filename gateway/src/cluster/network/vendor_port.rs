@@ -6,7 +6,7 @@
 //! [`HANDSHAKES_MAX`] of them exist.
 
 use super::relay::Relay;
-use super::{LANE_CALLS, NetworkAgents};
+use super::{CHANNEL_CALLS, NetworkAgents};
 use crate::error::Error;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
 use ullage_protocol::metad::VendorInfo;
-use ullage_protocol::outbound::LANES;
+use ullage_protocol::outbound::CONNECTIONS_PER_GATEWAY;
 use ullage_protocol::routes;
 use ullage_transport::api::{Api, Route};
 use ullage_transport::client::Client;
@@ -45,7 +45,7 @@ const RELAY: Route = Route {
 /// The routes that a gateway's vendor port serves.
 pub const VENDOR_PORT_ROUTES: &[Route] = &[RELAY];
 
-/// What the port and the calls to vendors share.
+/// State that is shared by the vendor port and the vendor client.
 #[derive(Debug, Default)]
 pub(super) struct PortState {
     /// Set when the port is opened: the announced address, and the gauge of connected vendors.
@@ -73,7 +73,7 @@ impl PortState {
     }
 
     /// Records which vendors are revoked, and closes their connections.
-    pub(super) fn learn(&self, vendors: &[VendorInfo], client: &Client) {
+    pub(super) fn update_vendors(&self, vendors: &[VendorInfo], client: &Client) {
         let Some((_, connected)) = self.open.get() else {
             return;
         };
@@ -81,11 +81,11 @@ impl PortState {
         let revoked = rows().map(|row| (row.vendor, row.state == VendorState::Revoked));
         *self.revoked.write().unwrap_or_else(PoisonError::into_inner) = revoked.collect();
         for row in rows().filter(|row| row.state == VendorState::Revoked) {
-            for lane in 0..LANES {
-                client.disconnect(&reverse::target(row.vendor, lane));
+            for channel in 0..CONNECTIONS_PER_GATEWAY {
+                client.disconnect(&reverse::target(row.vendor, channel));
             }
         }
-        let count = rows().filter(|row| client.is_connected(&reverse::target(row.vendor, LANE_CALLS)));
+        let count = rows().filter(|row| client.is_connected(&reverse::target(row.vendor, CHANNEL_CALLS)));
         connected.set(i64::try_from(count.count()).unwrap_or(i64::MAX));
     }
 }
@@ -112,8 +112,11 @@ impl VendorPort {
         advertise: &str,
         registry: &Registry,
     ) -> Result<Self, Error> {
-        let cannot_listen =
-            |error| Error::Config(format!("vendor_listen = {listen}: cannot listen there: {error}"));
+        let cannot_listen = |error| {
+            Error::Config(format!(
+                "vendor_listen = {listen}: cannot listen on this address: {error}"
+            ))
+        };
         let listener = network.listen(listen).await.map_err(cannot_listen)?;
         let advertise = match advertise {
             "" => listener.local_address().map_err(cannot_listen)?.to_string(),

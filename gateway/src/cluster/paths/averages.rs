@@ -1,28 +1,28 @@
-//! Decaying averages, and the last few samples for percentiles.
+//! Exponentially weighted moving averages, and a ring of recent samples for percentiles.
 
-use super::NEWEST;
+use super::EWMA_WEIGHT;
 use std::time::Duration;
 
-/// Samples kept for percentiles.
-const RECENT: usize = 32;
+/// The number of samples that are kept for percentiles.
+const RECENT_SAMPLES: usize = 32;
 
-/// A mean in which older samples count less and less; nothing before the first.
+/// An exponentially weighted moving average; `None` before the first sample.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Mean(pub(super) Option<f64>);
 
 impl Mean {
     pub(super) fn add(&mut self, sample: f64) {
-        self.0 = Some(self.0.map_or(sample, |mean| mean + NEWEST * (sample - mean)));
+        self.0 = Some(self.0.map_or(sample, |mean| mean + EWMA_WEIGHT * (sample - mean)));
     }
 }
 
-/// What transfers one way took.
+/// Statistics of the transfers in one direction.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Averages {
     pub(super) ms: Mean,
     pub(super) bytes_per_s: Mean,
-    pub(super) recent: Recent,
-    /// When the last sample came.
+    pub(super) recent: RecentSamples,
+    /// The time of the latest sample.
     pub(super) at: Duration,
 }
 
@@ -34,26 +34,26 @@ impl Averages {
     }
 }
 
-/// The last samples.
+/// A ring buffer of the most recent samples.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Recent {
+pub(super) struct RecentSamples {
     samples: Vec<Duration>,
     next: usize,
 }
 
-impl Recent {
+impl RecentSamples {
     pub(super) fn add(&mut self, sample: Duration) {
-        if self.samples.len() < RECENT {
+        if self.samples.len() < RECENT_SAMPLES {
             self.samples.push(sample);
         } else {
             self.samples[self.next] = sample;
-            self.next = (self.next + 1) % RECENT;
+            self.next = (self.next + 1) % RECENT_SAMPLES;
         }
     }
 
-    /// Slower than 95 of 100, if there are at least `least` samples.
-    pub(super) fn p95(&self, least: usize) -> Option<Duration> {
-        if self.samples.len() < least.max(1) {
+    /// Returns the 95th percentile, if there are at least `min_samples` samples.
+    pub(super) fn p95(&self, min_samples: usize) -> Option<Duration> {
+        if self.samples.len() < min_samples.max(1) {
             return None;
         }
         let mut sorted = self.samples.clone();
@@ -69,17 +69,17 @@ pub(super) fn to_f64(bytes: u64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{RECENT, Recent};
+    use super::{RECENT_SAMPLES, RecentSamples};
     use std::time::Duration;
 
     #[test]
-    fn a_percentile_is_of_the_last_samples_and_of_enough() {
-        let mut recent = Recent::default();
+    fn p95_uses_recent_samples_and_requires_minimum_count() {
+        let mut recent = RecentSamples::default();
         assert_eq!(recent.p95(0), None);
         recent.add(Duration::from_secs(9));
         assert_eq!(recent.p95(2), None);
         assert_eq!(recent.p95(1), Some(Duration::from_secs(9)));
-        for ms in 1..=RECENT as u64 {
+        for ms in 1..=RECENT_SAMPLES as u64 {
             recent.add(Duration::from_millis(ms));
         }
         assert_eq!(recent.p95(1), Some(Duration::from_millis(31)));

@@ -1,4 +1,5 @@
-//! How far vendors are, for classes that bound it, and how long they take, for the rows of chunks.
+//! Latency measurements for two purposes: enforcing a class's latency constraint, and recording write times
+//! in chunk rows.
 
 use super::{Path, PathTable};
 use std::sync::PoisonError;
@@ -6,36 +7,39 @@ use ullage_model::fat::rows::ClassRow;
 use ullage_model::ids::VendorId;
 
 impl PathTable {
-    /// Mean ms that a chunk takes to be stored at each of `vendors`, rounded up; 0 where none was.
+    /// Returns the mean time to store a chunk at each of `vendors`, in milliseconds rounded up, or 0 if there
+    /// is no measurement.
     #[must_use]
     pub fn write_ms(&self, vendors: &[VendorId]) -> Vec<u64> {
         let paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
         let ms = |vendor: &VendorId| paths.get(vendor)?.write.ms.0;
-        vendors.iter().map(|vendor| ms(vendor).map_or(0, whole)).collect()
+        vendors
+            .iter()
+            .map(|vendor| ms(vendor).map_or(0, ceil_ms))
+            .collect()
     }
 
-    /// Vendors that are farther away than `class` allows, with the mean ms that a probe takes there and back, rounded up.
-    /// One that was never probed is not.
+    /// Returns the vendors whose mean probe round trip exceeds the latency constraint of `class`, with that
+    /// round trip in milliseconds rounded up. Vendors that have never been probed are not included.
     #[must_use]
     pub fn too_far(&self, class: &ClassRow) -> Vec<(VendorId, u64)> {
-        let Some(most) = class.bounds.max_latency_ms else {
+        let Some(max_ms) = class.bounds.max_latency_ms else {
             return Vec::new();
         };
         let paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
         let far = |(vendor, path): (&VendorId, &Path)| {
-            let ms = path.round_trip_ms.0.filter(|ms| *ms > f64::from(most))?;
-            Some((*vendor, whole(ms)))
+            let ms = path.round_trip_ms.0.filter(|ms| *ms > f64::from(max_ms))?;
+            Some((*vendor, ceil_ms(ms)))
         };
         paths.iter().filter_map(far).collect()
     }
 }
 
-/// Whole ms, rounded up.
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
-    reason = "ms of a transfer, which is not negative and ends within minutes"
+    reason = "a transfer time is not negative and is at most a few minutes"
 )]
-fn whole(ms: f64) -> u64 {
+fn ceil_ms(ms: f64) -> u64 {
     ms.ceil() as u64
 }

@@ -1,8 +1,8 @@
-//! The order in which vendors are used, the reasons for passing one over, and the view of paths that operators get.
+//! Ranks vendors, explains why a vendor is avoided, and builds the view of paths that operators see.
 
 use super::averages::to_f64;
-use super::score::{self, Typical};
-use super::{Path, PathTable, Way};
+use super::score::{self, PeerBaseline};
+use super::{Direction, Path, PathTable};
 use crate::cluster::flow::Flows;
 use std::fmt;
 use std::sync::PoisonError;
@@ -11,53 +11,57 @@ use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
 use ullage_model::traffic::TrafficState;
 
-/// Why a vendor is not used for something, as long as others are there.
+/// Why a vendor is avoided as long as others are available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Discarded {
-    /// The metadata service does not count on it.
+pub enum AvoidReason {
+    /// The metadata service does not consider it healthy.
     State(VendorState),
-    /// It failed a short while ago.
-    Cooling,
-    /// It is there, but has been too busy to take anything for a moment.
+    /// It failed recently.
+    CoolingDown,
+    /// It is online, but was recently too busy to accept requests.
     Busy,
     /// It fails too often, or too many probes to it are lost.
     Failing,
     /// It is much slower than the others.
     Outlier,
-    /// Its throughput is too low for chunks to come in time.
+    /// Its throughput is too low for chunks to arrive in time.
     TooSlow,
     /// It is near or at its monthly traffic limit.
     TrafficLimit(TrafficState),
-    /// It was tried for this already.
-    Tried,
+    /// It has already been tried for this transfer.
+    AlreadyTried,
 }
 
-impl Discarded {
-    /// Whether the vendor seems to be away, not only bad.
+impl AvoidReason {
+    /// Whether the vendor seems to be offline, as opposed to slow or busy.
     #[must_use]
-    pub fn is_of_absence(&self) -> bool {
+    pub fn implies_offline(&self) -> bool {
         match self {
-            Self::State(_) | Self::Cooling | Self::Failing => true,
-            Self::Busy | Self::Outlier | Self::TooSlow | Self::TrafficLimit(_) | Self::Tried => false,
+            Self::State(_) | Self::CoolingDown | Self::Failing => true,
+            Self::Busy | Self::Outlier | Self::TooSlow | Self::TrafficLimit(_) | Self::AlreadyTried => false,
         }
     }
 }
 
-impl fmt::Display for Discarded {
+impl fmt::Display for AvoidReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::State(VendorState::Healthy) => "healthy",
-            Self::State(VendorState::Stale) => "stale: the metadata service has not heard of it for a while",
-            Self::State(VendorState::Dead) => "dead: the metadata service has given it up",
-            Self::State(VendorState::Revoked) => "revoked: an operator has shut it out",
-            Self::Cooling => "rests after a failure",
-            Self::Busy => "too busy a moment ago",
-            Self::Failing => "fails too often",
-            Self::Outlier => "much slower than the others",
+            Self::State(VendorState::Stale) => {
+                "stale: the metadata service has not received a recent heartbeat"
+            }
+            Self::State(VendorState::Dead) => {
+                "dead: the metadata service has received no heartbeat for the whole dead interval"
+            }
+            Self::State(VendorState::Revoked) => "revoked: an operator has revoked its access",
+            Self::CoolingDown => "cooling down after a failure",
+            Self::Busy => "recently overloaded",
+            Self::Failing => "high failure rate",
+            Self::Outlier => "much slower than other vendors",
             Self::TooSlow => "throughput too low",
             Self::TrafficLimit(TrafficState::NearLimit) => "near its monthly traffic limit",
             Self::TrafficLimit(_) => "at its monthly traffic limit",
-            Self::Tried => "tried already",
+            Self::AlreadyTried => "already tried",
         })
     }
 }
@@ -65,91 +69,99 @@ impl fmt::Display for Discarded {
 /// Vendors in the order in which they should be used.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ranking {
-    /// Best first, with their scores of 0 to [`super::SCORE_MAX`].
+    /// The preferred vendors, best first, with their scores from 0 to [`super::SCORE_MAX`].
     pub chosen: Vec<(VendorId, u16)>,
-    /// The others, and why. Those at the front may be used when `chosen` does not reach.
-    pub discarded: Vec<(VendorId, u16, Discarded)>,
+    /// The other vendors, each with the reason to avoid it. Those at the front may be used if `chosen` has
+    /// too few.
+    pub avoided: Vec<(VendorId, u16, AvoidReason)>,
 }
 
-/// A vendor's path as it is shown to people.
+/// The path to a vendor, as shown to operators.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PathView {
-    /// The vendor.
     pub vendor: VendorId,
-    /// 0 to [`super::SCORE_MAX`].
+    /// From 0 to [`super::SCORE_MAX`].
     pub score: u16,
-    /// Mean ms from a probe to its answer.
+    /// The mean round trip of probes.
     pub round_trip_ms: Option<f64>,
-    /// Hops on the way, as the last probe told.
+    /// The hop count that was measured most recently.
     pub hops: Option<u8>,
-    /// Decaying share of lost probes, 0 to 1.
+    /// The moving average of probe loss, from 0 to 1.
     pub loss: f64,
-    /// Mean ms from the first byte sent to the receipt.
+    /// The mean time from the first byte sent to the receipt.
     pub write_ms: f64,
-    /// Mean ms of a read.
+    /// The mean duration of a read.
     pub read_ms: f64,
-    /// Bytes per second to it: of the whole link if that was measured recently, else of single large transfers.
+    /// The rate of the whole link if it was measured recently, and otherwise that of individual large
+    /// transfers.
     pub write_bytes_per_s: f64,
-    /// The same from it.
+    /// As `write_bytes_per_s`, for reads.
     pub read_bytes_per_s: f64,
-    /// Decaying share of failures, 0 to 1.
+    /// The moving average of the failure rate, from 0 to 1.
     pub failures: f64,
-    /// Transfers in flight.
     pub in_flight: u32,
-    /// Whether it is rested after a failure.
-    pub cooling: bool,
-    /// Whether it is sent to directly, because the way over other vendors failed or was slow.
+    /// Whether the vendor is in a cooldown after a failure.
+    pub cooling_down: bool,
+    /// Whether the vendor gets its chunks directly, because forwarding through other vendors failed or was
+    /// slow.
     pub direct: bool,
-    /// Why it is not used for writes while others are there.
-    pub discarded: Option<Discarded>,
+    /// Why writes avoid the vendor while others are available.
+    pub avoided: Option<AvoidReason>,
 }
 
 impl PathView {
     /// Replaces the rates of single transfers with those of the whole link, where `flows` has measured them.
     #[must_use]
     pub fn with_link_rates(self, flows: &Flows) -> Self {
-        let rate = |way| flows.rate(self.vendor, way).map(to_f64);
+        let rate = |direction| flows.rate(self.vendor, direction).map(to_f64);
         Self {
-            write_bytes_per_s: rate(Way::Write).unwrap_or(self.write_bytes_per_s),
-            read_bytes_per_s: rate(Way::Read).unwrap_or(self.read_bytes_per_s),
+            write_bytes_per_s: rate(Direction::Write).unwrap_or(self.write_bytes_per_s),
+            read_bytes_per_s: rate(Direction::Read).unwrap_or(self.read_bytes_per_s),
             ..self
         }
     }
 }
 
 impl PathTable {
-    /// Whether `vendor`, which the metadata service sees in `state`, seems to be away.
+    /// Whether `vendor` seems to be offline, given its `state` according to the metadata service.
     #[must_use]
-    pub fn is_away(&self, vendor: VendorId, state: VendorState, now: Duration) -> bool {
-        let ranking = self.rank(&[(vendor, state)], Way::Write, now);
-        ranking.discarded.iter().any(|(_, _, why)| why.is_of_absence())
+    pub fn seems_offline(&self, vendor: VendorId, state: VendorState, now: Duration) -> bool {
+        let ranking = self.rank(&[(vendor, state)], Direction::Write, now);
+        ranking
+            .avoided
+            .iter()
+            .any(|(_, _, reason)| reason.implies_offline())
     }
 
-    /// Orders `vendors` (with the state the metadata service gives them) by score for one way.
+    /// Ranks `vendors` by their scores in one direction. Each is passed with its state according to the
+    /// metadata service.
     #[must_use]
-    pub fn rank(&self, vendors: &[(VendorId, VendorState)], way: Way, now: Duration) -> Ranking {
+    pub fn rank(&self, vendors: &[(VendorId, VendorState)], direction: Direction, now: Duration) -> Ranking {
         let paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
         let unknown = Path::default();
         let path_of = |vendor: &VendorId| paths.get(vendor).unwrap_or(&unknown);
-        let typical = Typical::of(vendors.iter().map(|(vendor, _)| path_of(vendor)), way);
+        let baseline = PeerBaseline::of(vendors.iter().map(|(vendor, _)| path_of(vendor)), direction);
         let mut ranking = Ranking::default();
         for &(vendor, state) in vendors {
             let path = path_of(&vendor);
-            let score = score::score(path, way, &typical, now);
-            match path.discarded(state, way, &typical, now) {
-                Some(why) => ranking.discarded.push((vendor, score, why)),
+            let score = score::score(path, direction, &baseline, now);
+            match path.avoid_reason(state, direction, &baseline, now) {
+                Some(reason) => ranking.avoided.push((vendor, score, reason)),
                 None => ranking.chosen.push((vendor, score)),
             }
         }
         ranking
             .chosen
             .sort_by_key(|&(vendor, score)| (std::cmp::Reverse(score), vendor));
-        ranking.discarded.sort_by_key(|(vendor, score, why)| {
-            let dead = matches!(why, Discarded::State(VendorState::Dead | VendorState::Revoked));
-            // A vendor near its limit still serves reads, which one that has failed may not.
-            let by_traffic = match why {
-                Discarded::TrafficLimit(TrafficState::NearLimit) if way == Way::Read => 0,
-                Discarded::TrafficLimit(_) => 2,
+        ranking.avoided.sort_by_key(|(vendor, score, reason)| {
+            let dead = matches!(
+                reason,
+                AvoidReason::State(VendorState::Dead | VendorState::Revoked)
+            );
+            // A vendor near its traffic limit still serves reads, whereas one that has failed may not.
+            let by_traffic = match reason {
+                AvoidReason::TrafficLimit(TrafficState::NearLimit) if direction == Direction::Read => 0,
+                AvoidReason::TrafficLimit(_) => 2,
                 _ => 1,
             };
             (dead, by_traffic, std::cmp::Reverse(*score), *vendor)
@@ -157,30 +169,33 @@ impl PathTable {
         ranking
     }
 
-    /// The paths to `vendors`, for people.
+    /// Returns the paths to `vendors` for display to operators.
     #[must_use]
     pub fn view(&self, vendors: &[(VendorId, VendorState)], now: Duration) -> Vec<PathView> {
         let paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
         let unknown = Path::default();
         let path_of = |vendor: &VendorId| paths.get(vendor).unwrap_or(&unknown);
-        let typical = Typical::of(vendors.iter().map(|(vendor, _)| path_of(vendor)), Way::Write);
+        let baseline = PeerBaseline::of(
+            vendors.iter().map(|(vendor, _)| path_of(vendor)),
+            Direction::Write,
+        );
         let view = |&(vendor, state): &(VendorId, VendorState)| {
             let path = path_of(&vendor);
             PathView {
                 vendor,
-                score: score::score(path, Way::Write, &typical, now),
+                score: score::score(path, Direction::Write, &baseline, now),
                 round_trip_ms: path.round_trip_ms.0,
                 hops: path.hops,
-                loss: 1.0 - path.reach.0.unwrap_or(1.0),
+                loss: 1.0 - path.reachability.0.unwrap_or(1.0),
                 write_ms: path.write.ms.0.unwrap_or_default(),
                 read_ms: path.read.ms.0.unwrap_or_default(),
                 write_bytes_per_s: path.write.bytes_per_s.0.unwrap_or_default(),
                 read_bytes_per_s: path.read.bytes_per_s.0.unwrap_or_default(),
                 failures: path.failures(now),
                 in_flight: path.in_flight,
-                cooling: path.cooling_until > now,
+                cooling_down: path.cooldown_until > now,
                 direct: path.relay_trouble_until > now,
-                discarded: path.discarded(state, Way::Write, &typical, now),
+                avoided: path.avoid_reason(state, Direction::Write, &baseline, now),
             }
         };
         vendors.iter().map(view).collect()

@@ -1,6 +1,6 @@
-//! How transfers, probes and failures change the order of vendors.
+//! Tests of how transfers, probes and failures affect the ranking of vendors.
 
-use super::{Discarded, Fault, PathTable, SCORE_MAX, Transfer, Way};
+use super::{AvoidReason, Direction, Fault, PathTable, SCORE_MAX, TransferSample};
 use crate::limits::PATIENCE;
 use std::time::Duration;
 use ullage_model::fat::rows::VendorState;
@@ -21,8 +21,8 @@ fn transfers(paths: &PathTable, vendor: u64, ms: u64) {
         paths.succeeded(
             VendorId(vendor),
             NOW,
-            Transfer {
-                way: Way::Write,
+            TransferSample {
+                direction: Direction::Write,
                 bytes: 1 << 20,
                 took,
             },
@@ -31,12 +31,12 @@ fn transfers(paths: &PathTable, vendor: u64, ms: u64) {
 }
 
 #[test]
-fn the_faster_vendor_comes_first_and_an_outlier_is_discarded() {
+fn ranks_faster_vendor_first_and_avoids_outlier() {
     let paths = PathTable::default();
     transfers(&paths, 1, 20);
     transfers(&paths, 2, 10);
     transfers(&paths, 3, 2000);
-    let ranking = paths.rank(&healthy(&[1, 2, 3]), Way::Write, NOW);
+    let ranking = paths.rank(&healthy(&[1, 2, 3]), Direction::Write, NOW);
     assert_eq!(
         ranking
             .chosen
@@ -46,36 +46,42 @@ fn the_faster_vendor_comes_first_and_an_outlier_is_discarded() {
         [2, 1]
     );
     assert_eq!(ranking.chosen[0].1, SCORE_MAX);
-    assert_eq!(ranking.discarded[0].2, Discarded::Outlier);
+    assert_eq!(ranking.avoided[0].2, AvoidReason::Outlier);
 }
 
 #[test]
-fn a_liar_loses_its_score_and_is_rested_and_time_forgives() {
+fn invalid_data_zeroes_score_and_starts_cooldown_that_expires() {
     let paths = PathTable::default();
-    paths.failed(VendorId(1), NOW, Fault::Lied);
-    let ranking = paths.rank(&healthy(&[1, 2]), Way::Write, NOW);
+    paths.failed(VendorId(1), NOW, Fault::InvalidData);
+    let ranking = paths.rank(&healthy(&[1, 2]), Direction::Write, NOW);
     assert_eq!(ranking.chosen, [(VendorId(2), SCORE_MAX)]);
-    assert_eq!(ranking.discarded, [(VendorId(1), 0, Discarded::Cooling)]);
+    assert_eq!(ranking.avoided, [(VendorId(1), 0, AvoidReason::CoolingDown)]);
     let later = NOW + Duration::from_secs(600);
-    assert_eq!(paths.rank(&healthy(&[1, 2]), Way::Write, later).chosen.len(), 2);
+    assert_eq!(
+        paths
+            .rank(&healthy(&[1, 2]), Direction::Write, later)
+            .chosen
+            .len(),
+        2
+    );
 }
 
 #[test]
-fn who_is_busy_is_not_away_unless_it_lasts() {
+fn busy_vendor_counts_as_offline_only_if_it_stays_busy() {
     let paths = PathTable::default();
-    let is_away = |at| paths.is_away(VendorId(1), VendorState::Healthy, at);
+    let seems_offline = |at| paths.seems_offline(VendorId(1), VendorState::Healthy, at);
     for _ in 0..5 {
         paths.failed(VendorId(1), NOW, Fault::Busy);
     }
-    assert!(!is_away(NOW));
+    assert!(!seems_offline(NOW));
     let later = NOW + Duration::from_secs(5);
     for _ in 0..5 {
         paths.failed(VendorId(1), later, Fault::Busy);
     }
-    assert!(is_away(later));
+    assert!(seems_offline(later));
     transfers(&paths, 1, 10);
     paths.failed(VendorId(1), later, Fault::Failed);
-    assert!(is_away(later), "it was not reached");
+    assert!(seems_offline(later), "an unreachable vendor counts as offline");
 }
 
 #[test]
@@ -86,30 +92,33 @@ fn a_vendor_near_its_traffic_limit_is_read_only_when_the_others_have_failed() {
         sent_bytes,
         ..Default::default()
     };
-    paths.learn_traffic(&[(VendorId(1), used(96)), (VendorId(2), used(85))]);
-    paths.failed(VendorId(3), NOW, Fault::Silent);
-    let ranking = paths.rank(&healthy(&[1, 2, 3, 4]), Way::Read, NOW);
-    let discarded: Vec<u64> = ranking.discarded.iter().map(|(vendor, ..)| vendor.0).collect();
-    assert_eq!((ranking.chosen.len(), discarded), (1, vec![2, 3, 1]));
-    paths.learn_traffic(&[]);
-    assert_eq!(paths.rank(&healthy(&[1, 2]), Way::Read, NOW).chosen.len(), 2);
+    paths.update_traffic(&[(VendorId(1), used(96)), (VendorId(2), used(85))]);
+    paths.failed(VendorId(3), NOW, Fault::Unresponsive);
+    let ranking = paths.rank(&healthy(&[1, 2, 3, 4]), Direction::Read, NOW);
+    let avoided: Vec<u64> = ranking.avoided.iter().map(|(vendor, ..)| vendor.0).collect();
+    assert_eq!((ranking.chosen.len(), avoided), (1, vec![2, 3, 1]));
+    paths.update_traffic(&[]);
+    assert_eq!(
+        paths.rank(&healthy(&[1, 2]), Direction::Read, NOW).chosen.len(),
+        2
+    );
 }
 
 #[test]
-fn dead_vendors_come_last_of_all() {
+fn ranks_dead_vendors_last() {
     let paths = PathTable::default();
     paths.failed(VendorId(2), NOW, Fault::Failed);
     let vendors = [
         (VendorId(1), VendorState::Dead),
         (VendorId(2), VendorState::Healthy),
     ];
-    let ranking = paths.rank(&vendors, Way::Read, NOW);
+    let ranking = paths.rank(&vendors, Direction::Read, NOW);
     assert!(ranking.chosen.is_empty());
-    assert_eq!(ranking.discarded[0].0, VendorId(2));
+    assert_eq!(ranking.avoided[0].0, VendorId(2));
 }
 
 #[test]
-fn the_nearer_vendor_comes_first_and_lost_probes_count_against_it() {
+fn ranks_nearer_vendor_first_and_penalizes_lost_probes() {
     let paths = PathTable::default();
     let ms = Duration::from_millis;
     for _ in 0..10 {
@@ -118,7 +127,7 @@ fn the_nearer_vendor_comes_first_and_lost_probes_count_against_it() {
         paths.probed(VendorId(3), ms(1), None, 3);
     }
     let vendors = healthy(&[1, 2, 3]);
-    let ranking = paths.rank(&vendors, Way::Write, NOW);
+    let ranking = paths.rank(&vendors, Direction::Write, NOW);
     assert_eq!(ranking.chosen[0].0, VendorId(2));
     let view = paths.view(&vendors, NOW);
     assert_eq!(
@@ -126,52 +135,56 @@ fn the_nearer_vendor_comes_first_and_lost_probes_count_against_it() {
         (Some(7), Some(1), None)
     );
     assert!(view[2].loss > 0.5 && view[1].loss == 0.0, "{view:?}");
-    assert_eq!(view[2].discarded, Some(Discarded::Failing));
+    assert_eq!(view[2].avoided, Some(AvoidReason::Failing));
     for _ in 0..20 {
-        paths.unreached(VendorId(2));
+        paths.probe_failed(VendorId(2));
     }
-    assert_eq!(paths.view(&vendors, NOW)[1].discarded, Some(Discarded::Failing));
-    paths.keep(|vendor| vendor == VendorId(1));
+    assert_eq!(paths.view(&vendors, NOW)[1].avoided, Some(AvoidReason::Failing));
+    paths.retain_vendors(|vendor| vendor == VendorId(1));
     assert_eq!(paths.view(&vendors, NOW)[1].hops, None, "forgotten");
 }
 
 #[test]
-fn a_slow_vendor_is_discarded_only_while_that_is_fresh() {
+fn avoids_slow_vendor_only_while_measurement_is_fresh() {
     let paths = PathTable::default();
     transfers(&paths, 1, 10);
     transfers(&paths, 2, 2400);
-    let why = |at| paths.view(&healthy(&[1, 2, 3]), at)[1].discarded;
-    assert_eq!(why(NOW), Some(Discarded::Outlier));
-    assert_eq!(why(NOW + super::JUDGED_FOR), None, "it may be tried again");
+    let reason = |at| paths.view(&healthy(&[1, 2, 3]), at)[1].avoided;
+    assert_eq!(reason(NOW), Some(AvoidReason::Outlier));
+    assert_eq!(
+        reason(NOW + super::MEASUREMENT_TTL),
+        None,
+        "the vendor may be tried again"
+    );
     let all_slow = PathTable::default();
     transfers(&all_slow, 1, 2400);
     transfers(&all_slow, 2, 2500);
     let view = all_slow.view(&healthy(&[1, 2]), NOW);
-    assert!(view.iter().all(|path| path.discarded.is_none()), "{view:?}");
+    assert!(view.iter().all(|path| path.avoided.is_none()), "{view:?}");
     transfers(&all_slow, 3, 1000);
     let view = all_slow.view(&healthy(&[1, 2, 3]), NOW);
-    assert_eq!(view[1].discarded, Some(Discarded::TooSlow));
+    assert_eq!(view[1].avoided, Some(AvoidReason::TooSlow));
 }
 
 #[test]
-fn patience_follows_the_paths_experience_within_bounds() {
+fn stall_timeout_follows_measurements_within_limits() {
     let paths = PathTable::default();
-    let (first, least, most) = PATIENCE;
-    assert_eq!(paths.patience(VendorId(1), Way::Write), first);
+    let (initial, min, max) = PATIENCE;
+    assert_eq!(paths.stall_timeout(VendorId(1), Direction::Write), initial);
     transfers(&paths, 1, 5);
-    assert_eq!(paths.patience(VendorId(1), Way::Write), least);
-    assert_eq!(paths.patience(VendorId(1), Way::Read), first);
+    assert_eq!(paths.stall_timeout(VendorId(1), Direction::Write), min);
+    assert_eq!(paths.stall_timeout(VendorId(1), Direction::Read), initial);
     for _ in 0..2 {
-        let waited = paths.patience(VendorId(1), Way::Write);
-        paths.outwaited(VendorId(1), Way::Write, NOW, waited);
+        let waited = paths.stall_timeout(VendorId(1), Direction::Write);
+        paths.timed_out(VendorId(1), Direction::Write, NOW, waited);
     }
-    assert!(paths.patience(VendorId(1), Way::Write) > least);
+    assert!(paths.stall_timeout(VendorId(1), Direction::Write) > min);
     transfers(&paths, 2, 60_000);
-    assert_eq!(paths.patience(VendorId(2), Way::Write), most);
+    assert_eq!(paths.stall_timeout(VendorId(2), Direction::Write), max);
 }
 
 #[test]
-fn a_way_over_others_that_is_much_slower_is_left() {
+fn sends_directly_when_chain_is_much_slower() {
     let paths = PathTable::default();
     transfers(&paths, 1, 50);
     paths.succeeded_by_relay(VendorId(1), NOW, Duration::from_millis(120));
@@ -179,15 +192,15 @@ fn a_way_over_others_that_is_much_slower_is_left() {
     paths.succeeded_by_relay(VendorId(1), NOW, Duration::from_secs(9));
     assert!(
         !paths.has_relay_trouble(&[VendorId(1)], NOW),
-        "one that waited for a connection says little"
+        "one slow transfer may only have waited for a connection"
     );
     for _ in 0..20 {
         paths.succeeded_by_relay(VendorId(1), NOW, Duration::from_millis(900));
     }
     assert!(paths.has_relay_trouble(&[VendorId(1), VendorId(2)], NOW));
-    let later = NOW + super::COOLING.1;
+    let later = NOW + super::COOLDOWN.1;
     assert!(
         !paths.has_relay_trouble(&[VendorId(1)], later),
-        "it is tried again"
+        "chains are tried again after the cooldown"
     );
 }

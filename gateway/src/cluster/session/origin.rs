@@ -1,12 +1,14 @@
-//! The request that the present task works for. Events tell of it, and replicas are known by it; all between the request's head and
-//! its command need not know. Commands carry it only where it is needed.
+//! Task-local information about the request that the current task is serving. Event notifications report it,
+//! and it identifies writes that are replicas. Keeping it task-local means that the code between the
+//! request's head and its command need not pass it along. It is attached to a command only where it is
+//! needed.
 
 use crate::environment::Clock;
 use std::cell::Cell;
 use std::future::Future;
 use std::net::IpAddr;
 use ullage_model::command::SessionCommand;
-use ullage_model::namespace::outbox::{OutboxCommand, Requested};
+use ullage_model::namespace::outbox::{CommandWithOrigin, OutboxCommand};
 use ullage_model::origin::Origin;
 
 struct Request {
@@ -21,7 +23,7 @@ tokio::task_local! {
     static REQUEST: Request;
 }
 
-/// Does `work` for the request `id` from `address`.
+/// Runs `work` in the scope of the request `id` from `address`.
 pub(crate) fn scope<F: Future>(
     address: IpAddr,
     id: u64,
@@ -40,17 +42,17 @@ pub(crate) fn scope<F: Future>(
     )
 }
 
-/// Says that the request, if there is one, is about a bucket with notifications.
+/// Marks the current request, if any, as addressing a bucket with notifications.
 pub(crate) fn note_notifications() {
     REQUEST.try_with(|it| it.notifies.set(true)).unwrap_or_default();
 }
 
-/// Says that the request was found to be another store's replication.
+/// Marks the current request as a replication write from another store.
 pub(crate) fn note_replica() {
     REQUEST.try_with(|it| it.is_replica.set(true)).unwrap_or_default();
 }
 
-/// `command`, with its origin if one of the two was said.
+/// Attaches the request's origin to `command` if the request has either mark.
 pub(super) fn attach(command: SessionCommand, clock: &dyn Clock) -> SessionCommand {
     let origin = REQUEST.try_with(|it| {
         (it.notifies.get() || it.is_replica.get()).then(|| Origin {
@@ -66,7 +68,7 @@ pub(super) fn attach(command: SessionCommand, clock: &dyn Clock) -> SessionComma
     });
     match origin {
         Ok(Some(origin)) if !matches!(command, SessionCommand::Outbox(_)) => SessionCommand::Outbox(
-            Box::new(OutboxCommand::Requested(Requested::new(origin, &command))),
+            Box::new(OutboxCommand::Requested(CommandWithOrigin::new(origin, &command))),
         ),
         _ => command,
     }

@@ -1,6 +1,6 @@
-//! Asking for room to be kept for a user.
+//! Creates space reservations for users.
 
-use super::{Patience, Session, but_for_far, is_outdated_choice};
+use super::{RetryBackoff, Session, is_outdated_choice, note_distant_vendors};
 use crate::error::Error;
 use crate::limits::{OUTDATED_CHOICE_RETRIES, SUBMIT_PATIENCE};
 use ullage_model::fat::reservation::NewReservation;
@@ -9,10 +9,12 @@ use ullage_model::reply::Reply;
 use ullage_protocol::metad::{MetadError, ReserveRequest, SubmitReply};
 
 impl Session {
-    /// Has room kept, once, at vendors that its class does not find too far from here.
+    /// Creates a reservation, at most once, at vendors that meet the class's latency constraint from this
+    /// gateway.
     ///
     /// # Errors
-    /// `NoRoom` when there is not so much; refusals; or that the metadata service does not answer.
+    /// `NoRoom` if there is not enough space, a rejection, or an error if the metadata service does not
+    /// respond.
     pub async fn reserve(&self, new: NewReservation, by_operator: bool) -> Result<ReservationId, Error> {
         let mut outdated = 0;
         loop {
@@ -23,24 +25,27 @@ impl Session {
                 {
                     outdated += 1;
                 }
-                Reply::Refused(rejection) => return Err(self.refused(rejection)),
-                // It was never decided, and never will be.
+                Reply::Refused(rejection) => return Err(self.rejection_to_error(rejection)),
+                // The command was not decided, and never will be.
                 Reply::Abandoned => {
-                    return Err(Error::Unavailable("the reservation was not made".to_owned()));
+                    return Err(Error::Unavailable(
+                        "the reservation request was abandoned and no space was reserved; try again"
+                            .to_owned(),
+                    ));
                 }
-                _ => return Err(Error::UnexpectedAnswer("reserve")),
+                _ => return Err(Error::UnexpectedAnswer("a reservation request")),
             }
         }
     }
 
-    /// The outcome of asking under one sequence.
+    /// Requests the reservation under one sequence, and returns the outcome.
     async fn reserve_once(&self, mut new: NewReservation, by_operator: bool) -> Result<Reply, Error> {
         let view = self.view();
         let class = view.classes.get(&new.class);
-        let far = class.map_or_else(Vec::new, |class| self.context.paths.too_far(class));
-        new.avoid = far.iter().map(|(vendor, _)| *vendor).collect();
+        let distant = class.map_or_else(Vec::new, |class| self.context.paths.too_far(class));
+        new.avoid = distant.iter().map(|(vendor, _)| *vendor).collect();
         let sequence = self.sequences.take(&self.wake).await;
-        let mut patience = Patience::new(&*self.context.clock, SUBMIT_PATIENCE);
+        let mut backoff = RetryBackoff::new(&*self.context.clock, SUBMIT_PATIENCE);
         let reply = loop {
             let request = ReserveRequest {
                 session: self.id,
@@ -54,16 +59,16 @@ impl Session {
                     break reply;
                 }
                 Err(MetadError::Unknown(reason)) => break self.resolve(&sequence, reason).await?,
-                Err(MetadError::Refused(rejection)) => return Err(self.refused(rejection)),
+                Err(MetadError::Refused(rejection)) => return Err(self.rejection_to_error(rejection)),
                 Err(error @ (MetadError::Unavailable(_) | MetadError::Overloaded)) => {
-                    patience.wait(error).await?;
+                    backoff.wait(error).await?;
                 }
-                Err(MetadError::NoRoom(why)) => {
-                    let why = match class {
-                        Some(class) => but_for_far(why, &far, class),
-                        None => why,
+                Err(MetadError::NoRoom(shortage)) => {
+                    let shortage = match class {
+                        Some(class) => note_distant_vendors(shortage, &distant, class),
+                        None => shortage,
                     };
-                    return Err(Error::NoRoom(why));
+                    return Err(Error::NoRoom(shortage));
                 }
                 Err(error) => return Err(error.into()),
             }

@@ -6,7 +6,7 @@
 
 use super::fetch::{Segment, run};
 use crate::cluster::flow::{Flows, Load, bytes_in};
-use crate::cluster::paths::{Discarded, Way};
+use crate::cluster::paths::{AvoidReason, Direction};
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
 use crate::limits::{READ_AHEAD_BYTES, SEGMENT_BYTES};
@@ -39,7 +39,7 @@ impl Links {
     pub(super) fn of(flows: &Flows, row: &ChunkRow) -> Self {
         let mut links = Self::default();
         for copy in &row.copies {
-            let load = flows.load(copy.vendor, Way::Read);
+            let load = flows.load(copy.vendor, Direction::Read);
             links.best_rate = links.best_rate.max(load.rate);
             if load.round_trip >= LONG_ROUND_TRIP {
                 let product = bytes_in(load.round_trip * READ_AHEAD_PRODUCTS, load.rate.unwrap_or(0));
@@ -99,20 +99,22 @@ pub(super) fn candidates<'a>(
         .map(|copy| (copy.vendor, view.state(copy.vendor)))
         .collect();
     let context = &engine.context;
-    let mut ranking = context.paths.rank(&states, Way::Read, context.clock.monotonic());
+    let mut ranking = context
+        .paths
+        .rank(&states, Direction::Read, context.clock.monotonic());
     let best = ranking.chosen.first().map_or(0, |&(_, score)| score);
     let as_good = ranking
         .chosen
         .partition_point(|&(_, score)| score + AS_GOOD >= best);
     ranking.chosen[..as_good].sort_by_cached_key(|&(vendor, _)| turn(segment, vendor));
     let mut vendors: Vec<VendorId> = ranking.chosen.iter().map(|&(vendor, _)| vendor).collect();
-    for (vendor, _, why) in &ranking.discarded {
-        if matches!(why, Discarded::Outlier | Discarded::TooSlow) {
+    for (vendor, _, why) in &ranking.avoided {
+        if matches!(why, AvoidReason::Outlier | AvoidReason::TooSlow) {
             vendors.push(*vendor);
         }
     }
     if vendors.is_empty() {
-        vendors.extend(ranking.discarded.first().map(|&(vendor, ..)| vendor));
+        vendors.extend(ranking.avoided.first().map(|&(vendor, ..)| vendor));
     }
     let copy_at = |vendor: VendorId| copies.iter().copied().find(|copy| copy.vendor == vendor);
     vendors.into_iter().filter_map(copy_at).collect()
@@ -130,7 +132,7 @@ pub(super) fn soonest<'a>(
     if candidates.len() < 2 {
         return candidates.first().copied();
     }
-    let load_of = |copy: &&CopyRow| flows.load(copy.vendor, Way::Read);
+    let load_of = |copy: &&CopyRow| flows.load(copy.vendor, Direction::Read);
     let loads: Vec<Load> = candidates.iter().map(load_of).collect();
     let current = candidates.iter().position(|copy| Some(copy.vendor) == queued_at);
     // An unmeasured link is assumed to be as fast as the best one; otherwise it would never be measured.

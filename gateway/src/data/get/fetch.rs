@@ -11,7 +11,7 @@ use super::choose;
 use super::hedge::{self, Reason};
 use super::transfer::{ReadFault, Transfer, blame, has_stalled};
 use crate::cluster::flow::{Admission, Permit};
-use crate::cluster::paths::Way;
+use crate::cluster::paths::Direction;
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
 use crate::data::get::locate::Locator;
@@ -29,7 +29,7 @@ use tokio::time::Instant;
 use ullage_model::fat::rows::{ChunkRow, CopyRow};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::FRAME_BYTES;
-use ullage_model::namespace::lookup::{LocateSource, SpanPlace};
+use ullage_model::namespace::lookup::{LocateSource, SpanLocation};
 use ullage_model::traffic::TrafficState;
 use ullage_model::units::stored_bytes;
 use ullage_protocol::frames::BlobKey;
@@ -95,7 +95,7 @@ pub async fn fetch(
             engine.context.metrics.read_bytes.inc_by(segment.bytes as u64);
             return Ok(Bytes::from_owner(buffer).slice(segment.skip..segment.skip + segment.bytes));
         };
-        if session.is_gone() {
+        if session.has_ended() {
             return Err(Error::SessionLost);
         }
         // A round that brought frames does not count; the number of frames bounds such rounds.
@@ -110,10 +110,10 @@ pub async fn fetch(
         }
         let copies = segment.row.copies.iter();
         let vendors: Vec<VendorId> = copies.map(|copy| copy.vendor).collect();
-        engine.keeper.learn(&vendors).await?;
+        engine.keeper.ensure_vendors_known(&vendors).await?;
         let span = Locator::again(&segment.source, &session, segment.offset).await?;
         match span.place {
-            SpanPlace::Chunk { index, row, .. } if index == segment.span.index => segment.row = row,
+            SpanLocation::Chunk { index, row, .. } if index == segment.span.index => segment.row = row,
             _ => return Err(Error::UnexpectedAnswer("where bytes are")),
         }
     }
@@ -177,7 +177,7 @@ impl<'a> Round<'a> {
                     continue;
                 }
                 Event::Ended(at, outcome) => self.end(at, outcome),
-                Event::Check if self.transfers.is_empty() && self.session.is_gone() => {
+                Event::Check if self.transfers.is_empty() && self.session.has_ended() => {
                     return Err("the gateway's session has ended".to_owned());
                 }
                 Event::Check => {
@@ -227,7 +227,9 @@ impl<'a> Round<'a> {
         let (bytes, priority) = (self.missing_bytes(), self.priority());
         self.waiting = Some(Waiting {
             copy,
-            admission: context.flows.enqueue(copy.vendor, Way::Read, bytes, priority),
+            admission: context
+                .flows
+                .enqueue(copy.vendor, Direction::Read, bytes, priority),
             since: context.clock.monotonic(),
         });
     }
@@ -276,12 +278,12 @@ impl<'a> Round<'a> {
             let waited = transfer.pace(now).stalled_for;
             context
                 .paths
-                .outwaited(transfer.copy.vendor, Way::Read, now, waited);
+                .timed_out(transfer.copy.vendor, Direction::Read, now, waited);
             self.end(at, Err(ReadFault::Silent));
         }
         // The queue of a frozen vendor does not move. Its requests in flight record the failure.
         let frozen = self.waiting.take_if(|waiting| {
-            let load = context.flows.load(waiting.copy.vendor, Way::Read);
+            let load = context.flows.load(waiting.copy.vendor, Direction::Read);
             has_stalled(
                 &context.paths,
                 waiting.copy.vendor,
@@ -312,7 +314,7 @@ impl<'a> Round<'a> {
     fn hedge_reason(&self, copy: &CopyRow, bytes: u64) -> Option<Reason> {
         let context = &self.engine.context;
         let now = context.clock.monotonic();
-        let other = context.flows.load(copy.vendor, Way::Read);
+        let other = context.flows.load(copy.vendor, Direction::Read);
         let reason = |transfer: &Transfer<'_>| hedge::reason(&transfer.pace(now), &other, bytes);
         // `None` is the least, and then the reason that needs the budget.
         self.transfers.iter().map(reason).min().flatten()

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use ullage_model::namespace::lookup::{LocateSource, LocatedSpan};
 use ullage_model::namespace::rows::Content;
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 
 /// Spans of one version's bytes.
 #[derive(Debug)]
@@ -95,7 +95,7 @@ impl Locator {
             })
             .await?;
         match reply.answer {
-            Answer::Located(spans) => Ok(spans),
+            QueryResponse::Located(spans) => Ok(spans),
             _ => Err(Error::UnexpectedAnswer("where bytes are")),
         }
     }

@@ -26,10 +26,10 @@ use std::sync::Arc;
 use ullage_model::ids::{BucketId, VersionName};
 use ullage_model::limits::LOCATE_PAGE_CHUNKS;
 use ullage_model::namespace::lookup::{
-    ByteRange, Found, LocateSource, LocatedPart, LocatedSpan, ObjectAnswer, PageSize,
+    ByteRange, LocateSource, LocatedObject, LocatedPart, LocatedSpan, ObjectLookup, PageSize,
 };
 use ullage_model::namespace::rows::{DeleteMarkerRow, VersionRow, Versioning};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 
 /// Chunks whose places come with the version.
 const FIRST_PAGE_CHUNKS: u32 = 16;
@@ -68,11 +68,11 @@ impl<T> Lookup<T> {
         }
     }
 
-    fn of(answer: Answer, make: impl FnOnce(ObjectAnswer) -> T) -> Result<Self, Error> {
+    fn of(answer: QueryResponse, make: impl FnOnce(LocatedObject) -> T) -> Result<Self, Error> {
         match answer {
-            Answer::Object(Found::Nothing) => Ok(Self::Nothing),
-            Answer::Object(Found::DeleteMarker(row)) => Ok(Self::DeleteMarker(row)),
-            Answer::Object(Found::Object(answer)) => Ok(Self::Found(make(*answer))),
+            QueryResponse::Object(ObjectLookup::Nothing) => Ok(Self::Nothing),
+            QueryResponse::Object(ObjectLookup::DeleteMarker(row)) => Ok(Self::DeleteMarker(row)),
+            QueryResponse::Object(ObjectLookup::Object(answer)) => Ok(Self::Found(make(*answer))),
             _ => Err(Error::UnexpectedAnswer("an object")),
         }
     }
@@ -115,11 +115,11 @@ struct Reading {
 impl Reading {
     async fn begin(engine: &Engine) -> Result<Self, Error> {
         let session = engine.keeper.live_session().await?;
-        let reader = Arc::new(session.enter_read());
+        let reader = Arc::new(session.register_read());
         Ok(Self { session, reader })
     }
 
-    async fn ask(&self, name: &ObjectName, range: ByteRange) -> Result<Answer, Error> {
+    async fn ask(&self, name: &ObjectName, range: ByteRange) -> Result<QueryResponse, Error> {
         let range = Some((range, PageSize(FIRST_PAGE_CHUNKS)));
         Ok(self.session.query(name.query(range)).await?.answer)
     }
@@ -151,7 +151,7 @@ pub async fn head(
     let range = part.map(|number| (ByteRange::Part(number), PageSize(0)));
     Lookup::of(session.query(name.query(range)).await?.answer, |answer| {
         FoundVersion {
-            name: versioning.shown(answer.version.name()),
+            name: versioning.visible_name(answer.version.name()),
             version: answer.version,
             part: answer.part,
         }
@@ -174,7 +174,7 @@ pub async fn open(
         name.version = Some(answer.version.name());
         Object {
             object_key: ReadKey::of(&answer.version.metadata),
-            version_name: versioning.shown(answer.version.name()),
+            version_name: versioning.visible_name(answer.version.name()),
             version: answer.version,
             part: answer.part,
             engine: Arc::clone(engine),

@@ -10,7 +10,7 @@ use super::locate::Locator;
 use super::verify::{FrameSpan, Opening};
 use super::window::{Fetching, OneAtATime, Registered, Window};
 use super::{Lookup, Object, ObjectName, Reading};
-use crate::cluster::paths::Way;
+use crate::cluster::paths::Direction;
 use crate::data::engine::Engine;
 use crate::data::object_keys::ReadKey;
 use crate::error::Error;
@@ -29,7 +29,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument as _;
 use ullage_model::ids::VersionId;
 use ullage_model::limits::FRAME_BYTES;
-use ullage_model::namespace::lookup::{ByteRange, LocatedSpan, SpanPlace};
+use ullage_model::namespace::lookup::{ByteRange, LocatedSpan, SpanLocation};
 use ullage_model::namespace::rows::Extent;
 use ullage_model::units::{frames, stored_bytes};
 use ullage_protocol::frames::BlobKey;
@@ -148,7 +148,7 @@ impl ObjectStream {
 
     async fn next_or_fail(&mut self) -> Result<Bytes, Error> {
         loop {
-            if self.reading.session.is_gone() {
+            if self.reading.session.has_ended() {
                 self.sessions += 1;
                 if self.sessions > SESSIONS_PER_READ {
                     return Err(Error::SessionLost);
@@ -169,7 +169,7 @@ impl ObjectStream {
             let window = &self.window;
             match std::future::poll_fn(|cx| window.poll_next(cx)).await {
                 Some(Ok(bytes)) => window.set_rest(bytes),
-                Some(Err(Error::SessionLost)) => self.reading.session.lost(),
+                Some(Err(Error::SessionLost)) => self.reading.session.mark_ended(),
                 // Its copies may have been deleted since the registration expired, so it is located again.
                 Some(Err(_)) if self.is_overdue() => {}
                 Some(Err(error)) => return Err(error),
@@ -180,7 +180,7 @@ impl ObjectStream {
 
     fn is_overdue(&self) -> bool {
         let now = self.engine.context.clock.monotonic();
-        self.reading.reader.is_overdue(now)
+        self.reading.reader.is_expired(now)
     }
 
     /// What is handed on of the segment in front: all of it, as long as there is memory. What a client was handed
@@ -226,7 +226,7 @@ impl ObjectStream {
                 .locator
                 .span_at(&self.reading.session, self.scheduled)
                 .await?;
-            if let SpanPlace::Inline(sealed) = &span.place {
+            if let SpanLocation::Inline(sealed) = &span.place {
                 let bytes = self.open_inline(&span, sealed)?;
                 self.scheduled += bytes.len() as u64;
                 self.window.push(Box::pin(std::future::ready(Ok(bytes))), None);
@@ -234,7 +234,7 @@ impl ObjectStream {
             }
             let wanted = self.end - self.scheduled;
             let links = match &span.place {
-                SpanPlace::Chunk { row, .. } if wanted > SEGMENT_BYTES.0 => {
+                SpanLocation::Chunk { row, .. } if wanted > SEGMENT_BYTES.0 => {
                     Links::of(&self.engine.context.flows, row)
                 }
                 _ => Links::default(),
@@ -297,7 +297,7 @@ impl ObjectStream {
             match admitted {
                 Err(Error::SlowDown(_))
                     if self.registered.is_some()
-                        || (waited < READ_ADMISSION_WAIT && context.flows.has_backlog(Way::Read)) =>
+                        || (waited < READ_ADMISSION_WAIT && context.flows.has_backlog(Direction::Read)) =>
                 {
                     if waited >= READ_LIFE {
                         return Err(Error::Cut("it waited too long for the gateway's read memory"));
@@ -338,7 +338,7 @@ impl ObjectStream {
     /// frame within `most` bytes, or the run ([`fetch::run`]), so that all reads of the chunk ask for the same.
     fn segment(&mut self, span: LocatedSpan, most: u64) -> Result<Segment, Error> {
         let key = self.key_of(&span.extent)?;
-        let SpanPlace::Chunk { index, offset, row } = span.place else {
+        let SpanLocation::Chunk { index, offset, row } = span.place else {
             return Err(Error::UnexpectedAnswer("where bytes are"));
         };
         let unsound = Error::UnexpectedAnswer("where bytes are");

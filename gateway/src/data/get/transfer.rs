@@ -5,7 +5,7 @@ use super::hedge::Pace;
 use super::verify::{Opening, VerifyError};
 use crate::cluster::agent_client::StoredStream;
 use crate::cluster::flow::{Load, Permit};
-use crate::cluster::paths::{self, Fault, PathTable, Way};
+use crate::cluster::paths::{self, Direction, Fault, PathTable};
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
 use crate::limits::{PATIENCE, READ_STARVED};
@@ -16,7 +16,7 @@ use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::rows::CopyRow;
 use ullage_model::ids::VendorId;
 use ullage_model::units::stored_bytes;
-use ullage_protocol::chunk::{ChunkRefusal, ReadRequest};
+use ullage_protocol::chunk::{ChunkRejection, ReadRequest};
 
 /// A request in flight. Dropping it cancels the request.
 pub(super) struct Transfer<'a> {
@@ -92,7 +92,7 @@ impl<'a> Transfer<'a> {
         Poll::Ready(
             self.opening
                 .finish()
-                .map_err(|_| ReadFault::Refused(ChunkRefusal::Cut)),
+                .map_err(|_| ReadFault::Refused(ChunkRejection::Cut)),
         )
     }
 
@@ -123,8 +123,8 @@ impl<'a> Transfer<'a> {
     pub(super) fn succeeded(self) {
         let context = &self.engine.context;
         let now = context.clock.monotonic();
-        let transfer = paths::Transfer {
-            way: Way::Read,
+        let transfer = paths::TransferSample {
+            direction: Direction::Read,
             bytes: self.contributed,
             took: now.saturating_sub(self.began),
         };
@@ -169,7 +169,7 @@ fn time_in_flight(load: &Load) -> Duration {
 pub(super) fn has_stalled(paths: &PathTable, vendor: VendorId, load: &Load, waited: Duration) -> bool {
     let stalled = load.stalled_for.min(waited);
     // The first comparison spares healthy reads the lookup.
-    stalled >= PATIENCE.1 && stalled >= paths.patience(vendor, Way::Read) + 4 * load.round_trip
+    stalled >= PATIENCE.1 && stalled >= paths.stall_timeout(vendor, Direction::Read) + 4 * load.round_trip
 }
 
 /// Records why a copy was not read. Only wrong bytes and the vendor's own admission count as damage; slowness never does.
@@ -183,15 +183,15 @@ pub(super) fn blame(
     let now = engine.context.clock.monotonic();
     let copy_id = segment.row.copy_id(copy);
     let (label, path_fault, lost) = match fault {
-        ReadFault::Untrue(_) => ("damaged", Some(Fault::Lied), Some(false)),
-        ReadFault::Refused(ChunkRefusal::CopyDamaged(_)) => ("damaged", None, Some(false)),
+        ReadFault::Untrue(_) => ("damaged", Some(Fault::InvalidData), Some(false)),
+        ReadFault::Refused(ChunkRejection::CopyDamaged(_)) => ("damaged", None, Some(false)),
         // A copy that has moved is not in the FAT under this name any more: then the report is passed over.
-        ReadFault::Refused(ChunkRefusal::NotFound(_)) => ("not_found", None, Some(true)),
-        ReadFault::Refused(ChunkRefusal::Overloaded | ChunkRefusal::NotReady) => {
+        ReadFault::Refused(ChunkRejection::NotFound(_)) => ("not_found", None, Some(true)),
+        ReadFault::Refused(ChunkRejection::Overloaded | ChunkRejection::NotReady) => {
             ("busy", Some(Fault::Busy), None)
         }
         ReadFault::Refused(_) => ("failed", Some(Fault::Failed), None),
-        ReadFault::Silent => ("silent", Some(Fault::Silent), None),
+        ReadFault::Silent => ("silent", Some(Fault::Unresponsive), None),
         ReadFault::Unknown => ("unknown_vendor", None, None),
     };
     engine.context.metrics.reads.with_label_values(&[label]).inc();
@@ -200,7 +200,7 @@ pub(super) fn blame(
         engine.context.paths.failed(copy.vendor, now, path_fault);
     }
     if let Some(lost) = lost {
-        session.damaged(copy.vendor, DamagedCopy { copy: copy_id, lost });
+        session.report_damaged(copy.vendor, DamagedCopy { copy: copy_id, lost });
     }
 }
 
@@ -209,7 +209,7 @@ pub(super) fn blame(
 pub(super) enum ReadFault {
     /// The vendor refused or the link failed.
     #[error(transparent)]
-    Refused(#[from] ChunkRefusal),
+    Refused(#[from] ChunkRejection),
     /// The vendor sent bytes that are not the copy's.
     #[error(transparent)]
     Untrue(#[from] VerifyError),

@@ -2,7 +2,7 @@
 
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::units::frames;
-use ullage_protocol::frames::frame_name;
+use ullage_protocol::frames::frame_position;
 use ullage_protocol::frames::{BlobKey, CryptError, FRAME, STORED_FRAME, TAG};
 
 /// Frames of one chunk that are wanted, and whose they are.
@@ -156,7 +156,7 @@ impl<'a> Opening<'a> {
             return Ok(());
         }
         let frame = self.span.first + self.opened;
-        let name = frame_name(
+        let name = frame_position(
             self.span.index,
             frame,
             self.span.chunk_bytes,

@@ -5,9 +5,9 @@
 //! gateway's own network, judging by its round trip, or if reads have shown that its uplink is fast. If that guess is
 //! wrong, the chain's progress reports show it, and `leg.rs` takes the vendor out of chains.
 
-use crate::cluster::paths::Way;
-use crate::cluster::rooms::Placement;
-use crate::cluster::session::{GatewayContext, View};
+use crate::cluster::leases::Placement;
+use crate::cluster::paths::Direction;
+use crate::cluster::session::{ClusterView, GatewayContext};
 use crate::limits::FAN_OUT_BYTES;
 use std::time::Duration;
 use ullage_model::ids::VendorId;
@@ -35,7 +35,7 @@ enum Role {
 /// Groups `placements` into routes, keeping their order: at most one chain, and a separate route for each other copy.
 pub(super) async fn routes(
     context: &GatewayContext,
-    view: &View,
+    view: &ClusterView,
     placements: Vec<Placement>,
     plaintext_bytes: u64,
 ) -> Vec<Vec<Placement>> {
@@ -50,7 +50,7 @@ pub(super) async fn routes(
 }
 
 /// A vendor knows only the addresses of the vendors that it may forward to.
-fn may_forward(view: &View, from: VendorId, to: VendorId) -> bool {
+fn may_forward(view: &ClusterView, from: VendorId, to: VendorId) -> bool {
     let vendors = view.vendors.get(&from).zip(view.vendors.get(&to));
     vendors.is_some_and(|(sender, next)| {
         view.trust
@@ -83,7 +83,7 @@ fn group<T>(copies: impl Iterator<Item = (T, Role)>, may_forward: impl Fn(&T, &T
     routes
 }
 
-async fn role(context: &GatewayContext, view: &View, vendor: VendorId) -> Role {
+async fn role(context: &GatewayContext, view: &ClusterView, vendor: VendorId) -> Role {
     let info = view.vendors.get(&vendor);
     let limits = view.traffic.get(&vendor).copied().unwrap_or_default();
     // Only direct transfers are subject to flow control, which a limited download rate needs.
@@ -99,7 +99,11 @@ async fn role(context: &GatewayContext, view: &View, vendor: VendorId) -> Role {
         probe_once(context, vendor).await;
     }
     let rate = |way| context.flows.rate(vendor, way);
-    let role = role_by_rates(is_near(context, vendor), rate(Way::Write), rate(Way::Read));
+    let role = role_by_rates(
+        is_near(context, vendor),
+        rate(Direction::Write),
+        rate(Direction::Read),
+    );
     // The vendor has the same owner as itself, so this checks whether it may forward at all.
     let must_not_forward = !may_forward(view, vendor, vendor);
     match role {

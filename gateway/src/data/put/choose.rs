@@ -1,21 +1,21 @@
 //! Second step, per chunk: which vendors get it, in which order. Choosing is pure; room is taken here.
 
-use crate::cluster::paths::{Discarded, Ranking, Way};
-use crate::cluster::rooms::Placement;
-use crate::cluster::session::View;
+use crate::cluster::leases::Placement;
+use crate::cluster::paths::{AvoidReason, Direction, Ranking};
+use crate::cluster::session::ClusterView;
 use crate::data::engine::Engine;
+use crate::data::put::load_weights::LoadWeights;
 use crate::data::put::plan::Plan;
-use crate::data::put::readiness::Readiness;
 use crate::error::Error;
 use crate::limits::ROOM_WAIT;
 use std::time::Duration;
-use ullage_model::fat::fits::{self, Space};
+use ullage_model::fat::capacity::{self, VendorSpace};
 use ullage_model::fat::placement;
 use ullage_model::fat::rows::{ClassRow, VendorState};
 use ullage_model::fat::site::Site;
 use ullage_model::fat::trust::Limits;
 use ullage_model::ids::{ChunkId, VendorId};
-use ullage_model::units::room_bound;
+use ullage_model::units::max_disk_space;
 
 /// Requests for room that one chunk may cause.
 const REQUESTS_FOR_ROOM: u32 = 3;
@@ -66,7 +66,7 @@ pub async fn take_room(engine: &Engine, plan: &Plan, plaintext_bytes: u64) -> Re
             break;
         };
         // A lease may have been returned just now: then there is another one.
-        if let Some(chunk) = plan.rooms.name_chunk(&plan.class.name, lease) {
+        if let Some(chunk) = plan.rooms.next_chunk_id(&plan.class.name, lease) {
             return Ok(Placed {
                 chunk,
                 placements,
@@ -92,8 +92,8 @@ pub async fn place(
 ) -> Result<(Vec<Placement>, Ranking), Error> {
     let class = &plan.class;
     let rooms = &plan.rooms;
-    let room = room_bound(plaintext_bytes, class.pieces);
-    let changed = rooms.wanted(&class.name, engine.context.clock.monotonic());
+    let room = max_disk_space(plaintext_bytes, class.pieces);
+    let changed = rooms.mark_in_use(&class.name, engine.context.clock.monotonic());
     let until = tokio::time::Instant::now() + ROOM_WAIT;
     for _ in 0..REQUESTS_FOR_ROOM {
         // Registered before looking, so that what comes in between is not missed.
@@ -101,25 +101,25 @@ pub async fn place(
         arrived.as_mut().enable();
         if let Some(placements) = take(engine, plan, room, wanted) {
             if runs_low(plan, room) {
-                plan.session.ask_for_room(rooms, class);
+                plan.session.request_lease(rooms, class);
             }
             return Ok(placements);
         }
         // A vendor that registered a moment ago has room, but its zone and its key are not known here yet.
-        let with_room = plan.session.with_room(rooms, class, room);
+        let with_room = plan.session.vendors_with_space(rooms, class, room);
         let vendors: Vec<VendorId> = with_room.into_iter().map(|(vendor, _)| vendor).collect();
-        if engine.keeper.learn(&vendors).await?
+        if engine.keeper.ensure_vendors_known(&vendors).await?
             && let Some(placements) = take(engine, plan, room, wanted)
         {
             return Ok(placements);
         }
-        if let Some(error) = rooms.refused(&class.name, engine.context.clock.monotonic()) {
+        if let Some(error) = rooms.cached_rejection(&class.name, engine.context.clock.monotonic()) {
             return Err(error);
         }
-        if plan.session.is_gone() {
+        if plan.session.has_ended() {
             return Err(Error::SessionLost);
         }
-        plan.session.ask_for_room(rooms, class);
+        plan.session.request_lease(rooms, class);
         if tokio::time::timeout_at(until, arrived).await.is_err() {
             // Who is full says so. Nobody said anything, so asking again may help.
             return Err(Error::Unavailable(format!(
@@ -131,7 +131,7 @@ pub async fn place(
     match take(engine, plan, room, wanted) {
         Some(placements) => Ok(placements),
         None => Err(rooms
-            .refused(&class.name, engine.context.clock.monotonic())
+            .cached_rejection(&class.name, engine.context.clock.monotonic())
             .unwrap_or_else(|| {
                 Error::NotStored(format!(
                     "too few usable vendors with room for class {}",
@@ -145,12 +145,14 @@ pub async fn place(
 /// in too few zones, have room for two more copies.
 fn runs_low(plan: &Plan, room: u64) -> bool {
     let (class, rooms, now) = (&plan.class, &plan.rooms, plan.session.now());
-    let roomy = plan.session.with_room(rooms, class, room.saturating_mul(2));
+    let roomy = plan
+        .session
+        .vendors_with_space(rooms, class, room.saturating_mul(2));
     let view = plan.session.view();
     let rows = roomy.iter().filter_map(|(vendor, _)| view.vendors.get(vendor));
     let sites = view.sites(roomy.iter().map(|(vendor, _)| vendor));
     let narrow = Limits::of(class).capacity(&[], &sites) < class.copies as usize
-        || placement::zones(rows.map(|info| &info.row)) < placement::least_zones(class);
+        || placement::zones(rows.map(|info| &info.row)) < placement::required_zones(class);
     // The leader named all that there were a moment ago.
     let lately = |(opened, _): &(Duration, Vec<VendorId>)| now.local.saturating_sub(*opened) < WIDENED_AFTER;
     (narrow && !rooms.newest(&class.name).as_ref().is_some_and(lately)) || rooms.is_low(&class.name, now)
@@ -161,7 +163,7 @@ fn take(engine: &Engine, plan: &Plan, room: u64, wanted: Wanted<'_>) -> Option<(
     let now = session.now();
     let view = session.view();
     let with_room: Vec<(VendorId, u64)> = session
-        .with_room(&plan.rooms, &plan.class, room)
+        .vendors_with_space(&plan.rooms, &plan.class, room)
         .into_iter()
         .filter(|(vendor, _)| !wanted.tried.contains(vendor))
         .collect();
@@ -169,9 +171,9 @@ fn take(engine: &Engine, plan: &Plan, room: u64, wanted: Wanted<'_>) -> Option<(
         .iter()
         .map(|&(vendor, _)| (vendor, view.state(vendor)))
         .collect();
-    let ranking = engine.context.paths.rank(&states, Way::Write, now.local);
+    let ranking = engine.context.paths.rank(&states, Direction::Write, now.local);
     let random = |_: VendorId| engine.context.random.number();
-    let readiness = Readiness::of(&engine.context.flows, &ranking, room);
+    let readiness = LoadWeights::of(&engine.context.flows, &ranking, room);
     let mut order = order(&ranking, &with_room, &readiness, random);
     if plan.rooms.reserved().is_some() {
         most_urgent_first(&plan.class, &view, &mut order, &with_room);
@@ -186,7 +188,7 @@ fn take(engine: &Engine, plan: &Plan, room: u64, wanted: Wanted<'_>) -> Option<(
             && !engine
                 .context
                 .paths
-                .is_away(**vendor, view.state(**vendor), now.local)
+                .seems_offline(**vendor, view.state(**vendor), now.local)
     };
     let there = view.sites(newest.iter().filter(is_there));
     let there = Limits::of(&plan.class).capacity(&view.sites(wanted.kept), &there);
@@ -223,7 +225,7 @@ struct Candidate {
 fn order(
     ranking: &Ranking,
     with_room: &[(VendorId, u64)],
-    readiness: &Readiness,
+    readiness: &LoadWeights,
     mut random: impl FnMut(VendorId) -> u64,
 ) -> Vec<Candidate> {
     let most = with_room
@@ -249,13 +251,13 @@ fn order(
         ));
     }
     keyed.sort_by(|a, b| b.0.total_cmp(&a.0));
-    let usable = |why: &Discarded| {
+    let usable = |why: &AvoidReason| {
         !matches!(
             why,
-            Discarded::State(VendorState::Dead | VendorState::Revoked) | Discarded::Tried
+            AvoidReason::State(VendorState::Dead | VendorState::Revoked) | AvoidReason::AlreadyTried
         )
     };
-    let discarded = ranking.discarded.iter().filter(|(_, _, why)| usable(why));
+    let discarded = ranking.avoided.iter().filter(|(_, _, why)| usable(why));
     let chosen = keyed.into_iter().map(|(_, vendor, score)| Candidate {
         vendor,
         score,
@@ -264,13 +266,18 @@ fn order(
     let discarded = discarded.map(|&(vendor, score, why)| Candidate {
         vendor,
         score,
-        away: why.is_of_absence(),
+        away: why.implies_offline(),
     });
     chosen.chain(discarded).collect()
 }
 
 /// What is kept for a user is used up evenly, so that its last bytes still find vendors and zones for all their copies.
-fn most_urgent_first(class: &ClassRow, view: &View, order: &mut [Candidate], with_room: &[(VendorId, u64)]) {
+fn most_urgent_first(
+    class: &ClassRow,
+    view: &ClusterView,
+    order: &mut [Candidate],
+    with_room: &[(VendorId, u64)],
+) {
     let space = |(vendor, unused): &(VendorId, u64)| {
         let info = view.vendors.get(vendor);
         (
@@ -278,8 +285,8 @@ fn most_urgent_first(class: &ClassRow, view: &View, order: &mut [Candidate], wit
             *unused,
         )
     };
-    let spaces: Vec<Space<'_>> = with_room.iter().map(space).collect();
-    let urgency = fits::urgency(class, &spaces);
+    let spaces: Vec<VendorSpace<'_>> = with_room.iter().map(space).collect();
+    let urgency = capacity::urgency(class, &spaces);
     order.sort_by_key(|it| {
         let at = with_room.iter().position(|(with, _)| *with == it.vendor);
         let left = at.map_or((0, 0), |at| (urgency[at], with_room[at].1));
@@ -291,7 +298,7 @@ fn most_urgent_first(class: &ClassRow, view: &View, order: &mut [Candidate], wit
 /// are, down to the least that is wanted; vendors that seem to be away only if it must be.
 fn choose(
     class: &ClassRow,
-    view: &View,
+    view: &ClusterView,
     order: &[Candidate],
     wanted: Wanted<'_>,
 ) -> Option<Vec<(VendorId, u16)>> {
@@ -311,18 +318,18 @@ fn choose(
 /// The first vendors of `order` that can hold all of `wanted.copies` under the class's zone rule and its [`Limits`].
 fn choose_all(
     class: &ClassRow,
-    view: &View,
+    view: &ClusterView,
     order: &[Candidate],
     wanted: Wanted<'_>,
 ) -> Option<Vec<(VendorId, u16)>> {
     // Skip vendors that no longer meet the class's terms, which may have changed since the space was leased.
     let allowed = order.iter().filter_map(|candidate| {
         let row = &view.vendors.get(&candidate.vendor)?.row;
-        placement::check_terms(class, row).ok()?;
+        placement::check_price_and_region(class, row).ok()?;
         Some(((candidate.vendor, candidate.score), view.trust.site(row)))
     });
     let (vendors, sites): (Vec<(VendorId, u16)>, Vec<Site<'_>>) = allowed.unzip();
-    let zones = placement::fewest_zones(class, wanted.kept.len() + wanted.copies);
+    let zones = placement::required_zones_for(class, wanted.kept.len() + wanted.copies);
     let chosen = Limits::of(class).select(&view.sites(wanted.kept), &sites, wanted.copies, zones)?;
     Some(chosen.into_iter().map(|at| vendors[at]).collect())
 }
@@ -335,22 +342,22 @@ fn ratio(part: u64, whole: u64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::{Candidate, Wanted, choose, order};
-    use crate::cluster::by_rule::ByRules;
-    use crate::cluster::paths::{Discarded, Ranking};
-    use crate::cluster::session::View;
+    use crate::cluster::class_verdicts::ClassVerdictCache;
+    use crate::cluster::paths::{AvoidReason, Ranking};
+    use crate::cluster::session::ClusterView;
     use bytes::Bytes;
     use std::collections::BTreeMap;
     use std::sync::Arc;
     use std::time::Duration;
     use ullage_model::cluster_time::ClusterTime;
     use ullage_model::fat::rows::Characteristics;
-    use ullage_model::fat::rows::{Bounds, ClassRow, InlineRow, VendorRow, VendorState};
+    use ullage_model::fat::rows::{ClassRow, InlineRow, PlacementConstraints, VendorRow, VendorState};
     use ullage_model::ids::VendorId;
     use ullage_model::signature::{PublicKey, Signature};
-    use ullage_protocol::chunk::Grant;
+    use ullage_protocol::chunk::AccessToken;
     use ullage_protocol::metad::VendorInfo;
 
-    fn view(zones: &[&str]) -> View {
+    fn view(zones: &[&str]) -> ClusterView {
         let info = |(at, zone): (usize, &&str)| {
             let vendor = VendorId(at as u64 + 1);
             let row = VendorRow {
@@ -365,17 +372,17 @@ mod tests {
                 state: VendorState::Healthy,
                 registered: ClusterTime(0),
             };
-            let read_grant = Grant {
+            let read_grant = AccessToken {
                 body: Bytes::new(),
                 issuer: PublicKey::default(),
                 signature: Signature(Bytes::new()),
             };
             (vendor, Arc::new(VendorInfo { row, read_grant }))
         };
-        View {
+        ClusterView {
             cluster_time: ClusterTime(0),
-            read_at: Duration::ZERO,
-            asked_at: Duration::ZERO,
+            received_at: Duration::ZERO,
+            requested_at: Duration::ZERO,
             vendors: zones.iter().enumerate().map(info).collect(),
             classes: BTreeMap::new(),
             undefined_classes: Vec::new(),
@@ -385,7 +392,7 @@ mod tests {
                 used_bytes: 0,
             },
             format_level: 0,
-            by_rules: ByRules::default(),
+            class_verdicts: ClassVerdictCache::default(),
             traffic: BTreeMap::new(),
             trust: ullage_model::fat::site::TrustRules::default(),
         }
@@ -402,7 +409,7 @@ mod tests {
             chunk_bytes: 1 << 20,
             pieces: 1,
             settings_version: 1,
-            bounds: Bounds::default(),
+            bounds: PlacementConstraints::default(),
         }
     }
 
@@ -479,9 +486,9 @@ mod tests {
     fn discarded_vendors_come_last_and_dead_ones_never() {
         let ranking = Ranking {
             chosen: vec![(VendorId(1), 900)],
-            discarded: vec![
-                (VendorId(2), 500, Discarded::Cooling),
-                (VendorId(3), 500, Discarded::State(VendorState::Dead)),
+            avoided: vec![
+                (VendorId(2), 500, AvoidReason::CoolingDown),
+                (VendorId(3), 500, AvoidReason::State(VendorState::Dead)),
             ],
         };
         let with_room = [(VendorId(1), 10), (VendorId(2), 10), (VendorId(3), 10)];
@@ -491,7 +498,7 @@ mod tests {
             away,
         };
         assert_eq!(
-            order(&ranking, &with_room, &super::Readiness::default(), |_| 1),
+            order(&ranking, &with_room, &super::LoadWeights::default(), |_| 1),
             [candidate(1, 900, false), candidate(2, 500, true)]
         );
     }

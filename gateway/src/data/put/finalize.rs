@@ -3,7 +3,7 @@
 
 use crate::data::engine::Engine;
 use crate::data::put::plan::Plan;
-use crate::data::put::validate::Validated;
+use crate::data::put::validate::ValidatedChunk;
 use crate::error::Error;
 use crate::limits::STALE_SETTINGS_RETRIES;
 use std::sync::Arc;
@@ -203,7 +203,7 @@ pub enum Content {
         /// Index of the first chunk not committed yet.
         first: u32,
         /// The rest.
-        chunks: Vec<Validated>,
+        chunks: Vec<ValidatedChunk>,
     },
 }
 
@@ -295,13 +295,13 @@ pub async fn finalize<F: Finish>(
                 .with_label_values(&[content.place()])
                 .inc_by(bytes);
             if let Content::Chunks { chunks, .. } = content {
-                chunks.drain(..).for_each(Validated::settled);
+                chunks.drain(..).for_each(ValidatedChunk::committed);
             }
             finish.done(reply, bytes, now)
         }
         Err(Error::StaleSettings) => {
             let (actor, bucket) = finish.settings();
-            engine.directory.forget(actor.user, bucket.bucket);
+            engine.directory.invalidate(actor.user, bucket.bucket);
             Err(Error::StaleSettings)
         }
         Err(error) => Err(learned(engine, error).await),
@@ -316,7 +316,7 @@ pub async fn commit_slice(
     engine: &Engine,
     plan: &mut Plan,
     first: u32,
-    chunks: Vec<Validated>,
+    chunks: Vec<ValidatedChunk>,
 ) -> Result<(), Error> {
     for _ in 0..STALE_SETTINGS_RETRIES {
         let slice = SliceCommand {
@@ -335,7 +335,7 @@ pub async fn commit_slice(
         };
         match plan.session.submit(command).await {
             Ok(_) => {
-                chunks.into_iter().for_each(Validated::settled);
+                chunks.into_iter().for_each(ValidatedChunk::committed);
                 return Ok(());
             }
             Err(Error::StaleSettings) => refresh_class(engine, plan).await?,

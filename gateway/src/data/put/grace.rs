@@ -7,7 +7,7 @@
 //! sends the copy to another one.
 
 use super::leg::Leg;
-use crate::cluster::session::View;
+use crate::cluster::session::ClusterView;
 use crate::limits::QUORUM_GRACE_MIN;
 use std::time::Duration;
 use ullage_model::fat::placement;
@@ -15,9 +15,9 @@ use ullage_model::fat::rows::ClassRow;
 use ullage_model::ids::VendorId;
 
 /// Whether a chunk with copies at `stored` may be committed without waiting for the others.
-pub(super) fn is_quorum(class: &ClassRow, view: &View, stored: &[VendorId]) -> bool {
+pub(super) fn is_quorum(class: &ClassRow, view: &ClusterView, stored: &[VendorId]) -> bool {
     let rows = stored.iter().filter_map(|vendor| view.vendors.get(vendor));
-    stored.len() >= placement::fewest_copies(class, view.format_level) as usize
+    stored.len() >= placement::write_quorum(class, view.format_level) as usize
         && stored
             .iter()
             .any(|vendor| !view.trust.on_probation.contains(vendor))

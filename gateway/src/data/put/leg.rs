@@ -10,7 +10,7 @@
 
 use crate::cluster::agent_client::ReportStream;
 use crate::cluster::flow::{Load, Permit, RATE_MIN};
-use crate::cluster::paths::Way;
+use crate::cluster::paths::Direction;
 use crate::cluster::session::GatewayContext;
 use crate::data::chunker::SealedChunk;
 use crate::data::put::chain::is_near;
@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use ullage_model::ids::{Digest, VendorId};
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
-use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRefusal, HopReport};
+use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection, HopReport};
 use ullage_protocol::frames::STORED_FRAME;
 
 /// Bytes that the connection accepts this soon only fill local buffers, which a frozen vendor does not prevent.
@@ -42,7 +42,7 @@ pub(super) enum Event {
     /// A hop reported.
     Report(usize, HopReport),
     /// The first hop refused the chunk before it took it.
-    Refused(usize, ChunkRefusal),
+    Refused(usize, ChunkRejection),
     /// No further report will come.
     Ended(usize),
 }
@@ -112,7 +112,7 @@ impl Leg {
         // The longest of them, because the reports of a hop pass those before it.
         let silence_limit = route
             .iter()
-            .map(|vendor| paths.patience(*vendor, Way::Write))
+            .map(|vendor| paths.stall_timeout(*vendor, Direction::Write))
             .max()?;
         let hop = |vendor: &VendorId| Hop {
             vendor: *vendor,
@@ -139,7 +139,9 @@ impl Leg {
 
     /// Takes capacity on the first vendor's link, if there is any.
     pub(super) fn try_admit(&self) -> Option<Permit> {
-        self.context.flows.try_admit(self.first, Way::Write, self.bytes)
+        self.context
+            .flows
+            .try_admit(self.first, Direction::Write, self.bytes)
     }
 
     /// Waits for capacity. That needs no timeout of its own: the legs ahead either progress or become overdue, and a leg
@@ -150,7 +152,7 @@ impl Leg {
         let queued = Queued::new(&context.metrics.transfers_queued);
         let admitted = async move {
             let _queued = queued;
-            Event::Admitted(number, context.flows.admit(first, Way::Write, bytes).await)
+            Event::Admitted(number, context.flows.admit(first, Direction::Write, bytes).await)
         };
         self.abortable(stream::once(admitted).boxed())
     }
@@ -188,7 +190,7 @@ impl Leg {
 
     /// How long its bytes alone would take at the measured rate of the first vendor's link.
     pub(super) fn measured_transfer_time(&self) -> Option<Duration> {
-        let load = self.context.flows.load(self.first, Way::Write);
+        let load = self.context.flows.load(self.first, Direction::Write);
         load.rate.map(|_| load.time_for(self.bytes))
     }
 
@@ -360,7 +362,7 @@ impl Drop for Queued {
     }
 }
 
-fn events(leg: usize, answer: Result<ReportStream, ChunkRefusal>) -> Events {
+fn events(leg: usize, answer: Result<ReportStream, ChunkRejection>) -> Events {
     match answer {
         Ok(reports) => {
             let end = stream::once(async move { Event::Ended(leg) });
@@ -379,7 +381,7 @@ fn parts(
     chunk: &SealedChunk,
     digest: Digest,
     accepted_at: &Arc<AtomicU64>,
-) -> BoxStream<'static, Result<ChunkPart, ChunkRefusal>> {
+) -> BoxStream<'static, Result<ChunkPart, ChunkRejection>> {
     let step = PART_FRAMES * STORED_FRAME;
     let stored = chunk.stored.clone();
     let count = stored.len().div_ceil(step);

@@ -1,5 +1,5 @@
 //! Storing a body: `Plan → Probed → Sent → Validated → Stored`, top down. Each step is a type of its own; a chunk
-//! cannot be committed unless all its receipts verified, because only [`validate`] makes a `Validated`.
+//! cannot be committed unless all its receipts verified, because only [`validate`] makes a `ValidatedChunk`.
 //!
 //! A body streams through encryption and chunking (`chunker.rs`); each full chunk goes out while the next one
 //! fills. Nothing is visible before the one command of [`finalize`]; whatever ends a request earlier leaves work
@@ -11,11 +11,11 @@ pub mod choose;
 pub mod finalize;
 mod grace;
 mod leg;
+mod load_weights;
 pub mod plan;
-mod readiness;
+mod selection_record;
 pub mod send;
 pub mod validate;
-mod weigh;
 
 use crate::data::chunker::{Chunker, SealedChunk};
 use crate::data::engine::Engine;
@@ -40,7 +40,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::limits::CHUNKS_PER_SLICE;
 use ullage_model::rejection::Rejection;
-use validate::Validated;
+use validate::ValidatedChunk;
 
 /// A body and what it is to become, as the caller of a PUT supplies them.
 pub trait Upload: Send {
@@ -261,14 +261,14 @@ impl Memory {
 }
 
 /// What a chunk in flight comes back with.
-type Arrived = (u32, Memory, Result<Validated, Error>);
+type Arrived = (u32, Memory, Result<ValidatedChunk, Error>);
 
 /// A body of several chunks on its way.
 struct Long<'a> {
     engine: &'a Engine,
     in_flight: FuturesUnordered<BoxFuture<'a, Arrived>>,
     /// Stored, not committed, by index.
-    stored: BTreeMap<u32, Validated>,
+    stored: BTreeMap<u32, ValidatedChunk>,
     /// When the oldest of them was stored.
     oldest: Option<Instant>,
     committed: u32,

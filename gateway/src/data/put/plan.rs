@@ -1,6 +1,6 @@
 //! First step of a PUT: which class, which session, which blob, and memory for one chunk.
 
-use crate::cluster::rooms::{Reserved, Rooms};
+use crate::cluster::leases::{LeasePool, ReservationKey};
 use crate::cluster::session::Session;
 use crate::data::chunker::Chunker;
 use crate::data::engine::Engine;
@@ -31,7 +31,7 @@ pub struct PutRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Under {
     /// Which, and for whom.
-    pub reserved: Reserved,
+    pub reserved: ReservationKey,
     /// The request itself names it. Else it was named before, and what can be used no more is no obstacle: anybody's room will do.
     pub is_named: bool,
 }
@@ -42,7 +42,7 @@ pub struct Plan {
     /// The session it is stored under.
     pub session: Arc<Session>,
     /// Where its room is taken from.
-    pub rooms: Arc<Rooms>,
+    pub rooms: Arc<LeasePool>,
     /// Whether anybody's room will do where a reservation cannot be used.
     pub may_leave: bool,
     /// The class's row; replaced when the class changes under the upload.
@@ -90,8 +90,8 @@ impl Plan {
         let reservation = Arc::new(engine.upload_memory.admit(needed).await?);
         let (blob_key, key) = session.new_blob();
         let rooms = match request.reserved {
-            Some(under) => session.reserved.of(under.reserved),
-            None => Arc::clone(&session.rooms),
+            Some(under) => session.reserved.get_or_create(under.reserved),
+            None => Arc::clone(&session.lease_pool),
         };
         let plan = Self {
             rooms,
@@ -128,7 +128,7 @@ impl Plan {
         };
         let must_stay = matches!(problem, ReservationProblem::UsedUp | ReservationProblem::Short);
         (self.may_leave && !must_stay).then(|| Self {
-            rooms: Arc::clone(&self.session.rooms),
+            rooms: Arc::clone(&self.session.lease_pool),
             may_leave: false,
             ..self.clone()
         })

@@ -1,13 +1,21 @@
-//! Third step: a chunk goes out to its vendors, along a chain or directly, and every copy that does not get its
-//! receipt goes to the next best vendor, within bounds. A copy that was lost between two vendors is first sent again,
-//! directly, under the same copy ID: a vendor that already has it returns the same receipt.
-//! After the write quorum, slow copies are waited for only during a grace period (`grace.rs`).
+//! Step 3 of a PUT: sends a chunk to its vendors, along a chain or directly, and collects a receipt for each
+//! copy.
+//!
+//! A copy that gets no valid receipt is sent to the next best vendor, up to `RESENDS_PER_CHUNK` times. A copy
+//! that was lost between two vendors of a chain is first resent directly under the same copy ID, which is
+//! safe because a vendor that already has it returns the same receipt. If the replacements fail too, the
+//! whole chunk is sent again under a new chunk ID, without chains, up to `CHUNK_RESTARTS` times.
+//!
+//! A chunk can be stored with fewer copies than its class requires, but never with fewer than the write
+//! quorum. Once the quorum is stored, slow copies get only a grace period (`grace.rs`). A copy that cannot be
+//! placed is skipped only if no online vendor rejected it and at least one copy is at a vendor that is not on
+//! probation. Repair adds the missing copies later.
 
 mod failures;
 
 use crate::cluster::flow::Permit;
-use crate::cluster::paths::{Ranking, Transfer, Way};
-use crate::cluster::rooms::Placement;
+use crate::cluster::leases::Placement;
+use crate::cluster::paths::{Direction, Ranking, TransferSample};
 use crate::data::chunker::SealedChunk;
 use crate::data::engine::Engine;
 use crate::data::put::chain;
@@ -15,8 +23,8 @@ use crate::data::put::choose::{Placed, Wanted, place, take_room};
 use crate::data::put::grace::{Grace, is_quorum};
 use crate::data::put::leg::{Event, Events, Leg};
 use crate::data::put::plan::Plan;
-use crate::data::put::validate::{ReceiptFault, SentCopy, Validated, ValidatedCopy, validate};
-use crate::data::put::weigh::Weighing;
+use crate::data::put::selection_record::SelectionInput;
+use crate::data::put::validate::{ReceiptFault, SentCopy, ValidatedChunk, ValidatedCopy, validate};
 use crate::error::Error;
 use crate::limits::{CHUNK_RESTARTS, RESENDS_PER_CHUNK, RESTART_PAUSE};
 use futures::StreamExt as _;
@@ -25,16 +33,16 @@ use std::time::Duration;
 use ullage_model::fat::rows::{ChunkNote, Selection, VendorState};
 use ullage_model::ids::{ChunkId, CopyId, Digest, VendorId};
 use ullage_model::rejection::{Rejection, ReservationProblem};
-use ullage_protocol::chunk::{ChunkHeader, ChunkRefusal, Hop, HopReport, SignedReceipts};
+use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, Hop, HopReport, SignedReceipts};
 
-/// Stores the copies of `chunk`: all of them, or at least its write quorum if vendors are offline or slow.
+/// Stores all copies of `chunk`, or at least its write quorum if vendors are offline or slow.
 ///
 /// # Errors
-/// When the class has no room, or vendors failed more often than is tried.
-pub async fn send(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> Result<Validated, Error> {
+/// Fails if the class has no space, or if vendors keep failing after all retries.
+pub async fn send(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> Result<ValidatedChunk, Error> {
     let mut sent = send_as_planned(engine, plan, chunk).await;
-    if let Some(elsewhere) = sent.as_ref().err().and_then(|error| plan.elsewhere(error)) {
-        sent = send_as_planned(engine, &elsewhere, chunk).await;
+    if let Some(fallback) = sent.as_ref().err().and_then(|error| plan.elsewhere(error)) {
+        sent = send_as_planned(engine, &fallback, chunk).await;
     }
     let metrics = &engine.context.metrics;
     match sent {
@@ -44,65 +52,66 @@ pub async fn send(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> Result<V
     sent
 }
 
-async fn send_as_planned(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> Result<Validated, Error> {
+async fn send_as_planned(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> Result<ValidatedChunk, Error> {
     let digest = chunk.digest();
     let mut restarts = 0;
     loop {
         let probed = take_room(engine, plan, chunk.plaintext_bytes).await?;
-        let mut sending = Sending::new(engine, plan, chunk, digest, probed.chunk);
-        let error = match sending.run(probed, restarts > 0).await {
+        let mut sender = ChunkSender::new(engine, plan, chunk, digest, probed.chunk);
+        let error = match sender.run(probed, restarts > 0).await {
             Ok(validated) => return Ok(validated),
             Err(error) => error,
         };
-        // A new id: what the vendors tried under the old one, whose copies may yet be written, does not matter.
+        // Restart under a new chunk ID, so that copies that vendors may still write under the old ID cannot
+        // interfere.
         restarts += 1;
         if restarts > CHUNK_RESTARTS || !matches!(error, Error::NotStored(_)) {
             return Err(error);
         }
-        tracing::debug!(blob = %plan.blob, index = chunk.index, %error, "sending a chunk again under a new id");
+        tracing::debug!(blob = %plan.blob, index = chunk.index, %error, "resending chunk under a new ID");
         tokio::time::sleep(RESTART_PAUSE).await;
     }
 }
 
-/// One chunk id on its way.
-struct Sending<'a> {
+/// The state of sending a chunk under one chunk ID.
+struct ChunkSender<'a> {
     engine: &'a Engine,
     plan: &'a Plan,
     chunk: &'a SealedChunk,
     digest: Digest,
     id: ChunkId,
-    waiting: Vec<Waiting>,
-    done: Vec<ValidatedCopy>,
+    pending: Vec<PendingCopy>,
+    validated: Vec<ValidatedCopy>,
     tried: Vec<VendorId>,
-    legs: Vec<Leg>,
-    legs_started: usize,
+    transfers: Vec<Leg>,
+    transfers_started: usize,
     events: SelectAll<Events>,
     resends: usize,
-    /// Vendors that are there, but were too busy or had no room for it.
-    refused: Vec<VendorId>,
+    /// Vendors that responded, but were overloaded or had no space for the chunk.
+    rejected_by: Vec<VendorId>,
     /// Vendors whose copies were abandoned after the grace period.
     slow: Vec<VendorId>,
     /// Set once the write quorum is stored while other copies are missing.
     grace: Option<Grace>,
     /// The target number of copies. It is below the replication factor while vendors are offline or slow.
     copies: usize,
-    /// The vendors that came into question first.
+    /// The candidate vendors, as ranked for the initial placement.
     ranking: Ranking,
     last_fault: String,
 }
 
 /// A copy that has no receipt yet.
-struct Waiting {
+struct PendingCopy {
     placement: Placement,
-    /// When it was queued, and later when it was sent.
+    /// When the copy was queued. Reset when it is sent.
     since: Duration,
-    leg: usize,
-    /// Another hop passes it on.
+    transfer: usize,
+    /// Whether an earlier hop forwards the copy to its vendor.
     relayed: bool,
     _in_flight: InFlight,
 }
 
-impl<'a> Sending<'a> {
+impl<'a> ChunkSender<'a> {
     fn new(engine: &'a Engine, plan: &'a Plan, chunk: &'a SealedChunk, digest: Digest, id: ChunkId) -> Self {
         Self {
             engine,
@@ -110,14 +119,14 @@ impl<'a> Sending<'a> {
             chunk,
             digest,
             id,
-            waiting: Vec::new(),
-            done: Vec::new(),
+            pending: Vec::new(),
+            validated: Vec::new(),
             tried: Vec::new(),
-            legs: Vec::new(),
-            legs_started: 0,
+            transfers: Vec::new(),
+            transfers_started: 0,
             events: SelectAll::new(),
             resends: 0,
-            refused: Vec::new(),
+            rejected_by: Vec::new(),
             slow: Vec::new(),
             grace: None,
             copies: plan.class.copies as usize,
@@ -126,7 +135,7 @@ impl<'a> Sending<'a> {
         }
     }
 
-    async fn run(&mut self, probed: Placed, direct: bool) -> Result<Validated, Error> {
+    async fn run(&mut self, probed: Placed, direct: bool) -> Result<ValidatedChunk, Error> {
         self.copies = probed.placements.len();
         self.ranking = probed.ranking;
         let routes = if direct {
@@ -137,21 +146,21 @@ impl<'a> Sending<'a> {
         };
         let began = self.now();
         for route in routes {
-            self.start_leg(route);
+            self.start_transfer(route);
         }
-        while self.done.len() < self.copies {
+        while self.validated.len() < self.copies {
             let event = match self.next_timeout() {
                 Some(left) => tokio::time::timeout(left, self.events.next()).await,
                 None => Ok(self.events.next().await),
             };
             match event {
-                Ok(Some(event)) => self.take(event),
-                Ok(None) => self.fail_all_waiting("its reports ended"),
+                Ok(Some(event)) => self.handle_event(event),
+                Ok(None) => self.fail_all_pending("the report stream ended without a receipt"),
                 Err(_) => self.fail_overdue(),
             }
             self.abandon_slow_copies(began);
-            self.legs
-                .retain(|leg| self.waiting.iter().any(|it| it.leg == leg.number));
+            self.transfers
+                .retain(|transfer| self.pending.iter().any(|it| it.transfer == transfer.number));
             self.replace_missing().await?;
         }
         if self.copies < self.plan.class.copies as usize {
@@ -160,49 +169,51 @@ impl<'a> Sending<'a> {
         let note = ChunkNote {
             selection: self.selection(),
         };
-        let done = std::mem::take(&mut self.done);
+        let done = std::mem::take(&mut self.validated);
         let chunk = (self.id, self.chunk.plaintext_bytes, self.digest);
-        Validated::new(chunk, note, done, self.copies)
-            .ok_or_else(|| Error::NotStored("too few copies".to_owned()))
+        ValidatedChunk::new(chunk, note, done, self.copies)
+            .ok_or_else(|| Error::NotStored("too few copies were stored".to_owned()))
     }
 
-    /// The time until a leg is overdue or a grace period ends.
+    /// Returns the time until the next transfer is overdue or a grace period ends.
     fn next_timeout(&self) -> Option<Duration> {
         let now = self.now();
-        let due = self.legs.iter().filter_map(|leg| leg.due(now));
+        let due = self.transfers.iter().filter_map(|transfer| transfer.due(now));
         let grace_ends = self
-            .waiting
+            .pending
             .iter()
             .filter_map(|it| Some(self.grace?.end(it.since)));
         let next = due.chain(grace_ends.filter(|end| *end > now)).min()?;
         Some(next.saturating_sub(now))
     }
 
-    /// Starts the grace period at the write quorum, and aborts the copies that are too slow for it. This does not count as
-    /// a failure of their vendors. The data that they have received is deleted when the lease closes.
+    /// Starts the grace period once the write quorum is stored, and aborts the copies that are too slow for
+    /// it. This does not count as a failure of their vendors. Any data that they have received is deleted
+    /// when the lease closes.
     fn abandon_slow_copies(&mut self, began: Duration) {
-        if self.waiting.is_empty() || self.done.len() < self.plan.class.least as usize {
+        if self.pending.is_empty() || self.validated.len() < self.plan.class.least as usize {
             return;
         }
         let now = self.now();
-        let stored: Vec<VendorId> = self.done.iter().map(ValidatedCopy::vendor).collect();
+        let stored: Vec<VendorId> = self.validated.iter().map(ValidatedCopy::vendor).collect();
         if !is_quorum(&self.plan.class, &self.plan.session.view(), &stored) {
             return;
         }
         let grace = *self.grace.get_or_insert_with(|| Grace::new(began, now));
-        let (context, legs) = (&self.engine.context, &self.legs);
-        self.waiting.retain(|it| {
+        let (context, transfers) = (&self.engine.context, &self.transfers);
+        self.pending.retain(|it| {
             let vendor = it.placement.vendor;
-            let leg = legs.iter().find(|leg| leg.number == it.leg);
-            let Some(leg) = leg.filter(|leg| grace.abandons(leg, vendor, it.since, now)) else {
+            let transfer = transfers.iter().find(|transfer| transfer.number == it.transfer);
+            let Some(transfer) = transfer.filter(|transfer| grace.abandons(transfer, vendor, it.since, now))
+            else {
                 return true;
             };
-            if !leg.is_queued() && !it.relayed {
+            if !transfer.is_queued() && !it.relayed {
                 context
                     .paths
-                    .outwaited(vendor, Way::Write, now, now.saturating_sub(it.since));
+                    .timed_out(vendor, Direction::Write, now, now.saturating_sub(it.since));
             }
-            tracing::debug!(%vendor, chunk = %self.id, "leaving a slow copy to repair");
+            tracing::debug!(%vendor, chunk = %self.id, "abandoning a slow copy; repair will replace it");
             context.metrics.copies_abandoned.inc();
             self.slow.push(vendor);
             self.copies -= 1;
@@ -210,26 +221,26 @@ impl<'a> Sending<'a> {
         });
     }
 
-    /// How its vendors were selected, for the chunk's row.
+    /// Returns the record of how the vendors were selected, which is stored in the chunk's row.
     fn selection(&self) -> Selection {
         let view = self.plan.session.view();
-        let stored: Vec<VendorId> = self.done.iter().map(ValidatedCopy::vendor).collect();
-        let what = Weighing {
+        let stored: Vec<VendorId> = self.validated.iter().map(ValidatedCopy::vendor).collect();
+        let input = SelectionInput {
             ranking: &self.ranking,
             stored: &stored,
             tried: &self.tried,
             slow: &self.slow,
         };
-        what.selection(&self.plan.class, &view, &self.engine.context.paths)
+        input.selection(&self.plan.class, &view, &self.engine.context.paths)
     }
 
     /// Sends the chunk along `placements`, as soon as the first vendor's link has capacity.
-    fn start_leg(&mut self, placements: Vec<Placement>) {
-        let number = self.legs_started;
-        self.legs_started += 1;
+    fn start_transfer(&mut self, placements: Vec<Placement>) {
+        let number = self.transfers_started;
+        self.transfers_started += 1;
         let route: Vec<VendorId> = placements.iter().map(|it| it.vendor).collect();
         let bytes = self.chunk.stored.len() as u64;
-        let Some(mut leg) = Leg::new(&self.engine.context, number, &route, bytes) else {
+        let Some(mut transfer) = Leg::new(&self.engine.context, number, &route, bytes) else {
             return;
         };
         let now = self.now();
@@ -237,44 +248,44 @@ impl<'a> Sending<'a> {
             if !self.tried.contains(&placement.vendor) {
                 self.tried.push(placement.vendor);
             }
-            self.waiting.push(Waiting {
-                relayed: leg.is_relayed(placement.vendor),
+            self.pending.push(PendingCopy {
+                relayed: transfer.is_relayed(placement.vendor),
                 _in_flight: InFlight::new(self.engine, placement.vendor),
                 placement,
                 since: now,
-                leg: number,
+                transfer: number,
             });
         }
-        if let Some(permit) = leg.try_admit() {
-            self.legs.push(leg);
-            self.send_leg(number, permit);
+        if let Some(permit) = transfer.try_admit() {
+            self.transfers.push(transfer);
+            self.send_transfer(number, permit);
         } else {
-            self.events.push(leg.enqueue());
-            self.legs.push(leg);
+            self.events.push(transfer.enqueue());
+            self.transfers.push(transfer);
         }
     }
 
-    /// Replaces access tokens that have come close to expiry while their leg was queued.
-    fn refresh_grants(&mut self, leg: usize) {
+    /// Replaces access tokens that have come close to expiry while their transfer was queued.
+    fn refresh_access_tokens(&mut self, transfer: usize) {
         let now = self.plan.session.now();
-        for waiting in self.waiting.iter_mut().filter(|it| it.leg == leg) {
-            waiting.placement.refresh(&self.plan.class, now);
+        for pending in self.pending.iter_mut().filter(|it| it.transfer == transfer) {
+            pending.placement.refresh(&self.plan.class, now);
         }
     }
 
-    fn send_leg(&mut self, number: usize, permit: Permit) {
+    fn send_transfer(&mut self, number: usize, permit: Permit) {
         let now = self.now();
-        let Some(leg) = self.legs.iter_mut().find(|it| it.number == number) else {
+        let Some(transfer) = self.transfers.iter_mut().find(|it| it.number == number) else {
             return;
         };
         let mut route = Vec::new();
-        for waiting in self.waiting.iter_mut().filter(|it| it.leg == number) {
-            waiting.since = now;
-            waiting.placement.sent(now);
+        for pending in self.pending.iter_mut().filter(|it| it.transfer == number) {
+            pending.since = now;
+            pending.placement.sent(now);
             route.push(Hop {
-                vendor: waiting.placement.vendor,
-                lease: waiting.placement.lease,
-                grant: waiting.placement.grant.clone(),
+                vendor: pending.placement.vendor,
+                lease: pending.placement.lease,
+                grant: pending.placement.access_token.clone(),
             });
         }
         let header = ChunkHeader {
@@ -286,44 +297,44 @@ impl<'a> Sending<'a> {
             request_id: self.plan.request_id,
         };
         self.events
-            .push(leg.send(permit, header, self.chunk, self.digest));
+            .push(transfer.send(permit, header, self.chunk, self.digest));
     }
 
-    fn take(&mut self, event: Event) {
+    fn handle_event(&mut self, event: Event) {
         match event {
-            Event::Report(leg, report) => match report {
-                HopReport::Stored { vendor, receipts } => self.receipt(vendor, &receipts),
+            Event::Report(transfer, report) => match report {
+                HopReport::Stored { vendor, receipts } => self.handle_receipt(vendor, &receipts),
                 HopReport::Failed {
                     vendor,
                     from,
                     refusal,
-                } => self.failed(leg, vendor, from, &refusal),
+                } => self.failed(transfer, vendor, from, &refusal),
                 HopReport::Progress {
                     vendor,
                     received_bytes,
                 } => {
-                    if let Some(leg) = self.legs.iter_mut().find(|it| it.number == leg) {
-                        leg.progressed(vendor, received_bytes);
+                    if let Some(transfer) = self.transfers.iter_mut().find(|it| it.number == transfer) {
+                        transfer.progressed(vendor, received_bytes);
                     }
                 }
             },
-            Event::Admitted(leg, permit) => {
-                self.refresh_grants(leg);
-                self.send_leg(leg, permit);
+            Event::Admitted(transfer, permit) => {
+                self.refresh_access_tokens(transfer);
+                self.send_transfer(transfer, permit);
             }
-            Event::Refused(leg, refusal) => self.fail_leg(leg, &refusal),
-            Event::Ended(leg) => self.fail_leg(leg, &ChunkRefusal::Cut),
+            Event::Refused(transfer, refusal) => self.fail_transfer(transfer, &refusal),
+            Event::Ended(transfer) => self.fail_transfer(transfer, &ChunkRejection::Cut),
         }
     }
 
-    fn receipt(&mut self, vendor: VendorId, receipts: &SignedReceipts) {
-        // One that comes after its vendor was given up, or for somebody else, changes nothing.
+    fn handle_receipt(&mut self, vendor: VendorId, receipts: &SignedReceipts) {
+        // Ignore a receipt from a vendor whose copy was already aborted, or that was never sent one.
         let Some(at) = self.position(vendor) else { return };
         let view = self.plan.session.view();
-        let waiting = self.waiting.remove(at);
+        let pending = self.pending.remove(at);
         let Some(info) = view.vendors.get(&vendor) else {
-            // Nobody's key: nothing can be signed with it.
-            return self.receipt_refused(waiting, ReceiptFault::Signature);
+            // The vendor is unknown, so there is no public key to verify its signature with.
+            return self.reject_receipt(pending, ReceiptFault::Signature);
         };
         let sent = SentCopy {
             cluster: self.plan.session.cluster,
@@ -332,7 +343,7 @@ impl<'a> Sending<'a> {
             public_key: &info.row.public_key,
             copy: CopyId {
                 chunk: self.id,
-                lease: waiting.placement.lease,
+                lease: pending.placement.lease,
             },
             digest: self.digest,
             plaintext_bytes: self.chunk.plaintext_bytes,
@@ -340,39 +351,45 @@ impl<'a> Sending<'a> {
         };
         match validate(&self.engine.verified, receipts, &sent) {
             Ok(receipt) => {
-                self.stored(vendor, &waiting);
-                self.tell_leg(waiting.leg, |leg| leg.stored(vendor));
-                self.done.push(receipt.of(waiting.placement));
+                self.stored(vendor, &pending);
+                self.update_transfer(pending.transfer, |transfer| transfer.stored(vendor));
+                self.validated.push(receipt.into_copy(pending.placement));
             }
-            Err(fault) => self.receipt_refused(waiting, fault),
+            Err(fault) => self.reject_receipt(pending, fault),
         }
     }
 
-    fn stored(&self, vendor: VendorId, waiting: &Waiting) {
+    fn stored(&self, vendor: VendorId, pending: &PendingCopy) {
         let (context, now) = (&self.engine.context, self.now());
         let bytes = self.chunk.stored.len() as u64;
         context.metrics.sent_bytes.inc_by(bytes);
-        let device_class = &waiting.placement.device_class;
+        let device_class = &pending.placement.device_class;
         context.transfers.written(vendor, device_class, bytes);
-        let took = now.saturating_sub(waiting.since);
-        if waiting.relayed {
+        let took = now.saturating_sub(pending.since);
+        if pending.relayed {
             context.paths.succeeded_by_relay(vendor, now, took);
             return;
         }
-        let way = Way::Write;
-        context
-            .paths
-            .succeeded(vendor, now, Transfer { way, bytes, took });
+        let way = Direction::Write;
+        context.paths.succeeded(
+            vendor,
+            now,
+            TransferSample {
+                direction: way,
+                bytes,
+                took,
+            },
+        );
     }
 
-    /// Sends the copies that are neither stored nor on their way to the next best vendors, directly.
+    /// Sends the copies that are neither stored nor in flight directly to the next best vendors.
     async fn replace_missing(&mut self) -> Result<(), Error> {
-        let there = self.done.len() + self.waiting.len();
-        let missing = self.copies.saturating_sub(there);
+        let stored_or_pending = self.validated.len() + self.pending.len();
+        let missing = self.copies.saturating_sub(stored_or_pending);
         if missing == 0 {
             return Ok(());
         }
-        match self.send_further(missing).await {
+        match self.send_replacements(missing).await {
             Err(
                 Error::NotStored(_)
                 | Error::VendorsAway(_)
@@ -380,51 +397,51 @@ impl<'a> Sending<'a> {
                     problem: ReservationProblem::Short,
                     ..
                 }),
-            ) if there >= self.plan.class.least as usize
-                && self.others_are_away()
+            ) if stored_or_pending >= self.plan.class.least as usize
+                && self.rejecting_vendors_are_offline()
                 && self.has_proven_vendor() =>
             {
-                // As many as the class needs at least. The others follow when vendors are there that can take them.
-                tracing::debug!(chunk = %self.id, copies = there, fault = self.last_fault, "a chunk is stored short");
-                self.copies = there;
+                // The write quorum is met. Repair adds the other copies when vendors are available for them.
+                tracing::debug!(chunk = %self.id, copies = stored_or_pending, fault = self.last_fault, "storing an under-replicated chunk");
+                self.copies = stored_or_pending;
                 Ok(())
             }
             sent => sent,
         }
     }
 
-    /// Whether a copy is stored at, or on its way to, a vendor that is not on probation.
+    /// Returns whether a copy is stored at, or being sent to, a vendor that is not on probation.
     fn has_proven_vendor(&self) -> bool {
         let view = self.plan.session.view();
-        let waiting = self.waiting.iter().map(|it| it.placement.vendor);
-        let mut vendors = self.done.iter().map(ValidatedCopy::vendor).chain(waiting);
+        let pending = self.pending.iter().map(|it| it.placement.vendor);
+        let mut vendors = self.validated.iter().map(ValidatedCopy::vendor).chain(pending);
         vendors.any(|vendor| !view.trust.on_probation.contains(&vendor))
     }
 
-    /// Whether all who have not taken it are away: only that excuses a copy.
-    fn others_are_away(&self) -> bool {
+    /// Returns whether every vendor that rejected the chunk is now offline. Only then may a copy be skipped.
+    fn rejecting_vendors_are_offline(&self) -> bool {
         let (view, now) = (self.plan.session.view(), self.now());
         let paths = &self.engine.context.paths;
-        self.refused
+        self.rejected_by
             .iter()
-            .all(|vendor| paths.is_away(*vendor, view.state(*vendor), now))
+            .all(|vendor| paths.seems_offline(*vendor, view.state(*vendor), now))
     }
 
-    async fn send_further(&mut self, missing: usize) -> Result<(), Error> {
+    async fn send_replacements(&mut self, missing: usize) -> Result<(), Error> {
         self.resends += missing;
-        let others = self.plan.session.view();
+        let view = self.plan.session.view();
         let untried = |vendor: &VendorId| {
             !self.tried.contains(vendor)
-                && !matches!(others.state(*vendor), VendorState::Dead | VendorState::Revoked)
+                && !matches!(view.state(*vendor), VendorState::Dead | VendorState::Revoked)
         };
-        if self.resends > RESENDS_PER_CHUNK || !others.vendors.keys().any(untried) {
+        if self.resends > RESENDS_PER_CHUNK || !view.vendors.keys().any(untried) {
             return Err(Error::NotStored(self.last_fault.clone()));
         }
         let kept: Vec<VendorId> = self
-            .done
+            .validated
             .iter()
             .map(ValidatedCopy::vendor)
-            .chain(self.waiting.iter().map(|it| it.placement.vendor))
+            .chain(self.pending.iter().map(|it| it.placement.vendor))
             .collect();
         let wanted = Wanted {
             copies: missing,
@@ -436,22 +453,27 @@ impl<'a> Sending<'a> {
             .await
             .map_err(|error| {
                 match error {
-                    // There is room, but not where it could help: the whole chunk may yet be placed.
+                    // No suitable vendor has space for this copy, but a new placement of the whole chunk may
+                    // still succeed.
                     Error::NoRoom(_) | Error::NotStored(_) => Error::NotStored(self.last_fault.clone()),
                     error => error,
                 }
             })?;
         for placement in placements {
-            self.start_leg(vec![placement]);
+            self.start_transfer(vec![placement]);
         }
         Ok(())
     }
 
     fn position(&self, vendor: VendorId) -> Option<usize> {
-        let is_sent = |leg: usize| self.legs.iter().any(|it| it.number == leg && !it.is_queued());
-        self.waiting
+        let is_sent = |transfer: usize| {
+            self.transfers
+                .iter()
+                .any(|it| it.number == transfer && !it.is_queued())
+        };
+        self.pending
             .iter()
-            .position(|it| it.placement.vendor == vendor && is_sent(it.leg))
+            .position(|it| it.placement.vendor == vendor && is_sent(it.transfer))
     }
 
     fn now(&self) -> Duration {
@@ -459,7 +481,7 @@ impl<'a> Sending<'a> {
     }
 }
 
-/// Counts a transfer in flight to a vendor.
+/// Counts a transfer to a vendor as in flight until dropped.
 struct InFlight {
     context: std::sync::Arc<crate::cluster::session::GatewayContext>,
     vendor: VendorId,

@@ -1,7 +1,7 @@
-//! Fourth step: receipts against what was sent. Comparing is pure; signatures are checked once per batch, because
-//! many uploads share one.
+//! Step 4 of a PUT: validates receipts against what was sent. The comparison is pure. Many uploads share one
+//! batch of receipts, so each batch's signature is verified only once.
 
-use crate::cluster::rooms::Placement;
+use crate::cluster::leases::Placement;
 use crate::limits::VERIFIED_BATCHES;
 use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 use bytes::Bytes;
@@ -11,57 +11,47 @@ use ullage_model::codec;
 use ullage_model::fat::rows::{ChunkNote, ChunkRow, CopyRow, CopyState};
 use ullage_model::ids::{ChunkId, ClusterId, CopyId, Digest, SessionId, VendorId};
 use ullage_model::signature::PublicKey;
-use ullage_model::units::room;
+use ullage_model::units::disk_space;
 use ullage_protocol::chunk::{RECEIPTS_CONTEXT, Receipt, ReceiptList, SignedReceipts, check_pieces};
 
-/// Why a receipt does not count.
+/// The reason why a receipt is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReceiptFault {
-    /// The signature is not the vendor's over these bytes.
-    #[error("the signature does not verify")]
+    #[error("invalid receipt signature")]
     Signature,
-    /// The bytes are no list of receipts.
-    #[error("not a list of receipts: {0}")]
+    #[error("cannot decode the receipt list: {0}")]
     Layout(String),
-    /// The list is of another cluster, vendor or session.
-    #[error("the list is not for this {0}")]
-    Elsewhere(&'static str),
-    /// The copy that was sent is not named.
-    #[error("{0} is not in the list")]
+    /// The list belongs to another cluster, vendor or session.
+    #[error("the receipt list belongs to a different {0}")]
+    WrongScope(&'static str),
+    #[error("{0} is missing from the receipt list")]
     Missing(CopyId),
-    /// The vendor received other bytes, or says so.
-    #[error("the digest is not that of what was sent")]
+    #[error("the receipt's digest does not match the data that was sent")]
     Digest,
-    /// The length is another one.
-    #[error("{0} plaintext bytes, not what was sent")]
+    #[error("the receipt's length of {0} plaintext bytes does not match the data that was sent")]
     Length(u64),
-    /// The pieces do not make up the chunk, or are too few or too many.
-    #[error("the pieces {0}")]
+    /// The pieces do not cover the chunk exactly, or there are too few or too many.
+    #[error("the receipt's pieces {0}")]
     Pieces(&'static str),
 }
 
-/// What was sent to one vendor, as its receipt must say.
+/// The copy that was sent to one vendor. The vendor's receipt must match it.
 #[derive(Clone, Copy, Debug)]
 pub struct SentCopy<'a> {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The session that sent it.
     pub session: SessionId,
-    /// The vendor.
     pub vendor: VendorId,
-    /// What it signs with.
+    /// The vendor's key, which verifies the receipt's signature.
     pub public_key: &'a PublicKey,
-    /// The copy.
     pub copy: CopyId,
     /// BLAKE3 of the stored bytes.
     pub digest: Digest,
-    /// Plaintext bytes.
     pub plaintext_bytes: u64,
-    /// Least number of pieces asked for.
+    /// The minimum number of pieces that was requested.
     pub pieces: u32,
 }
 
-/// A copy whose receipt verified.
+/// A copy with a valid receipt.
 #[derive(Debug)]
 pub struct ValidatedCopy {
     placement: Placement,
@@ -69,31 +59,31 @@ pub struct ValidatedCopy {
 }
 
 impl ValidatedCopy {
-    /// Where it is.
     #[must_use]
     pub fn vendor(&self) -> VendorId {
         self.placement.vendor
     }
 }
 
-/// A chunk all of whose copies have verified receipts: it may be committed.
+/// A chunk whose copies all have valid receipts, so it may be committed.
 #[derive(Debug)]
-pub struct Validated {
+pub struct ValidatedChunk {
     row: ChunkRow,
     note: ChunkNote,
     copies: Vec<ValidatedCopy>,
 }
 
-impl Validated {
-    /// A chunk (its id, plaintext bytes and digest) with as many copies as are `wanted`; `None` when there are others.
+impl ValidatedChunk {
+    /// Takes the chunk's ID, plaintext length and digest. Returns `None` unless there are exactly
+    /// `expected_copies` copies.
     #[must_use]
     pub fn new(
         (chunk, plaintext_bytes, digest): (ChunkId, u64, Digest),
         note: ChunkNote,
         copies: Vec<ValidatedCopy>,
-        wanted: usize,
+        expected_copies: usize,
     ) -> Option<Self> {
-        if copies.len() != wanted {
+        if copies.len() != expected_copies {
             return None;
         }
         let copy_row = |copy: &ValidatedCopy| CopyRow {
@@ -113,37 +103,36 @@ impl Validated {
         Some(Self { row, note, copies })
     }
 
-    /// Its row of the final FAT.
+    /// Returns the chunk's row of the final FAT.
     #[must_use]
     pub fn row(&self) -> &ChunkRow {
         &self.row
     }
 
-    /// What is to be remembered of it beside its row.
+    /// Returns the additional information that is stored with the chunk's row.
     #[must_use]
     pub fn note(&self) -> &ChunkNote {
         &self.note
     }
 
-    /// It was committed.
-    pub fn settled(mut self) {
+    /// Marks the space of each copy as used, after the chunk was committed.
+    pub fn committed(mut self) {
         for copy in &mut self.copies {
             copy.placement
-                .settled(room(self.row.plaintext_bytes, copy.pieces));
+                .committed(disk_space(self.row.plaintext_bytes, copy.pieces));
         }
     }
 }
 
-/// A receipt that counts.
+/// A receipt that passed validation.
 #[derive(Debug)]
-pub struct GoodReceipt {
+pub struct ValidReceipt {
     pieces: u32,
 }
 
-impl GoodReceipt {
-    /// The copy it is for, validated.
+impl ValidReceipt {
     #[must_use]
-    pub fn of(self, placement: Placement) -> ValidatedCopy {
+    pub fn into_copy(self, placement: Placement) -> ValidatedCopy {
         ValidatedCopy {
             placement,
             pieces: self.pieces,
@@ -152,20 +141,17 @@ impl GoodReceipt {
 }
 
 /// Checks the receipt in `signed` against what was sent.
-///
-/// # Errors
-/// What is wrong with it.
 pub fn validate(
     verified: &VerifiedBatches,
     signed: &SignedReceipts,
     sent: &SentCopy<'_>,
-) -> Result<GoodReceipt, ReceiptFault> {
+) -> Result<ValidReceipt, ReceiptFault> {
     let batch = verified.get(sent.vendor, sent.public_key, signed)?;
     let pieces = batch.compare(sent)?;
-    Ok(GoodReceipt { pieces })
+    Ok(ValidReceipt { pieces })
 }
 
-/// A batch whose signature verified.
+/// A batch of receipts with a valid signature.
 #[derive(Debug)]
 pub struct VerifiedBatch {
     cluster: ClusterId,
@@ -175,19 +161,16 @@ pub struct VerifiedBatch {
 }
 
 impl VerifiedBatch {
-    /// Compares the copy's receipt with what was sent; answers the number of pieces.
-    ///
-    /// # Errors
-    /// The first difference.
+    /// Compares the copy's receipt with what was sent. Returns the number of pieces, or the first mismatch.
     pub fn compare(&self, sent: &SentCopy<'_>) -> Result<u32, ReceiptFault> {
         if self.cluster != sent.cluster {
-            return Err(ReceiptFault::Elsewhere("cluster"));
+            return Err(ReceiptFault::WrongScope("cluster"));
         }
         if self.vendor != sent.vendor {
-            return Err(ReceiptFault::Elsewhere("vendor"));
+            return Err(ReceiptFault::WrongScope("vendor"));
         }
         if self.session != sent.session {
-            return Err(ReceiptFault::Elsewhere("session"));
+            return Err(ReceiptFault::WrongScope("session"));
         }
         let receipt = self
             .receipts
@@ -205,15 +188,15 @@ impl VerifiedBatch {
 
 type Outcome = Arc<OnceLock<Result<Arc<VerifiedBatch>, ReceiptFault>>>;
 
-/// Batches whose signatures were checked a moment ago. A batch is known by its bytes; whoever asks first checks
-/// it, others wait for that.
+/// A cache of recently verified batches, identified by their bytes. The first caller verifies a batch, and
+/// concurrent callers wait for its result.
 #[derive(Debug, Default)]
 pub struct VerifiedBatches {
-    shards: [Mutex<VecDeque<Remembered>>; 16],
+    shards: [Mutex<VecDeque<CachedBatch>>; 16],
 }
 
 #[derive(Debug)]
-struct Remembered {
+struct CachedBatch {
     vendor: VendorId,
     key: PublicKey,
     signed: SignedReceipts,
@@ -221,24 +204,25 @@ struct Remembered {
 }
 
 impl VerifiedBatches {
-    /// The batch, if its signature is `vendor`'s.
+    /// Returns the decoded batch if `vendor` signed it.
     ///
     /// # Errors
-    /// When the signature does not verify or the bytes are no receipts.
+    /// Fails if the signature is invalid or the body cannot be decoded.
     pub fn get(
         &self,
         vendor: VendorId,
         key: &PublicKey,
         signed: &SignedReceipts,
     ) -> Result<Arc<VerifiedBatch>, ReceiptFault> {
-        let outcome = self.remembered(vendor, key, signed);
+        let outcome = self.cached_outcome(vendor, key, signed);
         outcome.get_or_init(|| verify(key, signed).map(Arc::new)).clone()
     }
 
-    fn remembered(&self, vendor: VendorId, key: &PublicKey, signed: &SignedReceipts) -> Outcome {
+    fn cached_outcome(&self, vendor: VendorId, key: &PublicKey, signed: &SignedReceipts) -> Outcome {
         let shard = signed.signature.0.first().copied().unwrap_or_default() as usize % self.shards.len();
         let mut shard = self.shards[shard].lock().unwrap_or_else(PoisonError::into_inner);
-        let same = |it: &&Remembered| it.vendor == vendor && it.key == *key && same_batch(&it.signed, signed);
+        let same =
+            |it: &&CachedBatch| it.vendor == vendor && it.key == *key && same_batch(&it.signed, signed);
         if let Some(it) = shard.iter().rev().find(same) {
             return Arc::clone(&it.outcome);
         }
@@ -246,7 +230,7 @@ impl VerifiedBatches {
             shard.pop_front();
         }
         let outcome = Outcome::default();
-        shard.push_back(Remembered {
+        shard.push_back(CachedBatch {
             vendor,
             key: *key,
             signed: signed.clone(),
@@ -350,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_receipt_that_says_what_was_sent_counts() {
+    fn accepts_receipt_that_matches_sent_copy() {
         check(|_| {}, Ok(2));
         check(
             |list| list.receipts[0].pieces = vec![piece(0, 1), piece(1, 1), piece(2, 1)],
@@ -359,18 +343,18 @@ mod tests {
     }
 
     #[test]
-    fn a_receipt_that_says_anything_else_does_not() {
+    fn rejects_receipt_with_any_mismatch() {
         check(
             |list| list.cluster = ClusterId(9),
-            Err(ReceiptFault::Elsewhere("cluster")),
+            Err(ReceiptFault::WrongScope("cluster")),
         );
         check(
             |list| list.vendor = VendorId(9),
-            Err(ReceiptFault::Elsewhere("vendor")),
+            Err(ReceiptFault::WrongScope("vendor")),
         );
         check(
             |list| list.session = SessionId(9),
-            Err(ReceiptFault::Elsewhere("session")),
+            Err(ReceiptFault::WrongScope("session")),
         );
         check(
             |list| list.receipts[0].digest = Digest([2; 32]),
@@ -400,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn another_key_or_other_bytes_do_not_verify_even_after_the_right_ones_did() {
+    fn cached_batch_does_not_validate_wrong_key_or_modified_body() {
         let key = SigningKey::from_bytes(&[4; 32]);
         let public_key = PublicKey(key.verifying_key().to_bytes());
         let list = ReceiptList {

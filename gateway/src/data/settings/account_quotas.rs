@@ -1,18 +1,16 @@
-//! Account quotas as last read, for the early check of uploads. The command that stores an object makes the exact one.
+//! Caches account quotas for the early check of uploads. The command that stores the object performs the
+//! exact check.
 
 use super::SettingsCache;
 use crate::error::Error;
 use ullage_model::ids::AccountId;
 use ullage_model::namespace::LIMITS_LEVEL;
-use ullage_model::namespace::tenant_limits::{AccountQuotaRow, LimitsAnswer, LimitsQuery};
-use ullage_model::query::{Answer, Query};
+use ullage_model::namespace::tenant_limits::{AccountQuotaRow, LimitsQuery, LimitsResponse};
+use ullage_model::query::{Query, QueryResponse};
 
 impl SettingsCache {
-    /// The bytes that `account` can still store, if that is less than `wanted`. The cache is only trusted when it says that
-    /// they fit, so a write right after a delete is not rejected.
-    ///
-    /// # Errors
-    /// When the metadata service does not respond.
+    /// Returns the number of bytes that `account` can still store, if that is less than `wanted`. The cache
+    /// is trusted only when the bytes fit, so a write right after a delete is not rejected.
     pub async fn account_shortage(&self, account: AccountId, wanted: u64) -> Result<Option<u64>, Error> {
         let session = self.keeper.session();
         if session.view().format_level < LIMITS_LEVEL {
@@ -28,19 +26,19 @@ impl SettingsCache {
         {
             return Ok(None);
         }
-        let asked = self.account_quotas.asked(now);
+        let lookup = self.account_quotas.start_lookup(now);
         let query = Query::Limits(LimitsQuery::AccountQuota(account));
-        if let Answer::Limits(answer) = Box::pin(session.query(query)).await?.answer
-            && let LimitsAnswer::AccountQuota(row) = *answer
+        if let QueryResponse::Limits(response) = Box::pin(session.query(query)).await?.answer
+            && let LimitsResponse::AccountQuota(row) = *response
         {
-            self.account_quotas.put(&name, asked, row, 0);
+            self.account_quotas.put(&name, lookup, row, 0);
             return Ok(shortage(&row));
         }
-        Err(Error::UnexpectedAnswer("an account's quota"))
+        Err(Error::UnexpectedAnswer("get account quota"))
     }
 
-    /// Drops all cached account quotas, after one was changed.
-    pub fn forget_account_quotas(&self) {
-        self.account_quotas.forget(|_| true);
+    /// Invalidates all cached account quotas after one was changed.
+    pub fn invalidate_account_quotas(&self) {
+        self.account_quotas.invalidate(|_| true);
     }
 }

@@ -1,12 +1,13 @@
-//! The managed policies that every account has, under the names that Amazon gives them, as far as they concern services
-//! that are offered here. A name that was released stays: entities refer to it.
+//! The managed policies that every account has. They use Amazon's names, and cover only the services that
+//! Ullage offers. A name that has shipped in a release must never be removed, because stored entities refer
+//! to it.
 
 use serde_json::json;
 
-/// A managed policy of one statement about all resources.
+/// A managed policy with a single statement that applies to all resources.
 #[derive(Debug)]
 pub struct BuiltinPolicy {
-    /// What follows `arn:aws:iam::aws:policy/`.
+    /// The part of the ARN after `arn:aws:iam::aws:policy/`.
     pub name: &'static str,
     effect: &'static str,
     element: &'static str,
@@ -14,10 +15,10 @@ pub struct BuiltinPolicy {
 }
 
 impl BuiltinPolicy {
-    /// The one that allows everything.
+    /// The name of the policy that allows everything.
     pub const ADMINISTRATOR: &str = "AdministratorAccess";
 
-    /// All of them, by name.
+    /// All built-in policies, sorted by name.
     pub const ALL: &[Self] = &[
         Self {
             effect: "Deny",
@@ -38,13 +39,13 @@ impl BuiltinPolicy {
         ),
     ];
 
-    /// The one of exactly this name.
+    /// Returns the policy with exactly this name.
     #[must_use]
     pub fn named(name: &str) -> Option<&'static Self> {
         Self::ALL.iter().find(|policy| policy.name == name)
     }
 
-    /// What it says.
+    /// Returns the policy document as JSON.
     #[must_use]
     pub fn document(&self) -> String {
         let statement = json!({"Effect": self.effect, (self.element): self.actions, "Resource": "*"});

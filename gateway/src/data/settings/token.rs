@@ -1,5 +1,6 @@
-//! Temporary credentials. Nothing is stored of them: all that they are is in their session token, which is a [`Token`] as a
-//! version byte and postcard, sealed under the KEK for its access key, in URL-safe Base64.
+//! Temporary credentials. The cluster stores nothing about them: their entire state is in the session token.
+//! That is a [`Token`], encoded as a version byte followed by postcard, sealed under the KEK and bound to its
+//! access key, in URL-safe Base64.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -10,16 +11,15 @@ use ullage_model::namespace::identity::PolicyName;
 
 const PARENT_CONTEXT: &str = "Ullage 2026 session token: digest of the parent's secret v1";
 
-/// What a session token says.
+/// The contents of a session token.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Token {
-    /// The secret key.
+    /// The secret access key.
     pub secret: String,
-    /// When it was made.
     pub issued: WallTime,
-    /// From when on it is refused.
+    /// The token is rejected from this time on.
     pub expires: WallTime,
-    /// Whose it is, and within which limits.
+    /// The session's principal and restrictions.
     pub terms: Terms,
 }
 
@@ -31,51 +31,50 @@ impl fmt::Debug for Token {
     }
 }
 
-/// As whom a session acts. It has no rights of its own: they are those that the user or the role has at each request.
+/// The identity that a session acts as. A session has no permissions of its own: each request is evaluated
+/// with the current permissions of the user or role.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Terms {
-    /// The user or the role.
+    /// The user or role.
     pub principal: UserId,
-    /// How it came about.
     pub kind: SessionKind,
-    /// The access key that it goes back to; none of a web identity.
+    /// The long-term access key that the session was derived from. `None` for a web identity.
     pub parent: Option<Parent>,
-    /// Its inline session policy.
+    /// The inline session policy.
     pub policy: Option<String>,
-    /// Its managed session policies.
+    /// The managed session policies.
     pub managed: Vec<PolicyName>,
-    /// Its tags, which win over those of the principal.
+    /// Session tags, which override the principal's tags.
     pub tags: Vec<(String, String)>,
-    /// Keys of those that pass on to the next role.
+    /// The keys of the tags that carry over to the next assumed role.
     pub transitive: Vec<String>,
-    /// Condition keys and their values: the source identity, claims of a web identity.
+    /// Condition keys and their values, such as the source identity and the claims of a web identity.
     pub facts: Vec<(String, String)>,
 }
 
-/// Which call made a session.
+/// The STS call that created a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SessionKind {
     /// GetSessionToken.
     #[default]
     Own,
-    /// AssumeRole or AssumeRoleWithWebIdentity, with this name for the session.
+    /// AssumeRole or AssumeRoleWithWebIdentity, with the role session name.
     Role(String),
-    /// GetFederationToken, with this name.
+    /// GetFederationToken, with the federated user's name.
     Federated(String),
 }
 
-/// A lasting access key. Sessions count only as long as it signs for the same user with the same secret.
+/// The long-term access key behind a session. The session is valid only while the key belongs to the same
+/// user and has the same secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Parent {
-    /// Its holder.
+    /// The key's owner.
     pub user: UserId,
-    /// The key.
     pub access_key: String,
     secret_digest: [u8; 32],
 }
 
 impl Parent {
-    /// Of this key pair.
     #[must_use]
     pub fn new(user: UserId, access_key: &str, secret: &str) -> Self {
         Self {

@@ -1,6 +1,6 @@
-//! Whoever signs with an access key, with all policies that apply, read once.
+//! The signer of a request, with all applicable policies parsed once.
 
-use super::{BuiltinPolicy, Parent, Readable, SessionKind, Terms, Token};
+use super::{BuiltinPolicy, Parent, SessionKind, StoredPolicy, Terms, Token};
 use std::fmt;
 use std::sync::Arc;
 use ullage_model::ids::AccountId;
@@ -11,18 +11,16 @@ use ullage_s3_policy::{Fact, Identity, Policy, PolicyKind, Principal, eq_ignorin
 use ullage_s3_protocol::time::UnixMs;
 use zeroize::Zeroizing;
 
-/// A user or an account's root as known by one of its access keys, or the holder of temporary credentials.
+/// A user or account root, identified by one of its access keys, or the holder of temporary credentials.
 pub struct User {
-    /// Its row, or that of its role. The name in it is the one that operators use.
+    /// The row of the user or role. It contains the name that operators use.
     pub row: UserRow,
-    /// The access key.
     pub access_key: String,
-    /// The secret that belongs to it.
     pub secret: Zeroizing<String>,
     pub(super) token: Option<Token>,
-    /// Of all its policies as they are stored.
+    /// The total size of its policies as stored.
     pub(super) document_bytes: usize,
-    /// With the session's tags among its own.
+    /// Its tags include the session tags.
     entity: EntityRow,
     unique_id: String,
     policies: Vec<Arc<Policy>>,
@@ -37,7 +35,7 @@ impl fmt::Debug for User {
 }
 
 impl User {
-    /// The holder of a lasting key.
+    /// Creates the holder of a long-term access key.
     pub(crate) fn new(rights: Rights, access_key: &str, secret: Zeroizing<String>) -> Self {
         let mut user = Self {
             unique_id: unique_id(&rights.entity),
@@ -51,8 +49,12 @@ impl User {
             boundary: None,
             session: None,
         };
-        user.policies = rights.policies.iter().map(|text| user.read(text)).collect();
-        user.boundary = rights.boundary.map(|text| user.read(&text));
+        user.policies = rights
+            .policies
+            .iter()
+            .map(|text| user.load_policy(text))
+            .collect();
+        user.boundary = rights.boundary.map(|text| user.load_policy(&text));
         let by_operator = match user.row.policy.clone() {
             UserPolicy::ReadWrite => Some(Arc::new(Policy::read_write().clone())),
             UserPolicy::ReadOnly => Some(Arc::new(Policy::read_only().clone())),
@@ -63,12 +65,12 @@ impl User {
         user
     }
 
-    /// The holder of temporary credentials.
-    pub(super) fn of_token(mut rights: Rights, access_key: &str, token: Token) -> Self {
+    /// Creates the holder of temporary credentials.
+    pub(super) fn from_token(mut rights: Rights, access_key: &str, token: Token) -> Self {
         let terms = &token.terms;
         let is_federated = matches!(terms.kind, SessionKind::Federated(_));
         if is_federated && rights.entity.is_root() {
-            // A federated user is no root, and gets a part of what the root may.
+            // A federated user is not root, but receives a subset of root's permissions.
             rights
                 .policies
                 .push(PolicyText::Builtin(BuiltinPolicy::ADMINISTRATOR.to_owned()));
@@ -77,7 +79,7 @@ impl User {
         limits.extend(terms.policy.clone().map(PolicyText::Document));
         let mut user = Self::new(rights, access_key, token.secret.clone().into());
         if is_federated || !limits.is_empty() {
-            user.session = Some(limits.iter().map(|text| user.read(text)).collect());
+            user.session = Some(limits.iter().map(|text| user.load_policy(text)).collect());
         }
         match &terms.kind {
             SessionKind::Own => {}
@@ -91,7 +93,7 @@ impl User {
         user
     }
 
-    /// What commands name.
+    /// Returns the user's ID and settings version, which commands carry.
     #[must_use]
     pub fn actor(&self) -> Actor {
         Actor {
@@ -100,19 +102,20 @@ impl User {
         }
     }
 
-    /// The account in which it acts.
+    /// Returns the account in which the user acts.
     #[must_use]
     pub fn account(&self) -> AccountId {
         self.entity.account()
     }
 
-    /// Its `aws:userid`.
+    /// Returns the value of `aws:userid`.
     #[must_use]
     pub fn unique_id(&self) -> &str {
         &self.unique_id
     }
 
-    /// What policies know it as. Temporary credentials of the cluster's root are the first account's root, and no more.
+    /// Returns the principal that policies match against. Temporary credentials of the cluster's root act
+    /// only as the first account's root.
     #[must_use]
     pub fn principal(&self) -> Principal<'_> {
         let (account, id) = (self.account(), self.unique_id());
@@ -136,7 +139,7 @@ impl User {
         }
     }
 
-    /// The policies that come with it.
+    /// Returns the identity policies, permissions boundary and session policies.
     #[must_use]
     pub fn identity(&self) -> Identity<'_> {
         Identity {
@@ -146,25 +149,25 @@ impl User {
         }
     }
 
-    /// Its `aws:PrincipalTag/…`.
+    /// Returns the values of `aws:PrincipalTag/…`.
     #[must_use]
     pub fn tags(&self) -> &[(String, String)] {
         &self.entity.tags
     }
 
-    /// When its credentials were made, if they are temporary.
+    /// Returns when the credentials were issued, if they are temporary.
     #[must_use]
     pub fn token_issued(&self) -> Option<UnixMs> {
         self.token.as_ref().map(|token| UnixMs(token.issued.0))
     }
 
-    /// The terms of its session, if its credentials are temporary.
+    /// Returns the session's terms, if the credentials are temporary.
     #[must_use]
     pub fn terms(&self) -> Option<&Terms> {
         self.token.as_ref().map(|token| &token.terms)
     }
 
-    /// What its session says of a condition key, in any case.
+    /// Returns the session's value for a condition key. The key is case-insensitive.
     #[must_use]
     pub fn session_fact(&self, key: &str) -> Option<&str> {
         let (_, value) = self
@@ -175,7 +178,7 @@ impl User {
         Some(value)
     }
 
-    /// The same for a key that may have several values, as the claim `amr` does.
+    /// Like [`Self::session_fact`], for a key that can have several values, such as the `amr` claim.
     #[must_use]
     pub fn session_values(&self, key: &str) -> Fact<'_> {
         let facts = self.terms().into_iter().flat_map(|terms| &terms.facts);
@@ -189,7 +192,7 @@ impl User {
         }
     }
 
-    /// The lasting key that it signs with, or that its session goes back to.
+    /// Returns the long-term key that the user signs with, or that the session was derived from.
     #[must_use]
     pub fn parent(&self) -> Option<Parent> {
         match self.terms() {
@@ -198,8 +201,9 @@ impl User {
         }
     }
 
-    /// A policy that is gone, or that only a later release brings, may have denied anything.
-    fn read(&mut self, text: &PolicyText) -> Arc<Policy> {
+    /// Parses a policy. One that was deleted, or that is built into only a later release, might have denied
+    /// anything, so it is treated as denying everything.
+    fn load_policy(&mut self, text: &PolicyText) -> Arc<Policy> {
         let builtin = match text {
             PolicyText::Document(text) => return self.parse(text, PolicyKind::Identity),
             PolicyText::Builtin(name) => BuiltinPolicy::named(name),
@@ -213,12 +217,12 @@ impl User {
 
     fn parse(&mut self, text: &str, kind: PolicyKind<'_>) -> Arc<Policy> {
         self.document_bytes += text.len();
-        Arc::new(Readable::new(text, kind, &self.row.name).policy().clone())
+        Arc::new(StoredPolicy::new(text, kind, &self.row.name).policy().clone())
     }
 }
 
-/// The id that IAM shows of an entity: of a root its account's number, of a user its canonical id, of others one with
-/// Amazon's prefix for the kind.
+/// Returns the unique ID that IAM shows for an entity: the account number for a root, the canonical ID for a
+/// user, and otherwise an ID with Amazon's prefix for the entity's kind.
 #[must_use]
 pub fn unique_id(entity: &EntityRow) -> String {
     let id = entity.id.0;

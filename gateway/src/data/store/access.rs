@@ -1,18 +1,15 @@
-//! Changing who may reach buckets and objects.
+//! Changes the access settings of buckets and objects.
 
 use super::Store;
 use crate::error::Error;
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::VersionName;
-use ullage_model::namespace::request::{Actor, BucketRef, Seen};
+use ullage_model::namespace::request::{Actor, BucketRef, ObservedVersion};
 use ullage_model::namespace::rows::{BucketAccess, CannedAcl};
 use ullage_model::reply::Reply;
 
 impl Store {
-    /// Changes who may reach a bucket.
-    ///
-    /// # Errors
-    /// A refusal, or that the metadata service does not answer.
+    /// Changes a bucket's access settings.
     pub async fn set_bucket_access(
         &self,
         actor: Actor,
@@ -25,21 +22,17 @@ impl Store {
             access,
         };
         let set = self.submit(command, Some((actor, bucket))).await;
-        self.engine.directory.forget(actor.user, bucket.bucket);
-        expect_answer!(set?, Reply::Done => (), "set a bucket's access")
+        self.engine.directory.invalidate(actor.user, bucket.bucket);
+        expect_answer!(set?, Reply::Done => (), "set bucket access")
     }
 
-    /// Changes who may reach an object, or one version of it, if that is still as it was `seen`; answers how the
-    /// version that was changed is named, if it is at all.
-    ///
-    /// # Errors
-    /// `Rejected(NoSuchKey)` and other refusals, or that the metadata service does not
-    /// answer.
+    /// Sets the canned ACL of an object or one of its versions, provided that it still matches `seen`.
+    /// Returns the name of the changed version, if it has one.
     pub async fn set_object_acl(
         &self,
         (actor, bucket): (Actor, BucketRef),
         (key, version): (String, Option<VersionName>),
-        seen: Option<Seen>,
+        seen: Option<ObservedVersion>,
         acl: CannedAcl,
     ) -> Result<Option<VersionName>, Error> {
         let command = SessionCommand::SetObjectAcl {
@@ -51,6 +44,6 @@ impl Store {
             acl,
         };
         let reply = self.submit(command, Some((actor, bucket))).await?;
-        expect_answer!(reply, Reply::Changed { name, .. } => name, "set an object's access")
+        expect_answer!(reply, Reply::Changed { name, .. } => name, "set object ACL")
     }
 }

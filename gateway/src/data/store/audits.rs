@@ -1,22 +1,20 @@
-//! How vendors stand in audits.
+//! Queries the audit results of vendors.
 
 use super::Store;
 use crate::error::Error;
 use ullage_model::fat::audit::AUDITS_LEVEL;
 use ullage_model::fat::rows::StandingRow;
 use ullage_model::ids::VendorId;
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 
 impl Store {
-    /// How all vendors stand that were ever audited; nobody before the cluster's format level is that of audits.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
-    pub async fn standings(&self) -> Result<Vec<(VendorId, StandingRow)>, Error> {
+    /// Returns the audit standing of every vendor that has been audited. The list is empty below the format
+    /// level that supports audits.
+    pub async fn audit_standings(&self) -> Result<Vec<(VendorId, StandingRow)>, Error> {
         if self.view().format_level < AUDITS_LEVEL {
             return Ok(Vec::new());
         }
-        let answer = self.query(Query::Standings).await?;
-        expect_answer!(answer, Answer::Standings(rows) => rows, "audits")
+        let response = self.query(Query::Standings).await?;
+        expect_answer!(response, QueryResponse::Standings(rows) => rows, "audits")
     }
 }

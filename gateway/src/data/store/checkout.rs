@@ -1,5 +1,5 @@
-//! Objects that their users take back: offers, the release, what became of it, and whether a vendor still has what it signed
-//! as erased.
+//! Checkouts, in which users take their objects back: offers, releasing an object, the checkout's status, and
+//! rechecking that a vendor no longer has a copy that it signed a deletion receipt for.
 
 use super::Store;
 use crate::error::Error;
@@ -8,38 +8,37 @@ use futures::StreamExt as _;
 use std::time::Duration;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::SessionCommand;
-use ullage_model::fat::query::CheckoutAnswer;
+use ullage_model::fat::query::CheckoutPage;
 use ullage_model::fat::rows::CheckoutId;
 use ullage_model::ids::{BucketId, ClusterId, CopyId, UserId, VendorId, VersionId, VersionName};
 use ullage_model::limits::CHECKOUT_OFFER_MS;
 use ullage_model::namespace::request::{Actor, BucketRef, CheckOut};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
-use ullage_protocol::chunk::{ChunkRefusal, ReadRequest};
-use ullage_s3_protocol::answer::AskedAgain;
+use ullage_protocol::chunk::{ChunkRejection, ReadRequest};
+use ullage_s3_protocol::responses::DeletionRecheck;
 
-/// How long a vendor is waited for that is asked for an erased copy.
-const ASKED_AGAIN: Duration = Duration::from_secs(3);
-/// Bytes of an offer: bucket, order and random part of the version, whether it is `null`, when the offer runs out.
+/// How long to wait for a vendor's response when rechecking a deleted copy.
+const RECHECK_TIMEOUT: Duration = Duration::from_secs(3);
+/// The size of an encoded offer: the bucket, the version's order and random part, the `null` flag and the
+/// expiry time.
 const OFFER_BYTES: usize = 8 + 16 + 1 + 8;
 
-/// What a user may release once it has arrived.
+/// An offer that lets a user release a version after downloading it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Offer {
-    /// Names the release.
+    /// Identifies the checkout.
     pub id: CheckoutId,
-    /// The object's bucket.
     pub bucket: BucketId,
-    /// The version.
     pub version: VersionId,
-    /// Clients know it as `null`.
+    /// Whether clients know this version as `null`.
     pub null: bool,
-    /// Not good any more after this.
+    /// The offer is invalid after this time.
     pub expires: ClusterTime,
 }
 
 impl Offer {
-    /// How clients name the version.
+    /// Returns the version's name as clients see it.
     #[must_use]
     pub fn name(&self) -> VersionName {
         match self.null {
@@ -77,8 +76,8 @@ impl Offer {
     }
 }
 
-/// What an offer is bound to, beside what it says.
-fn bound(id: CheckoutId, user: UserId, key: &str) -> Vec<u8> {
+/// Returns the associated data that an offer is bound to, in addition to its contents.
+fn associated_data(id: CheckoutId, user: UserId, key: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(24 + key.len());
     bytes.extend_from_slice(&id.0.to_be_bytes());
     bytes.extend_from_slice(&user.0.to_be_bytes());
@@ -87,7 +86,8 @@ fn bound(id: CheckoutId, user: UserId, key: &str) -> Vec<u8> {
 }
 
 impl Store {
-    /// Offers `user` to release a version: a token that only this cluster's gateways can make and read, for this user and key.
+    /// Creates an offer for `user` to release a version. The token is bound to this user and key, and only
+    /// this cluster's gateways can create or read it.
     #[must_use]
     pub fn offer(
         &self,
@@ -99,7 +99,7 @@ impl Store {
         let number = || u128::from(context.random.number());
         let id = CheckoutId(number() << 64 | number());
         let view = self.view();
-        let since = context.clock.monotonic().saturating_sub(view.read_at);
+        let since = context.clock.monotonic().saturating_sub(view.received_at);
         let since = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
         let offer = Offer {
             id,
@@ -108,25 +108,27 @@ impl Store {
             null,
             expires: view.cluster_time.plus(since).plus(CHECKOUT_OFFER_MS),
         };
-        let sealed = context
-            .kek
-            .seal_offer(&bound(id, user, key), &offer.to_bytes(), &*context.random);
+        let sealed = context.kek.seal_offer(
+            &associated_data(id, user, key),
+            &offer.to_bytes(),
+            &*context.random,
+        );
         (id, sealed)
     }
 
-    /// The offer that [`Store::offer`] made, if it did, to this user for this key.
+    /// Returns the offer in `sealed`, if [`Store::offer`] created it for this user and key.
     #[must_use]
     pub fn open_offer(&self, id: CheckoutId, user: UserId, key: &str, sealed: &Bytes) -> Option<Offer> {
         let kek = &self.engine.context.kek;
-        let plain = kek.open_offer(&bound(id, user, key), sealed).ok()?;
+        let plain = kek.open_offer(&associated_data(id, user, key), sealed).ok()?;
         Offer::parse(id, &plain)
     }
 
-    /// Releases what was offered. The same again changes nothing.
+    /// Releases the offered version. This is idempotent.
     ///
     /// # Errors
-    /// `Rejected` with `Invalid` when the offer has run out, with `NoSuchVersion` when the version is gone; or that the metadata
-    /// service does not answer.
+    /// `Rejected(Invalid)` if the offer has expired, or `Rejected(NoSuchVersion)` if the version no longer
+    /// exists.
     pub async fn check_out(
         &self,
         actor: Actor,
@@ -144,39 +146,36 @@ impl Store {
         });
         match self.submit(command, Some((actor, bucket))).await? {
             Reply::Done => Ok(()),
-            _ => Err(Error::UnexpectedAnswer("release an object")),
+            _ => Err(Error::UnexpectedAnswer("check out object")),
         }
     }
 
-    /// A release, and receipts for it behind `after`, if there was one and it is remembered.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns a checkout record with its deletion receipts after `after`, or `None` if the checkout is
+    /// unknown or no longer retained.
     pub async fn checkout(
         &self,
         id: CheckoutId,
         after: Option<u64>,
-    ) -> Result<Option<Box<CheckoutAnswer>>, Error> {
-        let answer = self.query(Query::Checkout { id, after }).await?;
-        expect_answer!(answer, Answer::Checkout(found) => found, "a release")
+    ) -> Result<Option<Box<CheckoutPage>>, Error> {
+        let response = self.query(Query::Checkout { id, after }).await?;
+        expect_answer!(response, QueryResponse::Checkout(found) => found, "get checkout")
     }
 
-    /// The cluster's name.
-    ///
-    /// # Errors
-    /// When there is no session with it.
+    /// Returns the cluster's ID. Fails if the gateway has no session.
     pub async fn cluster(&self) -> Result<ClusterId, Error> {
         Ok(self.engine.keeper.live_session().await?.cluster)
     }
 
-    /// Asks a vendor for a frame of a copy that it has signed as erased. One that still has it is logged and counted.
-    ///
-    /// # Errors
-    /// When the gateway has no session.
-    pub async fn ask_again(&self, vendor: VendorId, copy: CopyId) -> Result<AskedAgain, Error> {
+    /// Tries to read one frame of a copy that the vendor signed a deletion receipt for. If the vendor still
+    /// has the copy, this is logged and counted. Fails if the gateway has no session.
+    pub async fn recheck_deleted_copy(
+        &self,
+        vendor: VendorId,
+        copy: CopyId,
+    ) -> Result<DeletionRecheck, Error> {
         let session = self.engine.keeper.live_session().await?;
         let Some(info) = session.view().vendors.get(&vendor).cloned() else {
-            return Ok(AskedAgain::Unknown);
+            return Ok(DeletionRecheck::Unknown);
         };
         let request = ReadRequest {
             session: session.id,
@@ -187,21 +186,21 @@ impl Store {
             request_id: 0,
         };
         let context = &self.engine.context;
-        let asked = async {
+        let read = async {
             match context.agents.read(vendor, request).await {
-                Ok(mut stored) => stored.next().await.unwrap_or(Err(ChunkRefusal::Cut)),
+                Ok(mut stored) => stored.next().await.unwrap_or(Err(ChunkRejection::Cut)),
                 Err(refusal) => Err(refusal),
             }
         };
-        Ok(match tokio::time::timeout(ASKED_AGAIN, asked).await {
-            Ok(Ok(_) | Err(ChunkRefusal::CopyDamaged(_))) => {
+        Ok(match tokio::time::timeout(RECHECK_TIMEOUT, read).await {
+            Ok(Ok(_) | Err(ChunkRejection::CopyDamaged(_))) => {
                 context.metrics.erased_served.inc();
                 let name = &info.row.name;
-                tracing::error!(%vendor, name, %copy, "a vendor still has a copy that it has signed as erased");
-                AskedAgain::StillThere
+                tracing::error!(%vendor, name, %copy, "vendor still has a copy that it signed a deletion receipt for");
+                DeletionRecheck::StillPresent
             }
-            Ok(Err(ChunkRefusal::NotFound(_))) => AskedAgain::Gone,
-            Ok(Err(_)) | Err(_) => AskedAgain::Unknown,
+            Ok(Err(ChunkRejection::NotFound(_))) => DeletionRecheck::Deleted,
+            Ok(Err(_)) | Err(_) => DeletionRecheck::Unknown,
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Copies within the FAT.
+//! Copies objects by reference, within the FAT.
 
 use super::Store;
 use crate::error::Error;
@@ -10,49 +10,43 @@ use ullage_model::namespace::request::{Actor, BucketRef, Conditions, CopyObject,
 use ullage_model::namespace::rows::Metadata;
 use ullage_model::reply::Reply;
 
-/// An object to be copied by reference.
+/// A request to copy an object by reference.
 #[derive(Clone, Debug)]
 pub struct CopyRequest {
-    /// Who.
     pub actor: Actor,
-    /// The bucket of the source as decided under.
+    /// The source bucket, with the settings version that the request was authorized under.
     pub source: BucketRef,
-    /// The key of the source.
     pub source_key: String,
-    /// The version that was read.
+    /// The source version that the caller looked up.
     pub version: CopySource,
-    /// The bucket of the copy as decided under.
+    /// The target bucket, with the settings version that the request was authorized under.
     pub target: BucketRef,
-    /// The key of the copy.
     pub key: String,
-    /// Conditions on the copy's key.
+    /// Preconditions on the target key.
     pub conditions: Conditions,
-    /// Its headers and metadata.
+    /// The headers and metadata of the copy.
     pub metadata: Metadata,
-    /// Its checksum; `None`: the source's.
+    /// `None` keeps the source's checksum.
     pub checksum: Option<Checksum>,
 }
 
-/// A copy that was made.
+/// The result of a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Copied {
-    /// How answers name the new version; not at all if the bucket never kept old ones.
+pub struct CopiedObject {
+    /// The new version's name in responses. `None` if the bucket has never had versioning enabled.
     pub version: Option<VersionName>,
-    /// Its entity tag.
     pub etag: Etag,
-    /// Its checksum.
     pub checksum: Option<Checksum>,
     /// Last-Modified.
     pub modified: WallTime,
 }
 
 impl Store {
-    /// Makes a version that refers to the bytes of another one. No byte is read.
+    /// Creates a version that refers to the data of another version, without reading any data.
     ///
     /// # Errors
-    /// `Rejected(SourceChanged)` when the source is another version now; other refusals; or that the metadata
-    /// service does not answer.
-    pub async fn copy(&self, copy: CopyRequest) -> Result<Copied, Error> {
+    /// `Rejected(SourceChanged)` if the source is now a different version.
+    pub async fn copy(&self, copy: CopyRequest) -> Result<CopiedObject, Error> {
         let (actor, source, target) = (copy.actor, copy.source, copy.target);
         let modified = self.engine.context.clock.wall();
         let command = SessionCommand::CopyObject(CopyObject {
@@ -70,12 +64,12 @@ impl Store {
         });
         let copied = self.submit(command, Some((actor, target))).await;
         if copied == Err(Error::StaleSettings) {
-            self.engine.directory.forget(actor.user, source.bucket);
+            self.engine.directory.invalidate(actor.user, source.bucket);
         }
         match copied? {
             Reply::Stored {
                 name, etag, checksum, ..
-            } => Ok(Copied {
+            } => Ok(CopiedObject {
                 version: name,
                 etag,
                 checksum,

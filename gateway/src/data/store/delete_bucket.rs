@@ -1,4 +1,4 @@
-//! Deleting a bucket, with the uploads that nobody has finished in it.
+//! Deletes a bucket together with its incomplete multipart uploads.
 
 use super::Store;
 use crate::data::settings::bucket_ref;
@@ -13,18 +13,19 @@ use ullage_model::namespace::rows::{BucketRow, UploadRow3};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 
-/// Uploads that are aborted side by side.
-const ABORTED_TOGETHER: usize = 16;
+/// The number of uploads that are aborted concurrently.
+const ABORT_CONCURRENCY: usize = 16;
 
 impl Store {
-    /// Deletes a bucket that holds no versions and no delete markers. Unfinished uploads go with it, as S3 has it.
+    /// Deletes a bucket that has no versions or delete markers. As in S3, its incomplete uploads are deleted
+    /// with it.
     ///
     /// # Errors
-    /// `Rejected(BucketNotEmpty)` and other refusals, or that the metadata service does not answer.
+    /// `Rejected(BucketNotEmpty)` if it has any.
     pub async fn delete_bucket(&self, actor: Actor, bucket: &BucketRow) -> Result<(), Error> {
         match self.delete_empty_bucket(actor, bucket).await {
             Err(Error::Rejected(Rejection::BucketNotEmpty)) => {}
-            done => return done,
+            result => return result,
         }
         self.abort_uploads(actor, bucket).await?;
         self.delete_empty_bucket(actor, bucket).await
@@ -34,7 +35,7 @@ impl Store {
         let bucket = bucket_ref(row);
         let command = SessionCommand::DeleteBucket { actor, bucket };
         let deleted = self.submit(command, Some((actor, bucket))).await;
-        self.engine.directory.forget(actor.user, bucket.bucket);
+        self.engine.directory.invalidate(actor.user, bucket.bucket);
         expect_answer!(deleted?, Reply::Done => (), "delete bucket")
     }
 
@@ -49,11 +50,13 @@ impl Store {
         Ok(!self.versions(bucket, one).await?.versions.is_empty())
     }
 
-    /// Aborts the uploads that are there now. Those begun meanwhile stay, and the bucket with them.
+    /// Aborts the uploads that exist now. An upload that starts in the meantime remains, and so does the
+    /// bucket.
     async fn abort_uploads(&self, actor: Actor, bucket: &BucketRow) -> Result<(), Error> {
         let mut after = None;
         loop {
-            // A delete that is refused must not cost uploads: only one that is completed just now can still do that.
+            // A rejected delete must not abort uploads. After this check, that can happen only if an upload
+            // completes concurrently.
             if self.has_versions(bucket).await? {
                 return Err(Error::Rejected(Rejection::BucketNotEmpty));
             }
@@ -66,8 +69,8 @@ impl Store {
             };
             let page = self.uploads(bucket, request).await?;
             stream::iter(page.uploads.into_iter().map(Ok))
-                .try_for_each_concurrent(ABORTED_TOGETHER, |row| {
-                    self.abort_if_there(actor, bucket_ref(bucket), row)
+                .try_for_each_concurrent(ABORT_CONCURRENCY, |row| {
+                    self.abort_if_exists(actor, bucket_ref(bucket), row)
                 })
                 .await?;
             match page.next {
@@ -77,14 +80,14 @@ impl Store {
         }
     }
 
-    async fn abort_if_there(&self, actor: Actor, bucket: BucketRef, row: UploadRow3) -> Result<(), Error> {
+    async fn abort_if_exists(&self, actor: Actor, bucket: BucketRef, row: UploadRow3) -> Result<(), Error> {
         let upload = UploadRef {
             upload: row.upload,
             random: row.random,
         };
         match self.abort_upload(actor, bucket, row.key, upload).await {
             Err(Error::Rejected(Rejection::NoSuchUpload)) => Ok(()),
-            done => done,
+            result => result,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Renaming objects, and appending to them.
+//! Renames objects and appends to them.
 
 use super::Store;
 use crate::data::put::finalize::{Finish, ObjectFinish, Stored};
@@ -12,10 +12,10 @@ use ullage_model::namespace::request::{Actor, Body, BucketRef};
 use ullage_model::reply::Reply;
 
 impl Store {
-    /// Gives objects other keys, all or none.
+    /// Renames objects atomically: either all of them or none.
     ///
     /// # Errors
-    /// `Rejected(SourceChanged)` and other refusals, or that the metadata service does not answer.
+    /// `Rejected(SourceChanged)`, among other rejections.
     pub async fn rename(&self, rename: Rename) -> Result<(), Error> {
         let settings = (rename.actor, rename.bucket);
         let command = SessionCommand::Edit(Box::new(EditCommand::Rename(Box::new(rename))));
@@ -23,7 +23,7 @@ impl Store {
     }
 }
 
-/// A body that is appended to an object. Its fields are those of [`Append`].
+/// Finishes an upload by appending its body to an object. See [`Append`] for the fields.
 #[derive(Clone, Debug)]
 pub(crate) struct AppendFinish {
     pub(crate) to: VersionId,

@@ -1,4 +1,4 @@
-//! Keys of objects, the ring of KMS keys, and the steps of a rotation of the KEK.
+//! Object keys, KMS keys, and the steps of a KEK rotation.
 
 use super::Store;
 use crate::cluster::kek_rotation;
@@ -11,74 +11,73 @@ use ullage_model::ids::KmsKeyId;
 use ullage_model::ids::{KekId, VersionName};
 use ullage_model::namespace::encryption::kek::KekStatus;
 use ullage_model::namespace::encryption::kms::{DEFAULT_ALIAS, KmsKey, KmsKeyName};
-use ullage_model::namespace::encryption::rewrap::{RewrapProgress, Rewrapped};
+use ullage_model::namespace::encryption::rewrap::{RewrapProgress, RewrappedPage};
 use ullage_model::namespace::encryption::{
-    EncryptionAnswer, EncryptionCommand, EncryptionQuery, UpdateEncryption,
+    EncryptionCommand, EncryptionQuery, EncryptionResponse, UpdateEncryption,
 };
 use ullage_model::namespace::rows::{KmsEncryption, ObjectEncryption};
 use ullage_model::namespace::rows::{Metadata, WrappedKey};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::EncryptionProblem;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_s3_protocol::sse::CustomerKey;
 
-/// How an object is encrypted that is being stored; by default with the KEK alone.
+/// The encryption of an object that is being stored. The default uses only the KEK.
 #[derive(Clone, Debug, Default)]
 pub struct Sealing(Option<Box<(ObjectKey, ObjectEncryption)>>);
 
 impl Sealing {
-    /// With an object key, which `encryption` wraps.
+    /// Uses the object key `key`. `encryption` contains its wrapped form.
     #[must_use]
     pub fn new(key: ObjectKey, encryption: ObjectEncryption) -> Self {
         Self(Some(Box::new((key, encryption))))
     }
 
-    /// What `Upload::object_key` must answer.
+    /// Returns the key that `Upload::object_key` must return.
     #[must_use]
     pub fn key(&self) -> Option<&ObjectKey> {
         self.0.as_ref().map(|it| &it.0)
     }
 
-    /// What the version keeps.
+    /// Returns the encryption record that is stored with the version.
     #[must_use]
     pub fn encryption(&self) -> Option<&ObjectEncryption> {
         self.0.as_ref().map(|it| &it.1)
     }
 
-    /// Writes that into its metadata. Without it, bytes that were stored with [`Sealing::key`] cannot be read.
+    /// Writes the encryption record into `metadata`. Without it, data that was stored with [`Sealing::key`]
+    /// cannot be read.
     pub fn apply(&self, metadata: &mut Metadata) {
         metadata.change_extras(|extras| extras.encryption = self.encryption().cloned());
     }
 }
 
-/// A KMS key as it was looked up.
+/// The result of a KMS key lookup.
 #[derive(Clone, Debug)]
-pub struct FoundKey {
-    /// The key.
+pub struct ResolvedKmsKey {
     pub key: KmsKey,
-    /// Of its newest version.
+    /// The key material of its newest version.
     material: WrappedKey,
 }
 
-/// All of these fail when the metadata service refuses or does not answer.
 impl Store {
-    /// A key for a new object.
+    /// Generates a key for a new object.
     pub(crate) fn new_object_key(&self) -> ObjectKey {
         ObjectKey::fresh(&*self.engine.context.random)
     }
 
-    /// How a new SSE-C object is encrypted.
+    /// Sets up the encryption of a new SSE-C object.
     pub(crate) fn seal_for_customer(&self, customer: &CustomerKey) -> Sealing {
         let key = self.new_object_key();
         let object_key = key.wrap_for_customer(customer, &*self.engine.context.random);
         Sealing::new(key, ObjectEncryption::Customer { object_key })
     }
 
-    /// An object key wrapped by a KMS key; `KeyDisabled` if that is.
-    pub(crate) fn wrap_by_kms(
+    /// Wraps an object key with a KMS key. Fails with `KeyDisabled` if the KMS key is disabled.
+    pub(crate) fn wrap_with_kms(
         &self,
-        found: &FoundKey,
+        found: &ResolvedKmsKey,
         key: &ObjectKey,
         context: &str,
     ) -> Result<bytes::Bytes, Error> {
@@ -86,13 +85,13 @@ impl Store {
         Ok(version.wrap(key, context, &*self.engine.context.random))
     }
 
-    /// The object key of an SSE-KMS object; `KeyDisabled` if its KMS key is.
-    pub(crate) async fn open_by_kms(&self, kms: &KmsEncryption) -> Result<ObjectKey, Error> {
+    /// Unwraps the object key of an SSE-KMS object. Fails with `KeyDisabled` if its KMS key is disabled.
+    pub(crate) async fn unwrap_with_kms(&self, kms: &KmsEncryption) -> Result<ObjectKey, Error> {
         let session = self.engine.keeper.live_session().await?;
         open_by_kms(&self.engine.context.kek, &session, kms).await
     }
 
-    /// Puts a version under another KMS key; answers how it is named.
+    /// Switches a version to another KMS key, and returns the version's name.
     pub(crate) async fn update_encryption(
         &self,
         update: UpdateEncryption,
@@ -102,18 +101,23 @@ impl Store {
         let reply = self
             .submit(SessionCommand::Encryption(Box::new(command)), settings)
             .await?;
-        expect_answer!(reply, Reply::Changed { name, .. } => name, "update an object's encryption")
+        expect_answer!(reply, Reply::Changed { name, .. } => name, "update object encryption")
     }
 
-    /// The KMS key of this name.
-    pub(crate) async fn kms_key(&self, name: &KmsKeyName) -> Result<Option<FoundKey>, Error> {
-        let answer = self.ask_of_keys(EncryptionQuery::Key(name.clone(), None)).await?;
-        let found = expect_answer!(answer, EncryptionAnswer::Key(found) => found, "a KMS key")?;
-        Ok(found.map(|(key, material)| FoundKey { key, material }))
+    /// Looks up a KMS key by name.
+    pub(crate) async fn kms_key(&self, name: &KmsKeyName) -> Result<Option<ResolvedKmsKey>, Error> {
+        let response = self
+            .query_encryption(EncryptionQuery::Key(name.clone(), None))
+            .await?;
+        let found = expect_answer!(response, EncryptionResponse::Key(found) => found, "get KMS key")?;
+        Ok(found.map(|(key, material)| ResolvedKmsKey { key, material }))
     }
 
-    /// The same; but an account's default key is made if it is not there.
-    pub(crate) async fn kms_key_to_use(&self, name: &KmsKeyName) -> Result<Option<FoundKey>, Error> {
+    /// Like [`Store::kms_key`], but creates an account's default key if it does not exist.
+    pub(crate) async fn kms_key_or_create_default(
+        &self,
+        name: &KmsKeyName,
+    ) -> Result<Option<ResolvedKmsKey>, Error> {
         match (self.kms_key(name).await?, name) {
             (None, KmsKeyName::Alias(account, alias)) if alias == DEFAULT_ALIAS => {
                 match self.create_kms_key(*account, alias).await {
@@ -127,13 +131,11 @@ impl Store {
         }
     }
 
-    /// All KMS keys.
     pub(crate) async fn kms_keys(&self) -> Result<Vec<KmsKey>, Error> {
-        let answer = self.ask_of_keys(EncryptionQuery::Keys).await?;
-        expect_answer!(answer, EncryptionAnswer::Keys(keys) => keys, "KMS keys")
+        let response = self.query_encryption(EncryptionQuery::Keys).await?;
+        expect_answer!(response, EncryptionResponse::Keys(keys) => keys, "list KMS keys")
     }
 
-    /// Makes a KMS key.
     pub(crate) async fn create_kms_key(&self, account: AccountId, alias: &str) -> Result<KmsKey, Error> {
         let context = &self.engine.context;
         let mut id = KmsKeyId([0; 16]);
@@ -147,36 +149,37 @@ impl Store {
             created: context.clock.wall(),
         };
         let material = context.kek.new_kms_version(id, &*context.random);
-        self.change_keys(EncryptionCommand::CreateKey(key.clone(), material))
+        self.submit_encryption(EncryptionCommand::CreateKey(key.clone(), material))
             .await?;
         Ok(key)
     }
 
-    /// Gives a KMS key another version.
+    /// Adds a new version to a KMS key.
     pub(crate) async fn rotate_kms_key(&self, id: KmsKeyId) -> Result<(), Error> {
         let context = &self.engine.context;
         let material = context.kek.new_kms_version(id, &*context.random);
-        self.change_keys(EncryptionCommand::RotateKey(id, material)).await
-    }
-
-    /// Enables or disables a KMS key.
-    pub(crate) async fn set_kms_key_enabled(&self, id: KmsKeyId, enabled: bool) -> Result<(), Error> {
-        self.change_keys(EncryptionCommand::SetKeyEnabled(id, enabled))
+        self.submit_encryption(EncryptionCommand::RotateKey(id, material))
             .await
     }
 
-    /// The KEK that this gateway wraps with.
+    pub(crate) async fn set_kms_key_enabled(&self, id: KmsKeyId, enabled: bool) -> Result<(), Error> {
+        self.submit_encryption(EncryptionCommand::SetKeyEnabled(id, enabled))
+            .await
+    }
+
+    /// Returns the ID of the KEK that this gateway wraps keys with.
     pub(crate) fn kek_id(&self) -> KekId {
         self.engine.context.kek.id()
     }
 
-    /// How a rotation of the KEK stands.
+    /// Returns the status of the KEK rotation.
     pub(crate) async fn kek_status(&self) -> Result<KekStatus, Error> {
-        let answer = self.ask_of_keys(EncryptionQuery::KekStatus).await?;
-        expect_answer!(answer, EncryptionAnswer::KekStatus(status) => status, "the status of the KEK")
+        let response = self.query_encryption(EncryptionQuery::KekStatus).await?;
+        expect_answer!(response, EncryptionResponse::KekStatus(status) => status, "get KEK status")
     }
 
-    /// Makes the next key of this gateway's file the cluster's KEK; `false` if there is none.
+    /// Switches the cluster's KEK to the next key in this gateway's key file. Returns `false` if there is no
+    /// next key.
     pub(crate) async fn switch_kek(&self) -> Result<bool, Error> {
         let context = &self.engine.context;
         let Some(switch) = context.kek.switch(&*context.random) else {
@@ -193,22 +196,25 @@ impl Store {
             // A gateway that has just started announces its key in its next round.
             tokio::time::sleep(2 * crate::limits::UPKEEP_EVERY).await;
         }
-        self.change_keys(EncryptionCommand::SwitchKek(switch)).await?;
+        self.submit_encryption(EncryptionCommand::SwitchKek(switch))
+            .await?;
         kek_rotation::catch_up(&context.kek, &session).await?;
         Ok(true)
     }
 
-    /// Wraps anew what earlier KEKs wrap in the next page of rows, unless somebody else is quicker.
+    /// Rewraps the keys in the next page of rows that are still wrapped by earlier KEKs. Does nothing if
+    /// another caller processes the page first.
     pub(crate) async fn rewrap_page(&self, before: RewrapProgress) -> Result<(), Error> {
         let context = &self.engine.context;
         let Some(cursor) = before.cursor.clone() else {
             return Ok(());
         };
-        let answer = self
-            .ask_of_keys(EncryptionQuery::ToRewrap(before.kek, cursor))
+        let response = self
+            .query_encryption(EncryptionQuery::ToRewrap(before.kek, cursor))
             .await?;
-        let page = expect_answer!(answer, EncryptionAnswer::ToRewrap(page) => page, "keys to rewrap")?;
-        let mut done = Rewrapped {
+        let page =
+            expect_answer!(response, EncryptionResponse::ToRewrap(page) => page, "list keys to rewrap")?;
+        let mut result = RewrappedPage {
             before,
             rows: Vec::new(),
             damaged: 0,
@@ -221,28 +227,31 @@ impl Store {
                 match context.kek.rewrap(&subject, &old, &*context.random) {
                     Ok(new) => pairs.push((old, new)),
                     Err(error) => {
-                        tracing::error!(%error, ?subject, "a wrapped key does not open, and is left as it is");
-                        done.damaged += 1;
+                        tracing::error!(%error, ?subject, "cannot unwrap a stored key during KEK rotation; leaving it unchanged");
+                        result.damaged += 1;
                     }
                 }
             }
-            done.rows.push((row, pairs));
+            result.rows.push((row, pairs));
         }
-        match self.change_keys(EncryptionCommand::Rewrap(Box::new(done))).await {
+        match self
+            .submit_encryption(EncryptionCommand::Rewrap(Box::new(result)))
+            .await
+        {
             Err(Error::Rejected(Rejection::Encryption(EncryptionProblem::Overtaken))) => Ok(()),
-            done => done,
+            result => result,
         }
     }
 
-    async fn ask_of_keys(&self, query: EncryptionQuery) -> Result<EncryptionAnswer, Error> {
-        let answer = self.query(Query::Encryption(query)).await?;
-        expect_answer!(answer, Answer::Encryption(answer) => *answer, "a question about keys")
+    async fn query_encryption(&self, query: EncryptionQuery) -> Result<EncryptionResponse, Error> {
+        let response = self.query(Query::Encryption(query)).await?;
+        expect_answer!(response, QueryResponse::Encryption(response) => *response, "encryption query")
     }
 
-    async fn change_keys(&self, command: EncryptionCommand) -> Result<(), Error> {
+    async fn submit_encryption(&self, command: EncryptionCommand) -> Result<(), Error> {
         let reply = self
             .submit(SessionCommand::Encryption(Box::new(command)), None)
             .await?;
-        expect_answer!(reply, Reply::Done => (), "a change of keys")
+        expect_answer!(reply, Reply::Done => (), "encryption command")
     }
 }

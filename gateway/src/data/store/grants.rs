@@ -1,6 +1,4 @@
-//! Owners, access control lists beyond the canned ones, and settings of whole accounts.
-//!
-//! All that can fail here fails with a refusal, or because the metadata service does not answer.
+//! Object owners, access control lists other than the canned ones, and account-wide settings.
 
 use super::Store;
 use crate::data::settings::{Bucket, bucket_ref};
@@ -9,12 +7,12 @@ use ullage_model::command::SessionCommand;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::{BucketId, UserId, VersionName};
 use ullage_model::namespace::grants::{
-    BucketGrantsRow, GrantsAnswer, GrantsCommand, GrantsQuery, NewBucket, OWNERS_PER_QUERY, SetObjectGrants,
+    BucketGrantsRow, GrantsCommand, GrantsQuery, GrantsResponse, NewBucket, OWNERS_PER_QUERY, SetObjectGrants,
 };
 use ullage_model::namespace::request::Actor;
 use ullage_model::namespace::rows::Grant;
 use ullage_model::namespace::rows::{BucketAccess, BucketDocumentKind, BucketRow, PublicAccessBlock};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 
 static NO_GRANTS: BucketGrantsRow = BucketGrantsRow {
@@ -24,12 +22,12 @@ static NO_GRANTS: BucketGrantsRow = BucketGrantsRow {
 };
 
 impl Bucket {
-    /// What its own row cannot say of who may reach it.
+    /// Returns the access settings that are stored outside the bucket's own row.
     pub(crate) fn grants_row(&self) -> &BucketGrantsRow {
         self.features.grants.as_ref().map_or(&NO_GRANTS, |it| &it.row)
     }
 
-    /// Its access control list.
+    /// Returns the bucket's access control list.
     pub(crate) fn grants(&self) -> &[Grant] {
         self.grants_row()
             .list
@@ -37,7 +35,7 @@ impl Bucket {
             .unwrap_or(self.access.acl.grants())
     }
 
-    /// Whether a setting is on in its public access block or in its account's.
+    /// Returns whether `setting` is on in the public access block of the bucket or of its account.
     pub(crate) fn blocks(&self, setting: impl Fn(PublicAccessBlock) -> bool) -> bool {
         let of_account = self.features.grants.as_ref().and_then(|it| it.account_block);
         self.access.block.into_iter().chain(of_account).any(setting)
@@ -45,16 +43,16 @@ impl Bucket {
 }
 
 impl Store {
-    /// Makes a bucket with all its first settings.
+    /// Creates a bucket with all its initial settings.
     pub(crate) async fn create_bucket_with(&self, new: NewBucket) -> Result<BucketId, Error> {
-        self.engine.directory.forget_bucket(&new.name);
+        self.engine.directory.invalidate_bucket(&new.name);
         let actor = new.actor;
         let command = SessionCommand::Grants(Box::new(GrantsCommand::CreateBucket(new)));
         let reply = self.submit_as(command, actor).await?;
         expect_answer!(reply, Reply::Bucket(bucket) => bucket, "create bucket")
     }
 
-    /// Changes who may reach a bucket. Needs format level 6 only if `grants` change.
+    /// Changes a bucket's access settings. Requires format level 6 only if `grants` change.
     pub(crate) async fn set_bucket_grants(
         &self,
         actor: Actor,
@@ -79,7 +77,7 @@ impl Store {
         .await
     }
 
-    /// Sets a bucket's policy, which names these other `accounts`.
+    /// Sets a bucket's policy. `accounts` lists the other accounts that the policy refers to.
     pub(crate) async fn set_bucket_policy(
         &self,
         actor: Actor,
@@ -107,12 +105,12 @@ impl Store {
     }
 
     async fn change_grants(&self, actor: Actor, of: &Bucket, command: GrantsCommand) -> Result<(), Error> {
-        let done = self.submit(SessionCommand::Grants(Box::new(command)), None).await;
-        self.engine.directory.forget(actor.user, of.bucket);
-        expect_answer!(done?, Reply::Done => (), "set a bucket's access")
+        let result = self.submit(SessionCommand::Grants(Box::new(command)), None).await;
+        self.engine.directory.invalidate(actor.user, of.bucket);
+        expect_answer!(result?, Reply::Done => (), "set bucket access")
     }
 
-    /// Replaces the list of a version; answers how that is named.
+    /// Replaces a version's access control list, and returns the version's name.
     pub(crate) async fn set_object_grants(
         &self,
         change: SetObjectGrants,
@@ -120,7 +118,7 @@ impl Store {
         let settings = Some((change.actor, change.bucket));
         let command = SessionCommand::Grants(Box::new(GrantsCommand::SetObject(change)));
         let reply = self.submit(command, settings).await?;
-        expect_answer!(reply, Reply::Changed { name, .. } => name, "set an object's access")
+        expect_answer!(reply, Reply::Changed { name, .. } => name, "set object ACL")
     }
 
     /// Sets or deletes the public access block of an account.
@@ -135,20 +133,20 @@ impl Store {
             account,
             block,
         };
-        let done = self
+        let result = self
             .submit_as(SessionCommand::Grants(Box::new(command)), actor)
             .await;
-        self.engine.directory.forget_buckets_of(account);
-        expect_answer!(done?, Reply::Done => (), "set an account's public access block")
+        self.engine.directory.invalidate_buckets_of(account);
+        expect_answer!(result?, Reply::Done => (), "set account public access block")
     }
 
-    /// The public access block of an account.
+    /// Returns the public access block of an account.
     pub(crate) async fn account_block(&self, account: AccountId) -> Result<Option<PublicAccessBlock>, Error> {
-        let answer = self.ask_grants(GrantsQuery::AccountBlock(account)).await?;
-        expect_answer!(answer, GrantsAnswer::AccountBlock(block) => block, "a public access block")
+        let response = self.query_grants(GrantsQuery::AccountBlock(account)).await?;
+        expect_answer!(response, GrantsResponse::AccountBlock(block) => block, "get account public access block")
     }
 
-    /// As [`Store::buckets`], of one account.
+    /// Like [`Store::buckets`], but returns only the buckets of one account.
     pub(crate) async fn buckets_of(
         &self,
         account: AccountId,
@@ -163,13 +161,14 @@ impl Store {
                 after,
                 limit,
             };
-            let answer = self.ask_grants(query).await?;
-            return expect_answer!(answer, GrantsAnswer::Buckets(rows, more) => (rows, more), "buckets");
+            let response = self.query_grants(query).await?;
+            return expect_answer!(response, GrantsResponse::Buckets(rows, more) => (rows, more), "buckets");
         }
-        // Buckets of the first account are in no index of their own. Those of others are skipped in pages of growing size.
-        let mut asked = limit;
+        // The first account's buckets have no index of their own, so scan all buckets in pages of growing
+        // size and skip those of other accounts.
+        let mut page_size = limit;
         loop {
-            let (mut rows, more) = self.buckets(prefix.clone(), after, asked).await?;
+            let (mut rows, more) = self.buckets(prefix.clone(), after, page_size).await?;
             after = rows.last().map(|row| row.name.clone());
             rows.retain(|row| row.account() == account);
             if !more || !rows.is_empty() {
@@ -177,20 +176,20 @@ impl Store {
                 rows.truncate(limit);
                 return Ok((rows, more));
             }
-            asked = asked.saturating_mul(2);
+            page_size = page_size.saturating_mul(2);
         }
     }
 
-    /// For which other account each of these versions was stored.
+    /// Returns the owner of each version, if it was stored for an account other than the bucket's.
     pub(crate) async fn object_owners(
         &self,
         bucket: BucketId,
         versions: &[(String, VersionName)],
     ) -> Result<Vec<Option<AccountId>>, Error> {
         let mut owners = Vec::new();
-        for some in versions.chunks(OWNERS_PER_QUERY) {
-            let query = GrantsQuery::Owners(bucket, some.to_vec());
-            let GrantsAnswer::Owners(found) = self.ask_grants(query).await? else {
+        for batch in versions.chunks(OWNERS_PER_QUERY) {
+            let query = GrantsQuery::Owners(bucket, batch.to_vec());
+            let GrantsResponse::Owners(found) = self.query_grants(query).await? else {
                 return Err(Error::UnexpectedAnswer("owners"));
             };
             owners.extend(found);
@@ -198,14 +197,14 @@ impl Store {
         Ok(owners)
     }
 
-    /// Whether there is a user of this id.
+    /// Returns whether a user with this ID exists.
     pub(crate) async fn has_user_id(&self, user: UserId) -> Result<bool, Error> {
-        let answer = self.ask_grants(GrantsQuery::HasUser(user)).await?;
-        expect_answer!(answer, GrantsAnswer::HasUser(is_there) => is_there, "a user")
+        let response = self.query_grants(GrantsQuery::HasUser(user)).await?;
+        expect_answer!(response, GrantsResponse::HasUser(exists) => exists, "check user ID")
     }
 
-    async fn ask_grants(&self, query: GrantsQuery) -> Result<GrantsAnswer, Error> {
-        let answer = self.query(Query::Grants(query)).await?;
-        expect_answer!(answer, Answer::Grants(answer) => *answer, "owners or grants")
+    async fn query_grants(&self, query: GrantsQuery) -> Result<GrantsResponse, Error> {
+        let response = self.query(Query::Grants(query)).await?;
+        expect_answer!(response, QueryResponse::Grants(response) => *response, "grants query")
     }
 }

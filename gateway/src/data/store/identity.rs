@@ -1,4 +1,5 @@
-//! Commands and questions of accounts and their users, groups, roles and policies; sealing of session tokens.
+//! Commands and queries for accounts and their users, groups, roles and policies, and the sealing of session
+//! tokens.
 
 use super::Store;
 use crate::data::settings::Token;
@@ -11,17 +12,14 @@ use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
 use ullage_model::namespace::FEATURES_LEVEL;
 use ullage_model::namespace::identity::{
-    AccountName, AccountRow, Entity, IdentityAnswer, IdentityCommand, IdentityQuery, Kind, NewKey,
+    AccountName, AccountRow, Entity, IdentityCommand, IdentityQuery, IdentityResponse, Kind, NewKey,
 };
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::IdentityReply;
 use ullage_model::reply::Reply;
 
 impl Store {
-    /// Whether the cluster's format level has accounts and IAM.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns whether the cluster's format level supports accounts and IAM.
     pub async fn has_identities(&self) -> Result<bool, Error> {
         if self.view().format_level < FEATURES_LEVEL {
             Box::pin(self.refresh()).await?;
@@ -29,10 +27,7 @@ impl Store {
         Ok(self.view().format_level >= FEATURES_LEVEL)
     }
 
-    /// The account that is named so, cached; at every format level.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Looks up an account through the cache. Works at every format level.
     pub async fn account(&self, name: AccountName) -> Result<Option<AccountRow>, Error> {
         if name.is_first() {
             return Ok(Some(AccountRow::first()));
@@ -48,22 +43,16 @@ impl Store {
             .map(|row| (*row).clone()))
     }
 
-    /// All accounts by number; at every format level.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns all accounts, ordered by number. Works at every format level.
     pub async fn all_accounts(&self) -> Result<Vec<AccountRow>, Error> {
         if !self.has_identities().await? {
             return Ok(vec![AccountRow::first()]);
         }
-        let answer = self.ask_identities(IdentityQuery::Accounts(None)).await?;
-        expect_answer!(answer, IdentityAnswer::Accounts(all) => all, "accounts")
+        let response = self.query_identities(IdentityQuery::Accounts(None)).await?;
+        expect_answer!(response, IdentityResponse::Accounts(all) => all, "accounts")
     }
 
-    /// Whether an account has a user or a role of this name; at every format level.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns whether an account has a user or role called `name`. Works at every format level.
     pub async fn has_principal(&self, account: AccountId, kind: Kind, name: &str) -> Result<bool, Error> {
         if self.has_identities().await? {
             return Ok(self
@@ -75,45 +64,36 @@ impl Store {
             && self.without_user(vec![name.to_owned()]).await?.is_empty())
     }
 
-    /// The entity of this name as it is now.
-    ///
-    /// # Errors
-    /// As [`Store::ask_identities`].
+    /// Looks up an entity by name, bypassing the cache. See [`Store::query_identities`] for errors.
     pub async fn entity(
         &self,
         account: AccountId,
         kind: Kind,
         name: &str,
     ) -> Result<Option<Box<Entity>>, Error> {
-        let answer = self
-            .ask_identities(IdentityQuery::Named(account, kind, name.to_owned()))
+        let response = self
+            .query_identities(IdentityQuery::Named(account, kind, name.to_owned()))
             .await?;
-        expect_answer!(answer, IdentityAnswer::Entity(found) => found, "an entity")
+        expect_answer!(response, IdentityResponse::Entity(found) => found, "get entity by name")
     }
 
-    /// The entity of this id as it is now.
-    ///
-    /// # Errors
-    /// As [`Store::ask_identities`].
+    /// Looks up an entity by ID, bypassing the cache. See [`Store::query_identities`] for errors.
     pub async fn entity_by_id(&self, id: UserId) -> Result<Option<Box<Entity>>, Error> {
-        let answer = self.ask_identities(IdentityQuery::ById(id)).await?;
-        expect_answer!(answer, IdentityAnswer::Entity(found) => found, "an entity")
+        let response = self.query_identities(IdentityQuery::ById(id)).await?;
+        expect_answer!(response, IdentityResponse::Entity(found) => found, "get entity by ID")
     }
 
-    /// Asks, whatever is cached.
+    /// Runs an identity query, bypassing the cache.
     ///
     /// # Errors
-    /// `Rejected(Invalid)` below the format level; or when the metadata service does not answer.
-    pub async fn ask_identities(&self, query: IdentityQuery) -> Result<IdentityAnswer, Error> {
-        let answer = Box::pin(self.query(Query::Identity(query))).await?;
-        expect_answer!(answer, Answer::Identity(answer) => *answer, "a question about identities")
+    /// `Rejected(Invalid)` below the required format level.
+    pub async fn query_identities(&self, query: IdentityQuery) -> Result<IdentityResponse, Error> {
+        let response = Box::pin(self.query(Query::Identity(query))).await?;
+        expect_answer!(response, QueryResponse::Identity(response) => *response, "identity query")
     }
 
-    /// Makes a change. This gateway knows at once, others within [`crate::limits::SETTINGS_KEPT`] for reads, and for writes
-    /// at once too.
-    ///
-    /// # Errors
-    /// A refusal, or that the metadata service does not answer.
+    /// Applies an identity change. It takes effect immediately on this gateway and for writes on all
+    /// gateways. Reads on other gateways see it within [`crate::limits::SETTINGS_KEPT`].
     pub async fn change_identities(&self, command: IdentityCommand) -> Result<IdentityReply, Error> {
         let changed = match &command {
             IdentityCommand::DeleteAccount(account) | IdentityCommand::ReplaceRootKey(account, _) => {
@@ -124,22 +104,19 @@ impl Store {
             | IdentityCommand::CreateUser { .. }
             | IdentityCommand::Create(..) => None,
         };
-        let done = Box::pin(self.submit(SessionCommand::Identity(Box::new(command)), None)).await;
+        let result = Box::pin(self.submit(SessionCommand::Identity(Box::new(command)), None)).await;
         if let Some(account) = changed {
-            self.engine.directory.forget_account(account);
+            self.engine.directory.invalidate_account(account);
         }
-        expect_answer!(done?, Reply::Identity(reply) => *reply, "a change of identities")
+        expect_answer!(result?, Reply::Identity(reply) => *reply, "identity command")
     }
 
-    /// As [`Store::change_identities`], for a command that makes something; answers its id.
-    ///
-    /// # Errors
-    /// As there.
-    pub async fn make_identity(&self, command: IdentityCommand) -> Result<UserId, Error> {
-        expect_answer!(self.change_identities(command).await?, IdentityReply::Made(id) => id, "a new identity")
+    /// Like [`Store::change_identities`], for a command that creates an identity. Returns the new ID.
+    pub async fn create_identity(&self, command: IdentityCommand) -> Result<UserId, Error> {
+        expect_answer!(self.change_identities(command).await?, IdentityReply::Made(id) => id, "create identity")
     }
 
-    /// An access key for a command, with its secret sealed under the KEK.
+    /// Prepares an access key for a command by sealing its secret under the KEK.
     #[must_use]
     pub fn new_access_key(&self, access_key: &str, secret: &str) -> NewKey {
         let context = &self.engine.context;
@@ -150,7 +127,7 @@ impl Store {
         }
     }
 
-    /// The session token that goes with a temporary access key.
+    /// Returns the session token for a temporary access key.
     #[must_use]
     pub fn seal_session_token(&self, access_key: &str, token: &Token) -> String {
         let context = &self.engine.context;
@@ -161,7 +138,8 @@ impl Store {
         ))
     }
 
-    /// The inverse of [`Store::seal_session_token`]; `None` for all that it did not make for this key.
+    /// The inverse of [`Store::seal_session_token`]. Returns `None` unless `text` was sealed for this access
+    /// key.
     #[must_use]
     pub fn open_session_token(&self, access_key: &str, text: &str) -> Option<Token> {
         let sealed = URL_SAFE_NO_PAD.decode(text).ok()?;

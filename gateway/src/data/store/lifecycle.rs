@@ -1,21 +1,18 @@
-//! Commands and questions of lifecycle rules.
+//! Commands and queries for lifecycle rules.
 
 use super::Store;
 use crate::error::Error;
 use ullage_model::command::SessionCommand;
 use ullage_model::namespace::FEATURES_LEVEL;
 use ullage_model::namespace::lifecycle::{
-    BucketLifecycle, LifecycleAnswer, LifecycleCommand, LifecycleQuery, LifecycleStatus,
+    BucketLifecycle, LifecycleCommand, LifecycleQuery, LifecycleResponse, LifecycleStatus,
 };
 use ullage_model::namespace::request::{Actor, BucketRef};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 
 impl Store {
     /// Replaces or deletes the lifecycle rules of a bucket.
-    ///
-    /// # Errors
-    /// A refusal, or that the metadata service does not answer.
     pub async fn configure_lifecycle(
         &self,
         actor: Actor,
@@ -28,27 +25,24 @@ impl Store {
             rules,
             now: self.wall(),
         };
-        let done = self
+        let result = self
             .submit(
                 SessionCommand::Lifecycle(Box::new(command)),
                 Some((actor, bucket)),
             )
             .await;
-        self.engine.directory.forget(actor.user, bucket.bucket);
-        expect_answer!(done?, Reply::Done => (), "configure lifecycle rules")
+        self.engine.directory.invalidate(actor.user, bucket.bucket);
+        expect_answer!(result?, Reply::Done => (), "configure lifecycle rules")
     }
 
-    /// How the work of lifecycle rules gets on; `None` if no bucket ever had any.
-    ///
-    /// # Errors
-    /// That the metadata service does not answer.
+    /// Returns the progress of lifecycle processing, or `None` if no bucket has ever had rules.
     pub async fn lifecycle_status(&self) -> Result<Option<LifecycleStatus>, Error> {
         if self.view().format_level < FEATURES_LEVEL {
             return Ok(None);
         }
-        let answer = self.query(Query::Lifecycle(LifecycleQuery::Status)).await?;
-        let LifecycleAnswer::Status(status) =
-            expect_answer!(answer, Answer::Lifecycle(it) => *it, "ask how lifecycle rules get on")?;
+        let response = self.query(Query::Lifecycle(LifecycleQuery::Status)).await?;
+        let LifecycleResponse::Status(status) =
+            expect_answer!(response, QueryResponse::Lifecycle(it) => *it, "get lifecycle status")?;
         Ok(status)
     }
 }

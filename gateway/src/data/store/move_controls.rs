@@ -1,32 +1,29 @@
-//! The pause and the rate limit of repair and of rebalancing.
+//! The pause switches and rate limits for repair and rebalancing.
 
 use super::Store;
 use crate::error::Error;
 use ullage_model::command::Command;
 use ullage_model::fat::move_controls::{ControlChange, MOVE_CONTROLS_LEVEL, MoveControlsRow, MoveKind};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::check_level;
 
 impl Store {
-    /// The current controls. Below their format level nothing is paused or limited.
-    ///
-    /// # Errors
-    /// When the metadata service does not respond.
+    /// Returns the current controls. Below the required format level, nothing is paused or limited.
     pub async fn move_controls(&self) -> Result<MoveControlsRow, Error> {
         if self.view().format_level < MOVE_CONTROLS_LEVEL {
             return Ok(MoveControlsRow::default());
         }
-        let answer = Box::pin(self.query(Query::MoveControls)).await?;
-        expect_answer!(answer, Answer::MoveControls(controls) => controls, "the controls of moves")
+        let response = Box::pin(self.query(Query::MoveControls)).await?;
+        expect_answer!(response, QueryResponse::MoveControls(controls) => controls, "get move controls")
     }
 
     /// Changes one control.
     ///
     /// # Errors
-    /// Rejected below the format level; or the metadata service does not respond.
+    /// Rejected below the required format level.
     pub async fn control_moves(&self, kind: MoveKind, change: ControlChange) -> Result<(), Error> {
         Box::pin(self.refresh()).await?;
         check_level(self.view().format_level, MOVE_CONTROLS_LEVEL)?;
-        Box::pin(self.operate(Command::ControlMoves { kind, change }, "control moves")).await
+        Box::pin(self.operate(Command::ControlMoves { kind, change }, "set move controls")).await
     }
 }

@@ -1,4 +1,4 @@
-//! Multipart uploads but for the parts' bytes, which go through [`Store::put`].
+//! Multipart uploads. The data of the parts is stored through [`Store::put`].
 
 use super::Store;
 use crate::data::put::PutError;
@@ -15,67 +15,55 @@ use ullage_model::namespace::request::{
     Actor, BucketRef, CompleteSlice, CompleteUpload, Conditions, ListedPart,
 };
 use ullage_model::namespace::rows::{BucketRow, Metadata, UploadRow};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 
-/// A multipart upload to begin.
+/// A request to create a multipart upload.
 #[derive(Clone, Debug)]
 pub struct NewUpload {
-    /// Who.
     pub actor: Actor,
-    /// The bucket as decided under.
+    /// The bucket, with the settings version that the request was authorized under.
     pub bucket: BucketRef,
-    /// The key.
     pub key: String,
-    /// Name of its class.
+    /// The name of the storage class.
     pub class: String,
-    /// Headers and metadata of the object to be.
+    /// The headers and metadata of the final object.
     pub metadata: Metadata,
-    /// Checksum of the object to be.
+    /// The checksum algorithm and type of the final object.
     pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
-    /// The reservation that its parts are to be stored under.
+    /// The reservation that the parts are stored under.
     pub reservation: Option<ReservationId>,
 }
 
-/// A multipart upload to complete.
+/// A request to complete a multipart upload.
 #[derive(Clone, Debug)]
 pub struct CompleteRequest {
-    /// Who.
     pub actor: Actor,
-    /// The bucket as decided under.
+    /// The bucket, with the settings version that the request was authorized under.
     pub bucket: BucketRef,
-    /// The key.
     pub key: String,
-    /// The upload.
     pub upload: UploadRef,
-    /// The parts as listed by the client, numbers rising.
+    /// The parts that the client listed, in ascending order.
     pub parts: Vec<ListedPart>,
-    /// Conditions on the current version.
+    /// Preconditions on the current version.
     pub conditions: Conditions,
-    /// Plaintext bytes the client says the object has.
+    /// The object's plaintext size, as declared by the client.
     pub expected_bytes: Option<u64>,
 }
 
-/// One part as stored: its entity tag, its checksum, its plaintext bytes.
-pub type PartFacts = (Etag, Option<Checksum>, u64);
+/// The ETag, checksum and plaintext size of a stored part.
+pub type PartSummary = (Etag, Option<Checksum>, u64);
 
-/// A completed upload.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Completed {
-    /// How answers name the version it became; not at all if the bucket never kept old ones.
+pub struct CompletedUpload {
+    /// The new version's name in responses. `None` if the bucket has never had versioning enabled.
     pub version: Option<VersionName>,
-    /// Its entity tag.
     pub etag: Etag,
-    /// Its checksum.
     pub checksum: Option<Checksum>,
 }
 
 impl Store {
-    /// Begins a multipart upload.
-    ///
-    /// # Errors
-    /// A refusal, or that the metadata service does not answer.
     pub async fn create_upload(&self, new: NewUpload) -> Result<UploadRef, Error> {
         let settings = (new.actor, new.bucket);
         let random = self.engine.context.random.number();
@@ -107,10 +95,7 @@ impl Store {
         expect_answer!(reply, Reply::Upload(upload) => upload, "create upload")
     }
 
-    /// An upload, as far as a cluster of this format `level` tells.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns an upload, with the fields that a cluster at format level `level` provides.
     pub async fn upload(
         &self,
         bucket: BucketId,
@@ -119,44 +104,39 @@ impl Store {
         level: u32,
     ) -> Result<Option<UploadRow>, Error> {
         if level < RESERVATION_LEVEL {
-            let answer = self.query(Query::Upload { bucket, key, upload }).await?;
-            return expect_answer!(answer, Answer::Upload(row) => row.map(UploadRow::from), "an upload");
+            let response = self.query(Query::Upload { bucket, key, upload }).await?;
+            return expect_answer!(response, QueryResponse::Upload(row) => row.map(UploadRow::from), "get upload");
         }
-        let answer = self.query(Query::WholeUpload { bucket, key, upload }).await?;
-        expect_answer!(answer, Answer::WholeUpload(row) => row, "an upload")
+        let response = self.query(Query::WholeUpload { bucket, key, upload }).await?;
+        expect_answer!(response, QueryResponse::WholeUpload(row) => row, "get upload")
     }
 
-    /// A page of a bucket's open uploads.
-    ///
-    /// # Errors
-    /// As [`Store::head`], when the page is empty.
+    /// Returns a page of a bucket's incomplete uploads. If the page is empty, this can fail like
+    /// [`Store::head`].
     pub async fn uploads(&self, bucket: &BucketRow, request: UploadsRequest) -> Result<UploadsReply, Error> {
-        let answer = self.query(Query::Uploads(request)).await?;
-        let page = expect_answer!(answer, Answer::Uploads(page) => page, "uploads")?;
+        let response = self.query(Query::Uploads(request)).await?;
+        let page = expect_answer!(response, QueryResponse::Uploads(page) => page, "uploads")?;
         if page.uploads.is_empty() && page.common_prefixes.is_empty() {
             self.engine.directory.confirm_bucket(bucket).await?;
         }
         Ok(page)
     }
 
-    /// Parts of an upload, those after number `after`; and whether there are more.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns an upload's parts after part number `after`, and whether there are more.
     pub async fn parts(
         &self,
         upload: UploadRef,
         after: u32,
         limit: usize,
     ) -> Result<(Vec<UploadedPart>, bool), Error> {
-        let answer = self.query(Query::Parts { upload, after, limit }).await?;
-        expect_answer!(answer, Answer::Parts(parts, more) => (parts, more), "parts")
+        let response = self.query(Query::Parts { upload, after, limit }).await?;
+        expect_answer!(response, QueryResponse::Parts(parts, more) => (parts, more), "parts")
     }
 
     /// Aborts an upload.
     ///
     /// # Errors
-    /// `Rejected(NoSuchUpload)` and other refusals, or that the metadata service does not answer.
+    /// `Rejected(NoSuchUpload)` if the upload does not exist.
     pub async fn abort_upload(
         &self,
         actor: Actor,
@@ -174,24 +154,24 @@ impl Store {
         expect_answer!(reply, Reply::Done => (), "abort upload")
     }
 
-    /// Completes an upload. `combine` makes the entity tag and the checksum of the whole from the parts as they are
-    /// stored, in order; it may refuse. A repeated complete answers what the first one did.
+    /// Completes an upload. `combine` computes the object's ETag and checksum from the stored parts, in
+    /// order, and may reject them. A repeated completion returns the same result as the first.
     ///
     /// # Errors
-    /// What `combine` refuses with; a refusal of the metadata service; or that it does not answer.
+    /// `PutError::Refused` with the error of `combine`, if that fails.
     pub async fn complete_upload<R: Send>(
         &self,
         request: &CompleteRequest,
-        mut combine: impl FnMut(&[PartFacts]) -> Result<(Etag, Option<Checksum>), R> + Send,
-    ) -> Result<Completed, PutError<R>> {
+        mut combine: impl FnMut(&[PartSummary]) -> Result<(Etag, Option<Checksum>), R> + Send,
+    ) -> Result<CompletedUpload, PutError<R>> {
         for _ in 0..PARTS_CHANGED_RETRIES {
-            let (manifest, facts) = match self.build_manifest(request).await {
-                Ok(Building::Built(manifest, facts)) => (manifest, facts),
-                Ok(Building::Completed(completed)) => return Ok(completed),
+            let (manifest, summaries) = match self.build_manifest(request).await {
+                Ok(ManifestOutcome::Built(manifest, summaries)) => (manifest, summaries),
+                Ok(ManifestOutcome::CompletedUpload(completed)) => return Ok(completed),
                 Err(Error::Rejected(Rejection::PartsChanged)) => continue,
                 Err(error) => return Err(error.into()),
             };
-            let (etag, checksum) = combine(&facts).map_err(PutError::Refused)?;
+            let (etag, checksum) = combine(&summaries).map_err(PutError::Refused)?;
             let command = SessionCommand::CompleteUpload(CompleteUpload {
                 actor: request.actor,
                 bucket: request.bucket,
@@ -214,18 +194,18 @@ impl Store {
         Err(Error::Rejected(Rejection::PartsChanged).into())
     }
 
-    async fn build_manifest(&self, request: &CompleteRequest) -> Result<Building, Error> {
+    async fn build_manifest(&self, request: &CompleteRequest) -> Result<ManifestOutcome, Error> {
         let mut manifest = None;
-        let mut facts = Vec::with_capacity(request.parts.len());
-        while facts.len() < request.parts.len() {
-            let end = (facts.len() + EXTENTS_PER_PAGE).min(request.parts.len());
+        let mut summaries = Vec::with_capacity(request.parts.len());
+        while summaries.len() < request.parts.len() {
+            let end = (summaries.len() + EXTENTS_PER_PAGE).min(request.parts.len());
             let command = SessionCommand::CompleteSlice(CompleteSlice {
                 actor: request.actor,
                 bucket: request.bucket,
                 key: request.key.clone(),
                 upload: request.upload,
                 manifest,
-                parts: request.parts[facts.len()..end].to_vec(),
+                parts: request.parts[summaries.len()..end].to_vec(),
                 last: end == request.parts.len(),
             });
             match self
@@ -235,37 +215,40 @@ impl Store {
                 Reply::Manifest {
                     manifest: built,
                     parts,
-                } if (1..=end - facts.len()).contains(&parts.len()) => {
-                    // Fewer than asked if they have many extents: the next slice goes on behind them.
+                } if (1..=end - summaries.len()).contains(&parts.len()) => {
+                    // The reply covers fewer parts than requested if they have many extents. The next slice
+                    // continues after them.
                     manifest = Some(built);
-                    facts.extend(parts);
+                    summaries.extend(parts);
                 }
-                reply @ Reply::AlreadyCompleted { .. } => return Ok(Building::Completed(completed(reply)?)),
+                reply @ Reply::AlreadyCompleted { .. } => {
+                    return Ok(ManifestOutcome::CompletedUpload(completed(reply)?));
+                }
                 _ => return Err(Error::UnexpectedAnswer("complete slice")),
             }
         }
         match manifest {
-            Some(manifest) => Ok(Building::Built(manifest, facts)),
+            Some(manifest) => Ok(ManifestOutcome::Built(manifest, summaries)),
             None => {
-                Err(Rejection::Invalid("an upload is completed with at least one part".to_owned()).into())
+                Err(Rejection::Invalid("completing an upload requires at least one part".to_owned()).into())
             }
         }
     }
 }
 
-enum Building {
-    Built(ManifestId, Vec<PartFacts>),
-    Completed(Completed),
+enum ManifestOutcome {
+    Built(ManifestId, Vec<PartSummary>),
+    CompletedUpload(CompletedUpload),
 }
 
-fn completed(reply: Reply) -> Result<Completed, Error> {
+fn completed(reply: Reply) -> Result<CompletedUpload, Error> {
     match reply {
         Reply::Stored {
             name, etag, checksum, ..
         }
         | Reply::AlreadyCompleted {
             name, etag, checksum, ..
-        } => Ok(Completed {
+        } => Ok(CompletedUpload {
             version: name,
             etag,
             checksum,

@@ -8,28 +8,28 @@ use ullage_model::codec::Versioned as _;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::class::BOUNDS_LEVEL;
 use ullage_model::fat::rows::{
-    Bounds, ClassRow, ClassRow1, ClassRow2, ClassRow3, CopyPlace, LeaseRow, LeaseVendorRow, MoveNote,
-    RoomRow, RoomRow1, Selection, VendorRow, VendorState,
+    ChunkLocation, ClassRow, ClassRow1, ClassRow2, ClassRow3, LeaseRow, LeaseVendorRow, MoveRecord,
+    PlacementConstraints, Selection, SpaceRow, SpaceRow1, VendorRow, VendorState,
 };
 use ullage_model::fat::trust::TRUST_LEVEL;
-use ullage_model::fat::what_if::{WhatIf, WhatIf1, WouldBe};
+use ullage_model::fat::what_if::{WhatIf, WhatIf1, WhatIfResult};
 use ullage_model::ids::{CopyId, UserId, VendorId};
 use ullage_model::limits::LIST_PAGE_KEYS_MAX;
-use ullage_model::namespace::lookup::UserObjectsAfter;
+use ullage_model::namespace::lookup::UserObjectsCursor;
 use ullage_model::namespace::objects::{UNREADABLE_LEVEL, UnreadableObject};
 use ullage_model::namespace::rows::{BucketRow, Quota, UserPolicy, UserRow, VersionRow};
 use ullage_model::query::TrustQuery;
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::{Rejection, check_level};
 use ullage_model::reply::Reply;
 use ullage_protocol::enrol::{InviteRequest, JoinToken};
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::StatusReply;
+use ullage_protocol::repair::RepairStatusReply;
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
-use ullage_protocol::upkeep::UpkeepReply;
 
 /// A page of objects: (bucket name, key, version), and where to go on.
-pub type UserObjects = (Vec<(String, String, VersionRow)>, Option<UserObjectsAfter>);
+pub type UserObjects = (Vec<(String, String, VersionRow)>, Option<UserObjectsCursor>);
 
 impl Store {
     /// Makes a user with its first access key, whose secret is sealed under the KEK.
@@ -62,7 +62,7 @@ impl Store {
     pub async fn set_user_policy(&self, user: UserId, policy: UserPolicy) -> Result<(), Error> {
         let command = SessionCommand::SetUserPolicy { user, policy };
         let set = self.submit(command, None).await;
-        self.engine.directory.forget_user(user);
+        self.engine.directory.invalidate_user(user);
         expect_answer!(set?, Reply::Done => (), "set a user's policy")
     }
 
@@ -75,7 +75,7 @@ impl Store {
             access_key: access_key.to_owned(),
         };
         let deleted = self.submit(command, None).await;
-        self.engine.directory.forget_access_key(access_key);
+        self.engine.directory.invalidate_access_key(access_key);
         expect_answer!(deleted?, Reply::Done => (), "delete access key")
     }
 
@@ -84,7 +84,7 @@ impl Store {
     /// # Errors
     /// When the metadata service does not answer.
     pub async fn users(&self) -> Result<Vec<UserRow>, Error> {
-        expect_answer!(self.query(Query::Users).await?, Answer::Users(users) => users, "users")
+        expect_answer!(self.query(Query::Users).await?, QueryResponse::Users(users) => users, "users")
     }
 
     /// Which of these names no user has; of any number of names.
@@ -95,7 +95,7 @@ impl Store {
         let mut unknown = Vec::new();
         for names in names.chunks(LIST_PAGE_KEYS_MAX) {
             let answer = self.query(Query::UsersNamed(names.to_vec())).await?;
-            let known = expect_answer!(answer, Answer::UsersNamed(known) => known, "users")?;
+            let known = expect_answer!(answer, QueryResponse::UsersNamed(known) => known, "users")?;
             let named = names.iter().zip(known);
             unknown.extend(named.filter(|(_, known)| !known).map(|(name, _)| name.clone()));
         }
@@ -107,7 +107,7 @@ impl Store {
     /// # Errors
     /// When the metadata service does not answer.
     pub async fn access_keys(&self) -> Result<Vec<(String, UserId)>, Error> {
-        expect_answer!(self.query(Query::AccessKeys).await?, Answer::AccessKeys(keys) => keys, "access keys")
+        expect_answer!(self.query(Query::AccessKeys).await?, QueryResponse::AccessKeys(keys) => keys, "access keys")
     }
 
     /// Open and closing leases of the cluster with their rows.
@@ -115,14 +115,14 @@ impl Store {
     /// # Errors
     /// When the metadata service does not answer.
     pub async fn leases(&self) -> Result<Vec<(LeaseRow, Vec<(VendorId, LeaseVendorRow)>)>, Error> {
-        expect_answer!(self.query(Query::Leases).await?, Answer::Leases(leases) => leases, "leases")
+        expect_answer!(self.query(Query::Leases).await?, QueryResponse::Leases(leases) => leases, "leases")
     }
 
     /// Vendors with their space by device class. A vendor that is not healthy has no free space.
     ///
     /// # Errors
     /// When the metadata service does not answer.
-    pub async fn vendors(&self) -> Result<Vec<(VendorRow, Vec<(String, RoomRow)>)>, Error> {
+    pub async fn vendors(&self) -> Result<Vec<(VendorRow, Vec<(String, SpaceRow)>)>, Error> {
         let mut vendors = self.vendors_in_fat().await?;
         for (vendor, rooms) in &mut vendors {
             if vendor.state != VendorState::Healthy {
@@ -133,13 +133,13 @@ impl Store {
         Ok(vendors)
     }
 
-    async fn vendors_in_fat(&self) -> Result<Vec<(VendorRow, Vec<(String, RoomRow)>)>, Error> {
-        if self.view().format_level >= RoomRow::LEVEL {
-            return expect_answer!(self.query(Query::Rooms).await?, Answer::Rooms(vendors) => vendors, "rooms");
+    async fn vendors_in_fat(&self) -> Result<Vec<(VendorRow, Vec<(String, SpaceRow)>)>, Error> {
+        if self.view().format_level >= SpaceRow::LEVEL {
+            return expect_answer!(self.query(Query::Rooms).await?, QueryResponse::Rooms(vendors) => vendors, "rooms");
         }
         // A metadata node of an earlier release may answer.
-        let vendors = expect_answer!(self.query(Query::Vendors).await?, Answer::Vendors(vendors) => vendors, "vendors")?;
-        let known = |(name, room): (String, RoomRow1)| (name, RoomRow::from(room));
+        let vendors = expect_answer!(self.query(Query::Vendors).await?, QueryResponse::Vendors(vendors) => vendors, "vendors")?;
+        let known = |(name, room): (String, SpaceRow1)| (name, SpaceRow::from(room));
         let known = |(row, rooms): (VendorRow, Vec<_>)| (row, rooms.into_iter().map(known).collect());
         Ok(vendors.into_iter().map(known).collect())
     }
@@ -192,11 +192,11 @@ impl Store {
     pub async fn user_objects(
         &self,
         user: UserId,
-        after: Option<UserObjectsAfter>,
+        after: Option<UserObjectsCursor>,
         limit: usize,
     ) -> Result<UserObjects, Error> {
         let answer = self.query(Query::UserObjects { user, after, limit }).await?;
-        expect_answer!(answer, Answer::UserObjects(rows, next) => (rows, next), "a user's objects")
+        expect_answer!(answer, QueryResponse::UserObjects(rows, next) => (rows, next), "a user's objects")
     }
 
     /// Versions of objects with chunks of which no copy can be read now. Below [`UNREADABLE_LEVEL`], only those with lost
@@ -206,12 +206,12 @@ impl Store {
     /// When the metadata service does not answer.
     pub async fn unreadable_objects(
         &self,
-        after: Option<UserObjectsAfter>,
+        after: Option<UserObjectsCursor>,
         limit: usize,
-    ) -> Result<(Vec<UnreadableObject>, Option<UserObjectsAfter>), Error> {
+    ) -> Result<(Vec<UnreadableObject>, Option<UserObjectsCursor>), Error> {
         if self.view().format_level >= UNREADABLE_LEVEL {
             let answer = self.query(Query::UnreadableObjects { after, limit }).await?;
-            return expect_answer!(answer, Answer::UnreadableObjects(rows, next) => (rows, next), "unreadable objects");
+            return expect_answer!(answer, QueryResponse::UnreadableObjects(rows, next) => (rows, next), "unreadable objects");
         }
         let lost = |(bucket, key, version)| UnreadableObject {
             bucket,
@@ -220,7 +220,7 @@ impl Store {
             is_lost: true,
         };
         let answer = self.query(Query::LostObjects { after, limit }).await?;
-        expect_answer!(answer, Answer::UserObjects(rows, next) => (rows.into_iter().map(lost).collect(), next), "lost objects")
+        expect_answer!(answer, QueryResponse::UserObjects(rows, next) => (rows.into_iter().map(lost).collect(), next), "lost objects")
     }
 
     /// Copies that the FAT says a vendor holds, in the order of their names, those after `after`; and whether there
@@ -233,9 +233,9 @@ impl Store {
         vendor: VendorId,
         after: Option<CopyId>,
         limit: usize,
-    ) -> Result<(Vec<(CopyId, CopyPlace)>, bool), Error> {
+    ) -> Result<(Vec<(CopyId, ChunkLocation)>, bool), Error> {
         let query = Query::Copies { vendor, after, limit };
-        expect_answer!(self.query(query).await?, Answer::Copies(copies, more) => (copies, more), "copies")
+        expect_answer!(self.query(query).await?, QueryResponse::Copies(copies, more) => (copies, more), "copies")
     }
 
     /// How many of a vendor's copies are the only ones that can be read now, of those behind `after` that one answer looks
@@ -249,7 +249,7 @@ impl Store {
         after: Option<CopyId>,
     ) -> Result<(u64, Option<CopyId>), Error> {
         let query = Query::SoleCopies { vendor, after };
-        expect_answer!(self.query(query).await?, Answer::SoleCopies(sole, next) => (sole, next), "sole copies")
+        expect_answer!(self.query(query).await?, QueryResponse::SoleCopies(sole, next) => (sole, next), "sole copies")
     }
 
     /// Makes or changes a class, and takes it over. Before its format level has risen, the cluster does not know with how
@@ -261,11 +261,14 @@ impl Store {
     pub async fn set_class(&self, class: ClassRow, says_least: bool) -> Result<(), Error> {
         let command = match self.upkeep().await?.chunks {
             // One that has been at its level for a moment only may not have told yet.
-            Some(_) if self.view().format_level >= BOUNDS_LEVEL || class.bounds != Bounds::default() => {
+            Some(_)
+                if self.view().format_level >= BOUNDS_LEVEL
+                    || class.bounds != PlacementConstraints::default() =>
+            {
                 Command::SetClassBounds(ClassRow3::from(&class))
             }
             Some(_) => Command::SetClassRow(ClassRow2::from(&class)),
-            None if class.bounds != Bounds::default() => {
+            None if class.bounds != PlacementConstraints::default() => {
                 let why = "bounds of regions, latency and availability are kept from the format level of this release on: \
                            `ullage admin upgrade finalize`";
                 return Err(Error::Rejected(Rejection::Invalid(why.to_owned())));
@@ -283,8 +286,8 @@ impl Store {
     ///
     /// # Errors
     /// When the metadata service does not answer.
-    pub async fn upkeep(&self) -> Result<UpkeepReply, Error> {
-        Ok(self.engine.context.metad.upkeep().await?)
+    pub async fn upkeep(&self) -> Result<RepairStatusReply, Error> {
+        Ok(self.engine.context.metad.repair_status().await?)
     }
 
     /// Starts a scrub of all devices of `vendor`.
@@ -308,28 +311,28 @@ impl Store {
     ///
     /// # Errors
     /// When the metadata service does not answer.
-    pub async fn moves(&self, places: Vec<CopyPlace>) -> Result<Vec<Vec<MoveNote>>, Error> {
-        expect_answer!(self.query(Query::Moves(places)).await?, Answer::Moves(moves) => moves, "moves")
+    pub async fn moves(&self, places: Vec<ChunkLocation>) -> Result<Vec<Vec<MoveRecord>>, Error> {
+        expect_answer!(self.query(Query::Moves(places)).await?, QueryResponse::Moves(moves) => moves, "moves")
     }
 
     /// How the vendors of chunks were selected, in the order asked, at most `limits::LOCATE_PAGE_CHUNKS`.
     ///
     /// # Errors
     /// When the metadata service does not answer.
-    pub async fn selections(&self, places: Vec<CopyPlace>) -> Result<Vec<Vec<Selection>>, Error> {
+    pub async fn selections(&self, places: Vec<ChunkLocation>) -> Result<Vec<Vec<Selection>>, Error> {
         let query = match self.view().format_level >= TRUST_LEVEL {
             true => Query::Trust(TrustQuery::Selections(places)),
             false => Query::Selections(places),
         };
         let answer = self.query(query).await?;
-        expect_answer!(answer, Answer::Selections(selections) => selections, "selections")
+        expect_answer!(answer, QueryResponse::Selections(selections) => selections, "selections")
     }
 
     /// What would be if …: nothing is stored.
     ///
     /// # Errors
     /// `Rejected` when there could be no such class, or that the metadata service does not answer.
-    pub async fn what_if(&self, asked: WhatIf) -> Result<WouldBe, Error> {
+    pub async fn what_if(&self, asked: WhatIf) -> Result<WhatIfResult, Error> {
         let level = self.view().format_level;
         let query = if level >= TRUST_LEVEL || asked.class.bounds.max_copies_per_owner.is_some() {
             check_level(level, TRUST_LEVEL)?;
@@ -342,7 +345,7 @@ impl Store {
             }))
         };
         let answer = self.query(query).await?;
-        let told = expect_answer!(answer, Answer::WhatIf(told) => told, "what if")?;
+        let told = expect_answer!(answer, QueryResponse::WhatIf(told) => told, "what if")?;
         Ok(*told.map_err(Error::Rejected)?)
     }
 
@@ -448,7 +451,7 @@ impl Store {
             quota,
         };
         let set = self.submit(command, None).await;
-        self.engine.directory.forget_bucket(&bucket.name);
+        self.engine.directory.invalidate_bucket(&bucket.name);
         expect_answer!(set?, Reply::Done => (), "set a quota")
     }
 

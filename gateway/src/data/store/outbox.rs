@@ -8,10 +8,10 @@ use ullage_model::ids::TargetId;
 use ullage_model::ids::{BucketId, SessionId};
 use ullage_model::namespace::lookup::ByteRange;
 use ullage_model::namespace::outbox::{
-    Configuration, ConfigurationKind, Entry, OutboxAnswer, OutboxCommand, OutboxQuery, Overview, TargetRow,
+    Configuration, ConfigurationKind, Entry, OutboxCommand, OutboxQuery, OutboxResponse, Overview, TargetRow,
 };
 use ullage_model::namespace::rows::{Versioning, WrappedKey};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 use zeroize::Zeroizing;
 
@@ -29,7 +29,7 @@ impl Store {
             .submit(SessionCommand::Outbox(Box::new(command)), settings)
             .await;
         if let Some((actor, bucket)) = settings {
-            self.engine.directory.forget(actor.user, bucket.bucket);
+            self.engine.directory.invalidate(actor.user, bucket.bucket);
         }
         expect_answer!(done?, Reply::Done => (), "a change of the outbox")
     }
@@ -40,7 +40,7 @@ impl Store {
     /// When the metadata service does not answer, or its format level has none.
     pub async fn outbox(&self) -> Result<Overview, Error> {
         let answer = self.ask_outbox(OutboxQuery::Overview).await?;
-        expect_answer!(answer, OutboxAnswer::Overview(overview) => overview, "targets")
+        expect_answer!(answer, OutboxResponse::Overview(overview) => overview, "targets")
     }
 
     /// Up to `limit` entries of a queue with their numbers, from number `from` on.
@@ -56,7 +56,7 @@ impl Store {
         let answer = self
             .ask_outbox(OutboxQuery::Entries { target, from, limit })
             .await?;
-        expect_answer!(answer, OutboxAnswer::Entries(entries) => entries, "entries of a queue")
+        expect_answer!(answer, OutboxResponse::Entries(entries) => entries, "entries of a queue")
     }
 
     /// A bucket's notifications or its replication, if set.
@@ -69,18 +69,18 @@ impl Store {
         kind: ConfigurationKind,
     ) -> Result<Option<Configuration>, Error> {
         let answer = self.ask_outbox(OutboxQuery::Configuration(bucket, kind)).await?;
-        expect_answer!(answer, OutboxAnswer::Configuration(found) => found, "a configuration")
+        expect_answer!(answer, OutboxResponse::Configuration(found) => found, "a configuration")
     }
 
-    async fn ask_outbox(&self, query: OutboxQuery) -> Result<OutboxAnswer, Error> {
-        expect_answer!(self.query(Query::Outbox(query)).await?, Answer::Outbox(answer) => *answer, "the outbox")
+    async fn ask_outbox(&self, query: OutboxQuery) -> Result<OutboxResponse, Error> {
+        expect_answer!(self.query(Query::Outbox(query)).await?, QueryResponse::Outbox(answer) => *answer, "the outbox")
     }
 
     /// Whether a queue that `session` has claimed is this gateway's.
     #[must_use]
     pub fn holds_claim(&self, session: Option<SessionId>) -> bool {
         let own = self.engine.keeper.session();
-        session == Some(own.id) && !own.is_gone()
+        session == Some(own.id) && !own.has_ended()
     }
 
     /// A version that is replicated, ready to be read. There is nothing in a bucket that is gone.

@@ -9,7 +9,7 @@ use ullage_model::ids::ManifestId;
 use ullage_model::ids::UploadRef;
 use ullage_model::namespace::request::{Actor, BucketRef, CopyPart, CopySource};
 use ullage_model::namespace::rows::ObjectPart;
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 
 /// Bytes of an object to be a part of an upload, by reference.
@@ -67,7 +67,7 @@ impl Store {
         });
         let copied = self.submit(command, Some((actor, target))).await;
         if copied == Err(Error::StaleSettings) {
-            self.engine.directory.forget(actor.user, source.bucket);
+            self.engine.directory.invalidate(actor.user, source.bucket);
         }
         expect_answer!(copied?, Reply::Done => modified, "copy part")
     }
@@ -87,6 +87,6 @@ impl Store {
             after,
             limit,
         };
-        expect_answer!(self.query(query).await?, Answer::ObjectParts(parts, of) => (parts, of), "an object's parts")
+        expect_answer!(self.query(query).await?, QueryResponse::ObjectParts(parts, of) => (parts, of), "an object's parts")
     }
 }

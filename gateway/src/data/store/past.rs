@@ -3,11 +3,11 @@
 use super::Store;
 use crate::error::Error;
 use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::past::PAST_LEVEL;
-use ullage_model::fat::past::PastPage;
-use ullage_model::fat::rows::{CopyState, PastOf};
-use ullage_model::limits::{PAST_ASKED_MAX, PAST_PAGE_EVENTS};
-use ullage_model::query::{Answer, Query};
+use ullage_model::fat::history::HISTORY_LEVEL;
+use ullage_model::fat::history::HistoryPage;
+use ullage_model::fat::rows::{CopyState, HistorySubject};
+use ullage_model::limits::{HISTORY_PAGE_EVENTS, HISTORY_SUBJECTS_PER_QUERY};
+use ullage_model::query::{Query, QueryResponse};
 
 impl Store {
     /// From when on everything is remembered; `None` while the cluster is below the format level for it.
@@ -15,7 +15,7 @@ impl Store {
     /// # Errors
     /// When the metadata service does not answer.
     pub async fn past_since(&self) -> Result<Option<WallTime>, Error> {
-        match self.view().format_level >= PAST_LEVEL {
+        match self.view().format_level >= HISTORY_LEVEL {
             true => Ok(self.ask_past(Vec::new()).await?.1),
             false => Ok(None),
         }
@@ -26,15 +26,15 @@ impl Store {
     ///
     /// # Errors
     /// When the metadata service does not answer.
-    pub async fn past(&self, of: &[PastOf], time: WallTime) -> Result<Vec<PastPage>, Error> {
+    pub async fn past(&self, of: &[HistorySubject], time: WallTime) -> Result<Vec<HistoryPage>, Error> {
         let mut pasts = Vec::with_capacity(of.len());
-        if self.view().format_level < PAST_LEVEL {
+        if self.view().format_level < HISTORY_LEVEL {
             for of in of {
                 let moves = match of {
-                    PastOf::Chunk(place) => self.moves(vec![*place]).await?.pop(),
-                    PastOf::Vendor(_) => None,
+                    HistorySubject::Chunk(place) => self.moves(vec![*place]).await?.pop(),
+                    HistorySubject::Vendor(_) => None,
                 };
-                pasts.push(PastPage {
+                pasts.push(HistoryPage {
                     copies: Vec::new(),
                     moves: moves.unwrap_or_default(),
                     counts_as: CopyState::Good,
@@ -44,14 +44,14 @@ impl Store {
             }
             return Ok(pasts);
         }
-        for of in of.chunks(PAST_ASKED_MAX) {
+        for of in of.chunks(HISTORY_SUBJECTS_PER_QUERY) {
             let first = pasts.len();
             let asked = of.iter().map(|of| (*of, None)).collect();
             pasts.extend(self.ask_past(asked).await?.0);
             loop {
                 // One of the last page may be dated before `time` by a clock that was behind.
-                let goes_on = |past: &PastPage| {
-                    let mut page = past.events.iter().rev().take(PAST_PAGE_EVENTS);
+                let goes_on = |past: &HistoryPage| {
+                    let mut page = past.events.iter().rev().take(HISTORY_PAGE_EVENTS);
                     page.any(|event| event.at > time)
                 };
                 let open = pasts[first..].iter().zip(of).enumerate();
@@ -74,12 +74,12 @@ impl Store {
 
     async fn ask_past(
         &self,
-        asked: Vec<(PastOf, Option<u64>)>,
-    ) -> Result<(Vec<PastPage>, Option<WallTime>), Error> {
+        asked: Vec<(HistorySubject, Option<u64>)>,
+    ) -> Result<(Vec<HistoryPage>, Option<WallTime>), Error> {
         let count = asked.len();
         let answer = self.query(Query::Past(asked)).await?;
         let (pages, since) =
-            expect_answer!(answer, Answer::Past(pages, since) => (pages, since), "the past")?;
+            expect_answer!(answer, QueryResponse::Past(pages, since) => (pages, since), "the past")?;
         match pages.len() == count {
             true => Ok((pages, since)),
             false => Err(Error::UnexpectedAnswer("the past")),

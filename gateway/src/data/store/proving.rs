@@ -14,9 +14,11 @@ use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::ids::{BlobId, ClusterId, CopyId, VendorId};
 use ullage_model::namespace::rows::Extent;
 use ullage_model::signature::Signature;
-use ullage_protocol::chunk::ChunkRefusal;
+use ullage_protocol::chunk::ChunkRejection;
 use ullage_protocol::metad::VendorInfo;
-use ullage_protocol::proof::{PROVED_AT_ONCE, ProveRequest, ReadCopy, STORAGE_CONTEXT, StorageList};
+use ullage_protocol::proof::{
+    COPIES_PER_PROOF_REQUEST, ProveRequest, ProvenCopy, STORAGE_CONTEXT, StorageList,
+};
 
 /// What a vendor signed, and the copies for which it did not.
 #[derive(Debug, Default)]
@@ -37,7 +39,7 @@ impl Store {
         &self,
         cluster: ClusterId,
         nonce: [u8; 32],
-        copies: BTreeMap<VendorId, Vec<ReadCopy>>,
+        copies: BTreeMap<VendorId, Vec<ProvenCopy>>,
     ) -> Result<Vec<(VendorId, Signed)>, Error> {
         let session = self.engine.keeper.live_session().await?;
         let view = session.view();
@@ -45,7 +47,7 @@ impl Store {
             let (session, info) = (&session, view.vendors.get(&vendor));
             async move {
                 let mut signed = Signed::default();
-                for copies in copies.chunks(PROVED_AT_ONCE) {
+                for copies in copies.chunks(COPIES_PER_PROOF_REQUEST) {
                     let Some(info) = info else {
                         let why = || "it is no vendor of this cluster any more".to_owned();
                         signed.missing.extend(copies.iter().map(|it| (it.copy, why())));
@@ -65,7 +67,7 @@ impl Store {
         session: &Session,
         info: &VendorInfo,
         (cluster, nonce): (ClusterId, [u8; 32]),
-        copies: &[ReadCopy],
+        copies: &[ProvenCopy],
         signed: &mut Signed,
     ) {
         let vendor = info.row.vendor;
@@ -100,13 +102,13 @@ impl Store {
         for wanted in copies.iter().filter(|wanted| !list.copies.contains(wanted)) {
             let refusal = reply.missing.iter().find(|(copy, _)| *copy == wanted.copy);
             let (why, lost) = match refusal.map(|(_, refusal)| refusal) {
-                Some(refusal @ ChunkRefusal::NotFound(_)) => (refusal.to_string(), Some(true)),
-                Some(refusal @ ChunkRefusal::CopyDamaged(_)) => (refusal.to_string(), Some(false)),
+                Some(refusal @ ChunkRejection::NotFound(_)) => (refusal.to_string(), Some(true)),
+                Some(refusal @ ChunkRejection::CopyDamaged(_)) => (refusal.to_string(), Some(false)),
                 Some(refusal) => (refusal.to_string(), None),
                 None => ("it has other bytes than were stored".to_owned(), Some(false)),
             };
             if let Some(lost) = lost {
-                session.damaged(
+                session.report_damaged(
                     vendor,
                     DamagedCopy {
                         copy: wanted.copy,

@@ -5,11 +5,11 @@ use crate::error::Error;
 use ullage_model::command::SessionCommand;
 use ullage_model::inventory::Run;
 use ullage_model::namespace::reports::{
-    Backlog, ConfigurationKind, InventoryPage, PageRequest, ReportsAnswer, ReportsCommand, ReportsQuery,
+    Backlog, ConfigurationKind, InventoryPage, PageRequest, ReportsCommand, ReportsQuery, ReportsResponse,
     SetConfiguration,
 };
 use ullage_model::namespace::rows::BucketRow;
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 use ullage_model::reply::ReportsReply;
 
@@ -36,7 +36,8 @@ impl Store {
             limit,
         };
         let answer = self.ask_reports(query).await?;
-        let found = expect_answer!(answer, ReportsAnswer::Configurations(found) => found, "configurations")?;
+        let found =
+            expect_answer!(answer, ReportsResponse::Configurations(found) => found, "configurations")?;
         if found.is_empty() {
             self.engine.directory.confirm_bucket(bucket).await?;
         }
@@ -49,7 +50,7 @@ impl Store {
         let session = self.engine.keeper.live_session().await?.id;
         let now = self.engine.context.clock.wall();
         let answer = self.ask_reports(ReportsQuery::Due { session, now }).await?;
-        let Some(inventory) = expect_answer!(answer, ReportsAnswer::Due(due) => due, "a due inventory")?
+        let Some(inventory) = expect_answer!(answer, ReportsResponse::Due(due) => due, "a due inventory")?
         else {
             return Ok(None);
         };
@@ -60,7 +61,7 @@ impl Store {
     /// The next entries of a report; `None` if its run has lost its claim.
     pub(crate) async fn inventory_page(&self, request: PageRequest) -> Result<Option<InventoryPage>, Error> {
         let answer = self.ask_reports(ReportsQuery::Page(request)).await?;
-        expect_answer!(answer, ReportsAnswer::Page(page) => page, "a page of an inventory")
+        expect_answer!(answer, ReportsResponse::Page(page) => page, "a page of an inventory")
     }
 
     /// Ends a run, so that the next is scheduled.
@@ -75,10 +76,10 @@ impl Store {
         let answer = self
             .ask_reports(ReportsQuery::Backlog(self.engine.context.clock.wall()))
             .await?;
-        expect_answer!(answer, ReportsAnswer::Backlog(backlog) => backlog, "how inventories stand")
+        expect_answer!(answer, ReportsResponse::Backlog(backlog) => backlog, "how inventories stand")
     }
 
-    async fn ask_reports(&self, query: ReportsQuery) -> Result<ReportsAnswer, Error> {
-        expect_answer!(self.query(Query::Reports(query)).await?, Answer::Reports(answer) => *answer, "reports")
+    async fn ask_reports(&self, query: ReportsQuery) -> Result<ReportsResponse, Error> {
+        expect_answer!(self.query(Query::Reports(query)).await?, QueryResponse::Reports(answer) => *answer, "reports")
     }
 }

@@ -6,7 +6,7 @@ use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::reservation::{NewReservation, ReservationState};
 use ullage_model::ids::{ReservationId, UserId};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 
 /// What is asked for.
@@ -96,6 +96,6 @@ impl Store {
         only: Option<ReservationId>,
     ) -> Result<(Vec<ReservationState>, ClusterTime), Error> {
         let answer = self.query(Query::Reservations { owner, only }).await?;
-        expect_answer!(answer, Answer::Reservations(states, now) => (states, now), "reservations")
+        expect_answer!(answer, QueryResponse::Reservations(states, now) => (states, now), "reservations")
     }
 }

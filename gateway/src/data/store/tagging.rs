@@ -4,7 +4,7 @@ use super::Store;
 use crate::error::Error;
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::VersionName;
-use ullage_model::namespace::request::{Actor, BucketRef, Seen, SetObjectTags};
+use ullage_model::namespace::request::{Actor, BucketRef, ObservedVersion, SetObjectTags};
 use ullage_model::reply::Reply;
 
 /// Tags that an object shall have.
@@ -19,7 +19,7 @@ pub struct TagsRequest {
     /// The version; `None` for the current one.
     pub version: Option<VersionName>,
     /// What was seen of it, if it was decided by that.
-    pub seen: Option<Seen>,
+    pub seen: Option<ObservedVersion>,
     /// All of them: keys and values.
     pub tags: Vec<(String, String)>,
 }

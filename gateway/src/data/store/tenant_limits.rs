@@ -7,8 +7,8 @@ use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
 use ullage_model::namespace::LIMITS_LEVEL;
 use ullage_model::namespace::rows::LimitScope;
-use ullage_model::namespace::tenant_limits::{LimitsAnswer, LimitsCommand, LimitsQuery, ReservationLimit};
-use ullage_model::query::{Answer, Query};
+use ullage_model::namespace::tenant_limits::{LimitsCommand, LimitsQuery, LimitsResponse, ReservationLimit};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::check_level;
 use ullage_model::reply::Reply;
 
@@ -33,7 +33,7 @@ impl Store {
             check_level(self.view().format_level, LIMITS_LEVEL)?;
         }
         let reply = Box::pin(self.submit(SessionCommand::Limits(Box::new(command)), None)).await;
-        self.engine.directory.forget_account_quotas();
+        self.engine.directory.invalidate_account_quotas();
         expect_answer!(reply?, Reply::Done => (), "change a limit")
     }
 
@@ -43,7 +43,7 @@ impl Store {
     /// Rejected below the format level; or the metadata service does not respond.
     pub async fn account_usage(&self) -> Result<Vec<(AccountId, u64, Option<u64>)>, Error> {
         let answer = self.query_limits(LimitsQuery::AccountUsage).await?;
-        expect_answer!(answer, LimitsAnswer::AccountUsage(all) => all, "the usage of accounts")
+        expect_answer!(answer, LimitsResponse::AccountUsage(all) => all, "the usage of accounts")
     }
 
     /// All reservation limits that are set.
@@ -52,12 +52,12 @@ impl Store {
     /// As [`Store::account_usage`].
     pub async fn reservation_limits(&self) -> Result<Vec<(LimitScope, ReservationLimit)>, Error> {
         let answer = self.query_limits(LimitsQuery::ReservationLimits).await?;
-        expect_answer!(answer, LimitsAnswer::ReservationLimits(all) => all, "reservation limits")
+        expect_answer!(answer, LimitsResponse::ReservationLimits(all) => all, "reservation limits")
     }
 
-    async fn query_limits(&self, query: LimitsQuery) -> Result<LimitsAnswer, Error> {
+    async fn query_limits(&self, query: LimitsQuery) -> Result<LimitsResponse, Error> {
         let answer = Box::pin(self.query(Query::Limits(query))).await?;
-        expect_answer!(answer, Answer::Limits(answer) => *answer, "a query about limits")
+        expect_answer!(answer, QueryResponse::Limits(answer) => *answer, "a query about limits")
     }
 
     /// Records in memory that `user` signed a request for `service` with a long-term key.

@@ -7,7 +7,7 @@ use ullage_model::fat::rows::{Terms, TrustRow};
 use ullage_model::fat::trust::{TRUST_LEVEL, TrustCommand};
 use ullage_model::ids::VendorId;
 use ullage_model::query::TrustQuery;
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::check_level;
 use ullage_protocol::enrol::JoinToken;
 
@@ -21,7 +21,7 @@ impl Store {
             return Ok(Vec::new());
         }
         let answer = Box::pin(self.query(Query::Trust(TrustQuery::Vendors))).await?;
-        expect_answer!(answer, Answer::Trust(vendors) => vendors, "trust in vendors")
+        expect_answer!(answer, QueryResponse::Trust(vendors) => vendors, "trust in vendors")
     }
 
     /// Creates an invitation with `terms`. The token is returned only after the terms are stored, so no vendor can join

@@ -8,7 +8,7 @@ use ullage_model::namespace::lock::LockCommand;
 use ullage_model::namespace::lookup::{VersionsReply, VersionsRequest};
 use ullage_model::namespace::request::{Actor, BucketRef, Conditions, DeleteObject};
 use ullage_model::namespace::rows::{BucketRow, Versioning};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 
 /// An object, or one version of it, to be deleted.
@@ -96,7 +96,7 @@ impl Store {
         request: VersionsRequest,
     ) -> Result<VersionsReply, Error> {
         let answer = self.query(Query::Versions(request)).await?;
-        let page = expect_answer!(answer, Answer::Versions(page) => page, "versions")?;
+        let page = expect_answer!(answer, QueryResponse::Versions(page) => page, "versions")?;
         if page.versions.is_empty() && page.common_prefixes.is_empty() {
             self.engine.directory.confirm_bucket(bucket).await?;
         }
@@ -119,7 +119,7 @@ impl Store {
             versioning,
         };
         let done = self.submit(command, Some((actor, bucket))).await;
-        self.engine.directory.forget(actor.user, bucket.bucket);
+        self.engine.directory.invalidate(actor.user, bucket.bucket);
         expect_answer!(done?, Reply::Done => (), "set versioning")
     }
 }

@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
-use ullage_model::fat::account::DAY_MS;
+use ullage_model::fat::ledger::DAY_MS;
 use ullage_model::ids::BucketId;
 use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_s3_protocol::logging::Logging;
@@ -172,6 +172,6 @@ pub(crate) fn logging_of(bucket: &Bucket) -> Option<&Arc<Logging>> {
     };
     bucket
         .document(BucketDocumentKind::Logging)?
-        .read_as(read)?
+        .parse_as(read)?
         .as_ref()
 }

@@ -158,7 +158,7 @@ pub(crate) fn without_secrets(url: &str) -> String {
     format!("{path}?{}", pairs.collect::<Vec<_>>().join("&"))
 }
 
-/// What logs call an operation of the API reference: `REST.GET.OBJECT`.
+/// What logs call an operation of the API reference: `PAUSE_FACTOR.GET.OBJECT`.
 pub(crate) fn operation(method: &Method, name: &str) -> String {
     let resource = match name {
         "CopyObject" => return "REST.COPY.OBJECT".to_owned(),

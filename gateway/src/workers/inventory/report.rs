@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use ullage_model::inventory::Run;
 use ullage_model::namespace::reports::{InventoryEntry, PageRequest};
 use ullage_s3_protocol::etag::ETag;
-use ullage_s3_protocol::inventory::fields::{Cell, Listed};
+use ullage_s3_protocol::inventory::fields::{Cell, InventoryRow};
 use ullage_s3_protocol::inventory::{BUCKET_ARN, Inventory, ROOT};
 use ullage_s3_protocol::md5::md5;
 use ullage_s3_protocol::time::UnixMs;
@@ -48,8 +48,8 @@ pub(super) async fn make(
     document: &str,
 ) -> Result<Made> {
     let inventory = Inventory::read(&Element::parse(document.as_bytes(), ROOT)?)?;
-    store.directory().forget_bucket(bucket);
-    let source = store.directory().bucket(bucket).await.map_err(s3_error)?;
+    store.settings_cache().invalidate_bucket(bucket);
+    let source = store.settings_cache().bucket(bucket).await.map_err(s3_error)?;
     let mut report = Report {
         shared,
         metrics,
@@ -113,7 +113,7 @@ struct WrittenFile {
 impl Report<'_> {
     fn add(&mut self, entries: &[InventoryEntry]) {
         for entry in entries {
-            let listed = Listed {
+            let listed = InventoryRow {
                 bucket: &self.source.row,
                 lifecycle: self.source.features.lifecycle.as_ref(),
                 entry,
@@ -211,5 +211,5 @@ impl Report<'_> {
 }
 
 fn md5_text(bytes: &[u8]) -> String {
-    ETag::of_md5(&md5(bytes)).as_str().to_owned()
+    ETag::from_md5(&md5(bytes)).as_str().to_owned()
 }

@@ -32,7 +32,7 @@ use ullage_model::namespace::rows::{Content, Metadata, VersionRow};
 use ullage_s3_client::{Headers, Payload, Response, Upload, UploadedPart};
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumType};
 use ullage_s3_protocol::convert::{self, time};
-use ullage_s3_protocol::object_lock::{hold_word, mode_word};
+use ullage_s3_protocol::object_lock::{legal_hold_name, retention_mode_name};
 use ullage_s3_protocol::percent::{Slash, encode};
 use ullage_s3_protocol::replication::{REPLICA, STATUS};
 use ullage_s3_protocol::xml::XmlWriter;
@@ -188,13 +188,13 @@ pub(super) async fn replicate(
             "retention",
             XmlWriter::document("Retention", |xml| {
                 if let Some(retention) = metadata.extras().retention.filter(|it| it.until > now) {
-                    xml.text("Mode", mode_word(retention.mode));
+                    xml.text("Mode", retention_mode_name(retention.mode));
                     xml.text("RetainUntilDate", &time(retention.until).iso8601());
                 }
             }),
         ),
         Transfer::LegalHold => {
-            let status = hold_word(metadata.extras().legal_hold == Some(true));
+            let status = legal_hold_name(metadata.extras().legal_hold == Some(true));
             (
                 "legal-hold",
                 XmlWriter::document("LegalHold", |xml| xml.text("Status", status)),
@@ -404,14 +404,17 @@ fn describe(metadata: &Metadata, now: WallTime) -> Headers {
     }
     let extras = metadata.extras();
     if let Some(retention) = extras.retention.filter(|it| it.until > now) {
-        headers.push(header("x-amz-object-lock-mode", mode_word(retention.mode)));
+        headers.push(header(
+            "x-amz-object-lock-mode",
+            retention_mode_name(retention.mode),
+        ));
         headers.push(header(
             "x-amz-object-lock-retain-until-date",
             &time(retention.until).iso8601(),
         ));
     }
     if extras.legal_hold == Some(true) {
-        headers.push(header("x-amz-object-lock-legal-hold", hold_word(true)));
+        headers.push(header("x-amz-object-lock-legal-hold", legal_hold_name(true)));
     }
     headers.extend(
         extras

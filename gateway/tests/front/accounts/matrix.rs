@@ -5,7 +5,7 @@ use crate::front::client::Answer;
 use crate::front::forms::{FOREVER, Form};
 use serde_json::json;
 use std::collections::BTreeSet;
-use ullage_gateway::api::s3::{Here, operations};
+use ullage_gateway::api::s3::{Support, operations};
 
 /// Operation, method, target (`{b}`: a bucket with the object `k`; `{u}`: an upload), whose access control list can grant it, and the
 /// actions that it needs (Amazon S3 user guide, "Required permissions for Amazon S3 API operations").
@@ -178,7 +178,7 @@ fn every_operation_that_is_offered_has_its_row() {
         .chain(APART)
         .collect();
     let offered: BTreeSet<&str> = operations()
-        .filter(|it| it.here != Here::No)
+        .filter(|it| it.support != Support::No)
         .map(|it| it.name)
         .collect();
     let wrong: Vec<_> = offered.symmetric_difference(&known).collect();

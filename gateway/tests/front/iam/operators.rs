@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use ullage_model::limits::{BUCKETS_PER_USER, RESERVATIONS_PER_USER};
 use ullage_model::namespace::rows::BucketAccess;
 use ullage_model::query;
-use ullage_model::query::{Answer as Told, Query};
+use ullage_model::query::{Query, QueryResponse as Told};
 use ullage_model::store::{Column, Direction, KeyRange, Read as _};
 
 /// A request of the admin API whose document has a key pair.
@@ -194,7 +194,7 @@ async fn a_user_of_before_the_upgrade_keeps_its_rights_and_gains_none() {
     let earlier_release_gets_secret = || {
         let told = gateway
             .metad
-            .read(|rows| query::answer(rows, &Query::AccessKey("old".to_owned())));
+            .read(|rows| query::evaluate(rows, &Query::AccessKey("old".to_owned())));
         matches!(told, Ok(Told::AccessKey(Some((key, _)))) if !key.sealed_secret.bytes.is_empty())
     };
     assert!(earlier_release_gets_secret());

@@ -4,7 +4,7 @@ use super::{Agent, Agents};
 use std::sync::Arc;
 use std::time::Duration;
 use ullage_metad::node::Metad as Service;
-use ullage_model::fat::query::{JudgeRequest, Judgement};
+use ullage_model::fat::query::{CopyVerdict, CopyVerdictRequest};
 use ullage_model::fat::rows::{Characteristics, DeviceReport, DeviceState};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{CopyId, DeviceId, LeaseId, VendorId};
@@ -82,14 +82,14 @@ impl Agents {
             stored.filter(|copy| copy.lease == lease).collect()
         });
         for copies in copies.chunks(COPIES_PER_BATCH) {
-            let request = JudgeRequest {
+            let request = CopyVerdictRequest {
                 vendor,
                 copies: copies.to_vec(),
             };
-            let reply = Box::pin(service.judge(request)).await.unwrap();
+            let reply = Box::pin(service.evaluate_copies(request)).await.unwrap();
             for (copy, judgement) in copies.iter().zip(reply.judgements) {
-                assert_ne!(judgement, Judgement::Undecided);
-                if judgement == Judgement::Erase {
+                assert_ne!(judgement, CopyVerdict::Undecided);
+                if judgement == CopyVerdict::Erase {
                     self.with(vendor, |agent| agent.copies.remove(copy));
                 }
             }

@@ -16,16 +16,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::mpsc;
-use ullage_gateway::cluster::agent_client::{AgentClient, ChunkStream, Echo, ReportStream, StoredStream};
+use ullage_gateway::cluster::agent_client::{
+    AgentClient, ChunkStream, ProbeResult, ReportStream, StoredStream,
+};
 use ullage_model::codec;
 use ullage_model::ids::{ChunkId, ClusterId, CopyId, DeviceId, Digest, LeaseId, SessionId, VendorId};
 use ullage_model::limits::{FRAME_BYTES, FRAME_TAG_BYTES};
 use ullage_model::signature::Signature;
 use ullage_model::traffic::TrafficReport;
-use ullage_model::units::{frames, room, stored_bytes};
+use ullage_model::units::{disk_space, frames, stored_bytes};
 use ullage_protocol::chunk::{
-    ChunkHeader, ChunkPart, ChunkRefusal, GrantAction, GrantBody, Hop, HopReport, PieceReceipt,
-    RECEIPTS_CONTEXT, ReadRequest, Receipt, ReceiptList, SignedReceipts,
+    AccessTokenBody, ChunkHeader, ChunkPart, ChunkRejection, Hop, HopReport, PieceReceipt, RECEIPTS_CONTEXT,
+    ReadRequest, Receipt, ReceiptList, SignedReceipts, TokenAction,
 };
 use ullage_protocol::proof::{ProveReply, ProveRequest};
 
@@ -265,7 +267,7 @@ impl Agents {
                 return;
             };
             if fault == Some(Fault::BrokenLink) {
-                let refusal = ChunkRefusal::Link("broken".to_owned());
+                let refusal = ChunkRejection::Link("broken".to_owned());
                 drop(reports.send(failed(next, Some(vendor), refusal)));
                 return;
             }
@@ -283,20 +285,20 @@ impl Agents {
         lease: LeaseId,
         parts: &[ChunkPart],
         fault: Option<Fault>,
-    ) -> Result<SignedReceipts, ChunkRefusal> {
-        let needed = room(header.plaintext_bytes, header.pieces);
+    ) -> Result<SignedReceipts, ChunkRejection> {
+        let needed = disk_space(header.plaintext_bytes, header.pieces);
         self.sent
             .lock()
             .unwrap()
             .push((vendor, header.chunk, header.route.clone()));
         match fault {
-            Some(Fault::Overloaded) => return Err(ChunkRefusal::Overloaded),
-            Some(Fault::Full) => return Err(ChunkRefusal::Full { needed }),
+            Some(Fault::Overloaded) => return Err(ChunkRejection::Overloaded),
+            Some(Fault::Full) => return Err(ChunkRejection::Full { needed }),
             _ => {}
         }
-        let grant: GrantBody = codec::decode(grant).unwrap();
+        let grant: AccessTokenBody = codec::decode(grant).unwrap();
         assert_eq!((grant.vendor, grant.session), (vendor, header.owner));
-        let GrantAction::Write {
+        let TokenAction::Write {
             lease: granted,
             bytes: cap,
             ..
@@ -310,7 +312,7 @@ impl Agents {
             match part {
                 ChunkPart::Data(bytes) => stored.extend_from_slice(bytes),
                 ChunkPart::End(digest) if Digest::of(&stored) != *digest => {
-                    return Err(ChunkRefusal::Damaged);
+                    return Err(ChunkRejection::Damaged);
                 }
                 ChunkPart::End(_) => {}
             }
@@ -324,15 +326,15 @@ impl Agents {
         let mut agents = self.agents.lock().unwrap();
         let agent = agents.get_mut(&vendor).unwrap();
         if agent.down {
-            return Err(ChunkRefusal::Link("down".to_owned()));
+            return Err(ChunkRejection::Link("down".to_owned()));
         }
         if agent.closed.contains(&lease) {
-            return Err(ChunkRefusal::LeaseClosed(lease));
+            return Err(ChunkRejection::LeaseClosed(lease));
         }
         match agent.copies.get(&copy) {
             // The same again gets the same answer.
             Some(before) if *before == stored => {}
-            Some(_) => return Err(ChunkRefusal::Header("was here before".to_owned())),
+            Some(_) => return Err(ChunkRejection::Header("was here before".to_owned())),
             None => {
                 let used = agent.used.entry(lease).or_default();
                 *used += needed;
@@ -353,19 +355,19 @@ impl Agents {
         Ok(sign(key, vendor, header.owner, receipt))
     }
 
-    fn read_now(&self, vendor: VendorId, request: &ReadRequest) -> Result<Bytes, ChunkRefusal> {
+    fn read_now(&self, vendor: VendorId, request: &ReadRequest) -> Result<Bytes, ChunkRejection> {
         self.reads.fetch_add(1, Ordering::Relaxed);
-        let grant: GrantBody = codec::decode(&request.grant.body).unwrap();
+        let grant: AccessTokenBody = codec::decode(&request.grant.body).unwrap();
         assert_eq!((grant.vendor, grant.session), (vendor, request.session));
-        assert_eq!(grant.action, GrantAction::Read);
+        assert_eq!(grant.action, TokenAction::Read);
         self.with(vendor, |agent| {
             if agent.down {
-                return Err(ChunkRefusal::Link("down".to_owned()));
+                return Err(ChunkRejection::Link("down".to_owned()));
             }
             let stored = agent
                 .copies
                 .get(&request.copy)
-                .ok_or(ChunkRefusal::NotFound(request.copy))?;
+                .ok_or(ChunkRejection::NotFound(request.copy))?;
             let frame = (FRAME_BYTES + FRAME_TAG_BYTES) as usize;
             let start = request.first_frame as usize * frame;
             let end = (start + request.frames as usize * frame).min(stored.len());
@@ -470,11 +472,11 @@ impl AgentClient for Reached {
         &self,
         to: VendorId,
         request: ProveRequest,
-    ) -> BoxFuture<'static, Result<ProveReply, ChunkRefusal>> {
+    ) -> BoxFuture<'static, Result<ProveReply, ChunkRejection>> {
         std::future::ready(self.0.prove_now(to, &request)).boxed()
     }
 
-    fn probe(&self, to: VendorId) -> Option<BoxFuture<'static, Result<Echo, ChunkRefusal>>> {
+    fn probe(&self, to: VendorId) -> Option<BoxFuture<'static, Result<ProbeResult, ChunkRejection>>> {
         let agents = Arc::clone(&self.0);
         let probe = async move {
             agents
@@ -484,10 +486,10 @@ impl AgentClient for Reached {
                 .push((to, tokio::time::Instant::now()));
             if agents.with(to, |agent| agent.down) {
                 tokio::time::sleep(Duration::from_secs(4)).await;
-                return Err(ChunkRefusal::Link("down".to_owned()));
+                return Err(ChunkRejection::Link("down".to_owned()));
             }
             tokio::time::sleep(Duration::from_millis(to.0)).await;
-            Ok(Echo {
+            Ok(ProbeResult {
                 round_trip: Duration::from_millis(to.0),
                 hops: Some(u8::try_from(to.0).unwrap()),
                 lost: 0,
@@ -501,11 +503,11 @@ impl AgentClient for Reached {
         to: VendorId,
         header: ChunkHeader,
         mut parts: ChunkStream,
-    ) -> BoxFuture<'static, Result<ReportStream, ChunkRefusal>> {
+    ) -> BoxFuture<'static, Result<ReportStream, ChunkRejection>> {
         let agents = Arc::clone(&self.0);
         async move {
             if agents.with(to, |agent| agent.down) {
-                return Err(ChunkRefusal::Link("down".to_owned()));
+                return Err(ChunkRejection::Link("down".to_owned()));
             }
             let mut taken = Vec::new();
             agents.stand_still(to).await;
@@ -528,7 +530,7 @@ impl AgentClient for Reached {
         &self,
         to: VendorId,
         request: ReadRequest,
-    ) -> BoxFuture<'static, Result<StoredStream, ChunkRefusal>> {
+    ) -> BoxFuture<'static, Result<StoredStream, ChunkRejection>> {
         let agents = Arc::clone(&self.0);
         async move {
             agents.stand_still(to).await;
@@ -537,7 +539,7 @@ impl AgentClient for Reached {
             let faults = *agents.read_faults.lock().unwrap();
             if agents.random.percent(faults) {
                 match agents.random.below(5) {
-                    0 => return Err(ChunkRefusal::NotReady),
+                    0 => return Err(ChunkRejection::NotReady),
                     1 => std::future::pending().await,
                     2 => bytes = bytes.slice(..bytes.len() / 2),
                     3 => tokio::time::sleep(Duration::from_secs(2)).await,

@@ -6,9 +6,9 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::codec;
 use ullage_model::ids::{CopyId, Digest, VendorId};
 use ullage_model::signature::Signature;
-use ullage_protocol::agent::{ERASED_CONTEXT, ErasedList};
-use ullage_protocol::chunk::{ChunkRefusal, GrantBody};
-use ullage_protocol::proof::{ProveReply, ProveRequest, ReadCopy, STORAGE_CONTEXT, StorageList};
+use ullage_protocol::agent::{DELETION_CONTEXT, DeletedCopies};
+use ullage_protocol::chunk::{AccessTokenBody, ChunkRejection};
+use ullage_protocol::proof::{ProveReply, ProveRequest, ProvenCopy, STORAGE_CONTEXT, StorageList};
 
 /// What a vendor does with copies that it is to erase.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -52,12 +52,12 @@ impl Agents {
             if agent.erasing == Erasing::Honest {
                 agent.copies.retain(|copy, _| !copies.contains(copy));
             }
-            let list = ErasedList {
+            let list = DeletedCopies {
                 cluster: CLUSTER,
                 vendor,
                 copies: copies.to_vec(),
             };
-            Some(signed(&agent.key, ERASED_CONTEXT, &codec::encode(&list)))
+            Some(signed(&agent.key, DELETION_CONTEXT, &codec::encode(&list)))
         })
     }
 
@@ -73,12 +73,12 @@ impl Agents {
         &self,
         vendor: VendorId,
         request: &ProveRequest,
-    ) -> Result<ProveReply, ChunkRefusal> {
-        let grant: GrantBody = codec::decode(&request.grant.body).unwrap();
+    ) -> Result<ProveReply, ChunkRejection> {
+        let grant: AccessTokenBody = codec::decode(&request.grant.body).unwrap();
         assert_eq!((grant.vendor, grant.session), (vendor, request.session));
         self.with(vendor, |agent| {
             if agent.down {
-                return Err(ChunkRefusal::Link("down".to_owned()));
+                return Err(ChunkRejection::Link("down".to_owned()));
             }
             if let (Proving::Replayed, Some(first)) = (agent.proving, &agent.proved) {
                 return Ok(first.clone());
@@ -93,12 +93,12 @@ impl Agents {
             let mut missing = Vec::new();
             for copy in &request.copies {
                 match agent.copies.get(copy) {
-                    Some(bytes) => list.copies.push(ReadCopy {
+                    Some(bytes) => list.copies.push(ProvenCopy {
                         copy: *copy,
                         digest: Digest::of(bytes),
                         stored_bytes: bytes.len() as u64,
                     }),
-                    None => missing.push((*copy, ChunkRefusal::NotFound(*copy))),
+                    None => missing.push((*copy, ChunkRejection::NotFound(*copy))),
                 }
             }
             let mut key = &agent.key;

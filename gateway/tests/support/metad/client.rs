@@ -7,7 +7,7 @@ use futures::future::join;
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::sleep;
-use ullage_gateway::cluster::metad_client::{Answered, BackupBytes, MetadClient};
+use ullage_gateway::cluster::metad_client::{BackupBytes, MetadClient, MetadFuture};
 use ullage_model::codec;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::query;
@@ -18,7 +18,7 @@ use ullage_model::namespace::rows::Quota;
 use ullage_model::query::Query;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
-use ullage_protocol::chunk::GrantBody;
+use ullage_protocol::chunk::AccessTokenBody;
 use ullage_protocol::enrol::{InviteReply, InviteRequest};
 use ullage_protocol::members::{Member, MembersReply, MembersRequest};
 use ullage_protocol::metad::{
@@ -26,8 +26,8 @@ use ullage_protocol::metad::{
     ProvisionalFat, QueryReply, RenewSessionReply, RenewSessionRequest, ReportDamagedRequest, ReserveRequest,
     ResolveRequest, StatusReply, SubmitReply, SubmitRequest,
 };
+use ullage_protocol::repair::RepairStatusReply;
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
-use ullage_protocol::upkeep::UpkeepReply;
 
 #[derive(Clone, Debug, Default)]
 pub struct MetadFaults {
@@ -69,27 +69,27 @@ pub enum Loss {
 }
 
 impl MetadClient for Metad {
-    fn open_session(&self, request: OpenSessionRequest) -> Answered<'_, OpenSessionReply> {
+    fn open_session(&self, request: OpenSessionRequest) -> MetadFuture<'_, OpenSessionReply> {
         self.delayed(self.service.open_session(request).boxed())
     }
 
-    fn renew_session(&self, request: RenewSessionRequest) -> Answered<'_, RenewSessionReply> {
+    fn renew_session(&self, request: RenewSessionRequest) -> MetadFuture<'_, RenewSessionReply> {
         self.delayed(self.service.renew_session(request).boxed())
     }
 
-    fn allocate(&self, request: AllocateRequest) -> Answered<'_, ProvisionalFat> {
+    fn allocate(&self, request: AllocateRequest) -> MetadFuture<'_, ProvisionalFat> {
         self.lease(self.service.allocate(request).boxed())
     }
 
-    fn allocate_reserved(&self, request: AllocateReservedRequest) -> Answered<'_, ProvisionalFat> {
+    fn allocate_reserved(&self, request: AllocateReservedRequest) -> MetadFuture<'_, ProvisionalFat> {
         self.lease(self.service.allocate_reserved(request).boxed())
     }
 
-    fn reserve(&self, request: ReserveRequest) -> Answered<'_, SubmitReply> {
+    fn reserve(&self, request: ReserveRequest) -> MetadFuture<'_, SubmitReply> {
         self.lossy(self.with_outdated_choice(self.service.reserve(request).boxed()))
     }
 
-    fn submit(&self, request: SubmitRequest) -> Answered<'_, SubmitReply> {
+    fn submit(&self, request: SubmitRequest) -> MetadFuture<'_, SubmitReply> {
         Box::pin(async move {
             if matches!(request.command, SessionCommand::CreateBucket { .. })
                 && self.take_fault(|faults| &mut faults.stale_creates)
@@ -120,7 +120,7 @@ impl MetadClient for Metad {
         })
     }
 
-    fn resolve(&self, request: ResolveRequest) -> Answered<'_, SubmitReply> {
+    fn resolve(&self, request: ResolveRequest) -> MetadFuture<'_, SubmitReply> {
         Box::pin(async move {
             if self.random.percent(self.faults().unresolved) {
                 return Err(no_leader());
@@ -129,27 +129,27 @@ impl MetadClient for Metad {
         })
     }
 
-    fn query(&self, query: Query) -> Answered<'_, QueryReply> {
+    fn query(&self, query: Query) -> MetadFuture<'_, QueryReply> {
         self.delayed(self.service.query(query).boxed())
     }
 
-    fn report_damaged(&self, request: ReportDamagedRequest) -> Answered<'_, ()> {
+    fn report_damaged(&self, request: ReportDamagedRequest) -> MetadFuture<'_, ()> {
         self.delayed(self.service.report_damaged(request).boxed())
     }
 
-    fn end_session(&self, session: SessionId) -> Answered<'_, ()> {
+    fn end_session(&self, session: SessionId) -> MetadFuture<'_, ()> {
         self.service.end_session(session).boxed()
     }
 
-    fn operate(&self, command: Command) -> Answered<'_, Reply> {
+    fn operate(&self, command: Command) -> MetadFuture<'_, Reply> {
         self.service.operate(command).boxed()
     }
 
-    fn status(&self) -> Answered<'_, StatusReply> {
+    fn status(&self) -> MetadFuture<'_, StatusReply> {
         std::future::ready(self.service.status()).boxed()
     }
 
-    fn members(&self, request: MembersRequest) -> Answered<'_, MembersReply> {
+    fn members(&self, request: MembersRequest) -> MetadFuture<'_, MembersReply> {
         Box::pin(async move {
             let mut reply = self.service.members(request).boxed().await?;
             if let Some(edit) = self.faults().edit_member {
@@ -159,9 +159,9 @@ impl MetadClient for Metad {
         })
     }
 
-    fn upkeep(&self) -> Answered<'_, UpkeepReply> {
+    fn repair_status(&self) -> MetadFuture<'_, RepairStatusReply> {
         Box::pin(async move {
-            let mut reply = self.delayed(self.service.upkeep().boxed()).await?;
+            let mut reply = self.delayed(self.service.repair_status().boxed()).await?;
             if self.faults().omit_health {
                 reply.health = None;
             }
@@ -169,22 +169,22 @@ impl MetadClient for Metad {
         })
     }
 
-    fn request_scrub(&self, request: ScrubRequest) -> Answered<'_, ScrubResponse> {
+    fn request_scrub(&self, request: ScrubRequest) -> MetadFuture<'_, ScrubResponse> {
         self.service.request_scrub(request).boxed()
     }
 
-    fn invite(&self, request: InviteRequest) -> Answered<'_, InviteReply> {
+    fn invite(&self, request: InviteRequest) -> MetadFuture<'_, InviteReply> {
         self.service.invite(request).boxed()
     }
 
-    fn backup(&self) -> Answered<'_, BackupBytes> {
+    fn backup(&self) -> MetadFuture<'_, BackupBytes> {
         self.delayed(self.service.backup().boxed())
     }
 }
 
 impl Metad {
     /// Delays `call` like a network, or fails it for lack of a leader.
-    fn delayed<'a, T: Send + 'a>(&'a self, call: Answered<'a, T>) -> Answered<'a, T> {
+    fn delayed<'a, T: Send + 'a>(&'a self, call: MetadFuture<'a, T>) -> MetadFuture<'a, T> {
         Box::pin(async move {
             let faults = self.faults();
             if !faults.slow.is_zero() {
@@ -202,7 +202,7 @@ impl Metad {
     }
 
     /// Like [`Metad::delayed`], and may also lose the request or the response.
-    fn lossy<'a, T: Send + 'a>(&'a self, call: Answered<'a, T>) -> Answered<'a, T> {
+    fn lossy<'a, T: Send + 'a>(&'a self, call: MetadFuture<'a, T>) -> MetadFuture<'a, T> {
         self.delayed(Box::pin(async move {
             let faults = self.faults();
             if self.random.percent(faults.lost_before) {
@@ -217,12 +217,12 @@ impl Metad {
     }
 
     /// Makes an allocation. Shortening a grant invalidates its signature, which the vendors in memory do not check.
-    fn lease<'a>(&'a self, call: Answered<'a, ProvisionalFat>) -> Answered<'a, ProvisionalFat> {
+    fn lease<'a>(&'a self, call: MetadFuture<'a, ProvisionalFat>) -> MetadFuture<'a, ProvisionalFat> {
         Box::pin(async move {
             let mut fat = self.lossy(self.with_outdated_choice(call)).await?;
             if self.short_grants {
                 for row in &mut fat.rows {
-                    let mut body: GrantBody = codec::decode(&row.grant.body).unwrap();
+                    let mut body: AccessTokenBody = codec::decode(&row.grant.body).unwrap();
                     body.deadline = self.now().plus(LEASE_MS);
                     row.grant.body = codec::encode(&body);
                 }
@@ -233,7 +233,7 @@ impl Metad {
 
     /// Makes the first healthy vendor stale between the leader's choice of vendors and the command that locks their space.
     /// Among equal vendors, the leader always chooses that one.
-    fn with_outdated_choice<'a, T: Send + 'a>(&'a self, call: Answered<'a, T>) -> Answered<'a, T> {
+    fn with_outdated_choice<'a, T: Send + 'a>(&'a self, call: MetadFuture<'a, T>) -> MetadFuture<'a, T> {
         Box::pin(async move {
             if !self.take_fault(|faults| &mut faults.stale_after_choice) {
                 return call.await;

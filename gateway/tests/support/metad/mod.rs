@@ -22,7 +22,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use ullage_metad::clock::{Clock, SystemClock};
 use ullage_metad::config::MetadConfig;
-use ullage_metad::node::{Issuing, Metad as Service, MetadParts};
+use ullage_metad::node::{EnrolmentIssuer, Metad as Service, MetadParts};
 use ullage_metad::raft::GroupConfig;
 use ullage_metad::store::{Budget, DataDirectory, DiskBehaviour, MemoryDisk, StateSnapshot};
 use ullage_model::cluster_time::{ClusterTime, WallTime};
@@ -30,20 +30,20 @@ use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::Command;
 use ullage_model::fat::move_controls::{ControlChange, MOVE_CONTROLS_LEVEL, MoveKind};
 use ullage_model::fat::rows::Characteristics;
-use ullage_model::fat::rows::{Bounds, ClassRow, ClassRow1, VendorState};
+use ullage_model::fat::rows::{ClassRow, ClassRow1, PlacementConstraints, VendorState};
 use ullage_model::fat::vendor::RegisterRequest;
-use ullage_model::fat::{account, query};
+use ullage_model::fat::{ledger, query};
 use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::invariants;
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::reply::Reply;
-use ullage_transport::authority::{Authority, ClusterSecret};
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 
 pub const CLUSTER_SECRET: [u8; 32] = [5; 32];
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Longer than any test, so that a vendor cannot time out on a busy machine.
-const VENDOR_TIMEOUT_MS: u64 = 7 * account::DAY_MS;
+const VENDOR_TIMEOUT_MS: u64 = 7 * ledger::DAY_MS;
 
 pub struct Metad {
     service: Arc<Service>,
@@ -178,7 +178,7 @@ impl Metad {
     pub async fn set_clock_ahead(&self, minutes: u64) {
         self.clock.ahead_ms.store(minutes * 60_000, Ordering::Relaxed);
         let is_replicated = || {
-            let now = self.read(|rows| account::now(rows, query::cluster_time(rows).unwrap()).unwrap());
+            let now = self.read(|rows| ledger::now(rows, query::cluster_time(rows).unwrap()).unwrap());
             now.is_some_and(|now| now.0.abs_diff(self.clock.wall().0) < 30_000)
         };
         wait_until("the leader has replicated its clock", is_replicated).await;
@@ -246,7 +246,7 @@ pub fn classes() -> Vec<ClassRow> {
         chunk_bytes,
         pieces: 2,
         settings_version: 0,
-        bounds: Bounds::default(),
+        bounds: PlacementConstraints::default(),
     };
     let small = 32 * FRAME_BYTES;
     vec![
@@ -291,8 +291,8 @@ async fn start_service(config: MetadConfig, clock: Arc<LeaderClock>, seed: u64) 
         group: GroupConfig::default(),
         peers: None,
         raft_seed: Some(seed),
-        issuing: Some(Issuing {
-            authority: Arc::new(Authority::derive(&ClusterSecret::new(CLUSTER_SECRET)).unwrap()),
+        issuing: Some(EnrolmentIssuer {
+            ca: Arc::new(CertificateAuthority::derive(&ClusterSecret::new(CLUSTER_SECRET)).unwrap()),
             wall: Arc::new(SystemTime::now),
             join_key: None,
         }),

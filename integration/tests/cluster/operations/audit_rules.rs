@@ -1,4 +1,4 @@
-//! Audits can be turned off, and vendors that do not prove a copy are treated as docs/proofs.md describes.
+//! Audits can be turned off, and vendors that do not prove a copy are treated as docs/using-s3/proofs.md describes.
 //!
 //! No setting shortens the 12 hours after which an unproven copy counts as wrong, or the many minutes after which a
 //! slow vendor is distrusted. model/tests/fat/audits.rs checks both.
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use ullage_integration::cluster::{AgentPlan, Cluster};
 use ullage_integration::settle;
-use ullage_protocol::audit::{AuditAnswer, AuditOrder, NotShown};
+use ullage_protocol::audit::{AuditOrder, AuditReadError, AuditResponse};
 
 use super::fixture::{Fixture, TIMEOUT, plan};
 use super::mock_vendor::{self, MockVendor};
@@ -126,9 +126,9 @@ async fn next_audit(
     open: Option<AuditOrder>,
     excuse: bool,
 ) -> anyhow::Result<AuditOrder> {
-    let answer = open.filter(|_| excuse).map(|open| AuditAnswer {
+    let answer = open.filter(|_| excuse).map(|open| AuditResponse {
         nonce: open.nonce,
-        result: Err(NotShown::NotNow),
+        result: Err(AuditReadError::NotNow),
     });
     settle::until(TIMEOUT, async || {
         let audit = vendor.heartbeat(Some(answer.iter().cloned().collect())).await?;

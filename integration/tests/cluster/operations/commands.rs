@@ -13,7 +13,11 @@ use ullage_integration::process::visit_files;
 
 use super::fixture::TIMEOUT;
 
-const PAGES: [&str; 3] = ["docs/operations.md", "docs/placement.md", "docs/proofs.md"];
+const PAGES: [&str; 3] = [
+    "docs/operating/operations.md",
+    "docs/operating/placement.md",
+    "docs/using-s3/proofs.md",
+];
 /// The text abbreviates `ullage admin vendor list` to `vendor list`.
 const ADMIN_GROUPS: [&str; 4] = ["vendor ", "fat ", "class ", "metad "];
 /// Values that are tried for placeholders such as `SIZE` and `TIME`.

@@ -10,10 +10,10 @@ use ullage_model::fat::rows::{DeviceReport, DeviceState};
 use ullage_model::ids::{DeviceId, VendorId};
 use ullage_model::limits::DEVICE_BYTES_MAX;
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
-use ullage_protocol::audit::{AuditAnswer, AuditOrder};
+use ullage_protocol::audit::{AuditOrder, AuditResponse};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::routes;
-use ullage_transport::authority::{Authority, ClusterSecret};
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 use ullage_transport::client::{Client, ClientLimits, Target};
 use ullage_transport::credentials::Credentials;
 use ullage_transport::identity::{Expect, Identity};
@@ -56,7 +56,7 @@ impl MockVendor {
     fn new(store: &Fixture, name: &str, devices: u32) -> anyhow::Result<Self> {
         let row = store.vendor(name)?;
         let vendor = VendorId(row.vendor.0.parse()?);
-        let authority = Authority::derive(&ClusterSecret::read(&store.cluster.cluster_secret())?)?;
+        let authority = CertificateAuthority::derive(&ClusterSecret::read(&store.cluster.cluster_secret())?)?;
         let credentials = Credentials::issued_by(&authority, Identity::Vendor(vendor), SystemTime::now())?;
         let first: u32 = row.devices.first().context("no device")?.device.0.parse()?;
         let device = |number| DeviceReport {
@@ -71,7 +71,7 @@ impl MockVendor {
             metad: Target {
                 address: store.cluster.metads[0].address.to_string(),
                 expect: Expect::AnyMetad,
-                lane: 0,
+                channel: 0,
             },
             vendor,
             devices: (first..first + devices).map(device).collect(),
@@ -79,7 +79,7 @@ impl MockVendor {
     }
 
     /// Sends one heartbeat and returns the vendor's open audit. Releases without audits send `None` for `audits`.
-    pub async fn heartbeat(&self, audits: Option<Vec<AuditAnswer>>) -> anyhow::Result<Option<AuditOrder>> {
+    pub async fn heartbeat(&self, audits: Option<Vec<AuditResponse>>) -> anyhow::Result<Option<AuditOrder>> {
         let heartbeat = Heartbeat {
             audits,
             ..Heartbeat::new(self.vendor, self.devices.clone())

@@ -1,4 +1,4 @@
-//! The procedures of docs/operations.md, docs/placement.md, docs/proofs.md and the runbooks, followed step by step on real
+//! The procedures of docs/operating/operations.md, docs/operating/placement.md, docs/using-s3/proofs.md and the runbooks, followed step by step on real
 //! processes. Procedures that have a module of their own beside this one, such as backups, are not repeated here.
 
 mod audit_outages;

@@ -19,9 +19,9 @@ use ullage_integration::{metrics, patient, seed, settle};
 use ullage_model::codec;
 use ullage_model::health::Code;
 use ullage_model::ids::VendorId;
-use ullage_protocol::chunk::ChunkRefusal;
+use ullage_protocol::chunk::ChunkRejection;
 use ullage_protocol::routes;
-use ullage_transport::authority::{Authority, ClusterSecret};
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 use ullage_transport::client::{CallError, Client, ClientLimits, Target};
 use ullage_transport::credentials::Credentials;
 use ullage_transport::identity::{Expect, Identity};
@@ -164,11 +164,11 @@ async fn only_current_vendors_may_use_the_port(
     port: SocketAddr,
     removed: VendorId,
 ) -> anyhow::Result<()> {
-    let authority = Authority::derive(&ClusterSecret::read(&cluster.cluster_secret())?)?;
+    let authority = CertificateAuthority::derive(&ClusterSecret::read(&cluster.cluster_secret())?)?;
     let target = Target {
         address: port.to_string(),
         expect: Expect::AnyGateway,
-        lane: 0,
+        channel: 0,
     };
     let request = async |credentials: Credentials, path: &str| {
         let client = Client::new(Arc::new(TokioNetwork), credentials, ClientLimits::default());
@@ -199,7 +199,7 @@ async fn only_current_vendors_may_use_the_port(
     let Err(CallError::Application(refusal)) = response else {
         bail!("a removed vendor got {response:?}");
     };
-    let refusal: ChunkRefusal = codec::decode(&refusal)?;
+    let refusal: ChunkRejection = codec::decode(&refusal)?;
     ensure!(refusal.to_string().contains("is revoked"), "{refusal}");
 
     let mut stream = TcpStream::connect(port).await?;
@@ -217,13 +217,13 @@ async fn relays_of_one_vendor_are_bounded(
     port: SocketAddr,
     vendor: VendorId,
 ) -> anyhow::Result<()> {
-    let authority = Authority::derive(&ClusterSecret::read(&cluster.cluster_secret())?)?;
+    let authority = CertificateAuthority::derive(&ClusterSecret::read(&cluster.cluster_secret())?)?;
     let credentials = Credentials::issued_by(&authority, Identity::Vendor(vendor), SystemTime::now())?;
     let client = Client::new(Arc::new(TokioNetwork), credentials, ClientLimits::default());
     let target = Target {
         address: port.to_string(),
         expect: Expect::AnyGateway,
-        lane: 0,
+        channel: 0,
     };
     let requests = (0..=RELAYS_PER_SENDER).map(|_| {
         let body = futures::stream::pending::<std::io::Result<hyper::body::Frame<Bytes>>>();
@@ -231,8 +231,8 @@ async fn relays_of_one_vendor_are_bounded(
         Box::pin(client.open(&target, routes::CHUNK_PUT, HeaderMap::new(), body))
     });
     let (first, _, _waiting) = futures::future::select_all(requests).await;
-    let refusal: ChunkRefusal = codec::decode(&first?.into_body().collect().await?.to_bytes())?;
-    ensure!(refusal == ChunkRefusal::Overloaded, "{refusal}");
+    let refusal: ChunkRejection = codec::decode(&first?.into_body().collect().await?.to_bytes())?;
+    ensure!(refusal == ChunkRejection::Overloaded, "{refusal}");
     Ok(())
 }
 

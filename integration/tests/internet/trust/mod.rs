@@ -18,7 +18,7 @@ use ullage_model::traffic::TrafficReport;
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::routes;
-use ullage_transport::authority::{Authority, ClusterSecret};
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 use ullage_transport::client::{Client, ClientLimits, Target};
 use ullage_transport::credentials::Credentials;
 use ullage_transport::identity::{Expect, Identity};
@@ -178,13 +178,13 @@ impl Store {
                 .as_u64()
                 .context("no vendor number")?,
         );
-        let authority = Authority::derive(&ClusterSecret::read(&self.cluster.cluster_secret())?)?;
+        let authority = CertificateAuthority::derive(&ClusterSecret::read(&self.cluster.cluster_secret())?)?;
         let credentials = Credentials::issued_by(&authority, Identity::Vendor(vendor), SystemTime::now())?;
         let client = Client::new(Arc::new(TokioNetwork), credentials, ClientLimits::default());
         let metad = Target {
             address: self.cluster.metads[0].address.to_string(),
             expect: Expect::AnyMetad,
-            lane: 0,
+            channel: 0,
         };
         let heartbeat = Heartbeat {
             traffic,

@@ -1,4 +1,4 @@
-//! What a leader remembers about health. It is lost with the leadership, and the next leader collects it again.
+//! The leader's health state. It is lost with the leadership, and the next leader collects it again.
 
 mod scans;
 
@@ -20,7 +20,7 @@ const WARM_UP: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(crate) struct HealthState {
-    pub(crate) began: Instant,
+    pub(crate) started: Instant,
     /// The last periodic evaluation; `None` during the warm-up.
     pub(crate) report: watch::Sender<Option<Arc<HealthReport>>>,
     pub(crate) unreadable: Mutex<UnreadableScan>,
@@ -35,7 +35,7 @@ pub(crate) struct HealthState {
 impl Default for HealthState {
     fn default() -> Self {
         Self {
-            began: Instant::now(),
+            started: Instant::now(),
             report: watch::Sender::new(None),
             unreadable: Mutex::default(),
             classes: Mutex::default(),
@@ -52,7 +52,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl HealthState {
     pub(crate) fn is_past_warm_up(&self) -> bool {
-        self.began.elapsed() >= WARM_UP
+        self.started.elapsed() >= WARM_UP
     }
 
     /// Waits until this leader knows enough to evaluate health, for at most [`WARM_UP`] from its election.
@@ -61,7 +61,7 @@ impl HealthState {
         tokio::select! {
             biased;
             _ = report.wait_for(Option::is_some) => {}
-            () = tokio::time::sleep_until(self.began + WARM_UP) => {}
+            () = tokio::time::sleep_until(self.started + WARM_UP) => {}
         }
     }
 
@@ -69,7 +69,7 @@ impl HealthState {
         self.report.borrow().clone()
     }
 
-    /// The findings of the last periodic evaluation about `vendor` and its devices.
+    /// Returns the findings about `vendor` and its devices from the last periodic evaluation.
     pub(crate) fn findings_about(&self, vendor: VendorId) -> Vec<Finding> {
         let report = self.last_report();
         let findings = report.iter().flat_map(|report| &report.findings);
@@ -79,12 +79,13 @@ impl HealthState {
             .collect()
     }
 
-    /// Whether new data must be refused, because it could only be committed with a follower whose disk is full.
-    pub(crate) fn refuses_data(&self) -> bool {
+    /// Whether new data must be rejected, because it could only be committed with a follower whose disk is
+    /// full.
+    pub(crate) fn rejects_data(&self) -> bool {
         self.quorum_needs_full_disk.load(Ordering::Relaxed)
     }
 
-    /// The voter to hand over to while another follower's disk is full.
+    /// Returns the voter to hand over to while another follower's disk is full.
     pub(crate) fn successor(&self) -> Option<u64> {
         *lock(&self.successor)
     }

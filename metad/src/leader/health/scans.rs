@@ -1,8 +1,8 @@
-//! The two questions about health that need more than a few rows: how many chunks are unreadable, and whether a class
-//! that cannot be written is in use. The leader's monitor advances each scan in bounded steps, and the checks read the
-//! results. Neither scan reads anything while the store is healthy.
+//! The two health scans, which read more than a few rows: one counts unreadable chunks, and the other
+//! determines whether a class that cannot be written is in use. The leader's monitor advances each scan in
+//! bounded steps, and the checks read the results. Neither scan reads anything while the store is healthy.
 //!
-//! Deletes, writes and repairs outdate a result, so a scan repeats for as long as it is needed.
+//! Deletes, writes and repairs make a result out of date, so a scan repeats for as long as it is needed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,29 +17,29 @@ const ROWS_PER_STEP: usize = 2000;
 const PAUSE_FACTOR: u32 = 4;
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 
-/// When passes of a scan run.
+/// Schedules the passes of a scan.
 #[derive(Clone, Copy, Debug, Default)]
 struct Schedule {
-    pass_began: Option<Instant>,
+    pass_started: Option<Instant>,
     paused_until: Option<Instant>,
 }
 
 impl Schedule {
-    /// Whether a step is due. Begins a pass if none is running.
+    /// Returns whether a step is due. Starts a pass if none is running.
     fn begin_step(&mut self) -> bool {
         let now = Instant::now();
         let is_due = self.paused_until.is_none_or(|until| now >= until);
         if is_due {
-            self.pass_began.get_or_insert(now);
+            self.pass_started.get_or_insert(now);
         }
         is_due
     }
 
     fn end_pass(&mut self) {
         let took = self
-            .pass_began
+            .pass_started
             .take()
-            .map_or(Duration::ZERO, |began| began.elapsed());
+            .map_or(Duration::ZERO, |started| started.elapsed());
         self.paused_until = Some(Instant::now() + (took * PAUSE_FACTOR).max(PAUSE_MIN));
     }
 }
@@ -50,9 +50,9 @@ pub(crate) struct UnreadableScan {
     offline: Offline,
     schedule: Schedule,
     position: Position,
-    /// In the running pass.
+    /// The count so far in the running pass.
     counted: u64,
-    /// In the last complete pass.
+    /// The count of the last complete pass.
     total: Option<u64>,
 }
 
@@ -80,7 +80,7 @@ impl UnreadableScan {
         Ok(next.is_some())
     }
 
-    /// What is known for the vendors and devices that are `offline` now.
+    /// Returns the best known result for the vendors and devices that are `offline` now.
     pub(crate) fn result(&self, offline: &Offline) -> Unreadable {
         match self.total {
             _ if offline.is_empty() => Unreadable::default(),
@@ -106,12 +106,12 @@ pub(crate) struct ClassSearch {
     found: BTreeMap<String, Evidence>,
     schedule: Schedule,
     position: Option<Evidence>,
-    /// A whole pass has ended since the search began.
+    /// Whether a complete pass has ended since the search started.
     has_searched_all: bool,
 }
 
 impl ClassSearch {
-    /// Whether the first pass is under way, so that a class without evidence may still be in use.
+    /// Whether the first pass is still running, so that a class without evidence may still be in use.
     pub(crate) fn is_undecided(&self) -> bool {
         self.position.is_some() && !self.has_searched_all
     }
@@ -127,7 +127,8 @@ impl ClassSearch {
                 && !evidence.uses(rows, class)?
             {
                 self.found.remove(class);
-                // The class was in use a moment ago and probably still is, so its finding must not lapse.
+                // The class was in use a moment ago and probably still is, so its finding must not be
+                // cleared.
                 self.schedule = Schedule::default();
                 self.has_searched_all = false;
             }

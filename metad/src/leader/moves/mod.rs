@@ -1,64 +1,66 @@
-//! Copies on their way from vendor to vendor, as the leader that sends them knows them. Nothing of this is replicated: a
-//! new leader opens a session of its own, which ends this one's, so that what was half done is cleaned up as after any
-//! session; and what chunks need stands in the table.
+//! The leader's record of the moves in flight between vendors.
 //!
-//! A copy goes so: the duty plans it, with room from a lease of the leader's session (`rooms.rs`); its order stands in
-//! every answer to the vendor that has the source, until that vendor tells what became of it; the receipt of the target is
-//! checked (`service/moves/`), and `Command::AddCopy` makes the copy count.
+//! The moves task plans a move and takes space for it from a lease of the leader's session (`leases.rs`). The
+//! order is repeated in every heartbeat response to the source vendor until that vendor reports the result.
+//! The leader then verifies the target's receipt (`service/moves/`), and commits the new copy with
+//! `Command::AddCopy`. A chunk has at most one move in flight. A move that stalls is aborted (`progress.rs`),
+//! and after a failure that pair of vendors is avoided for a while.
+//!
+//! None of this state is replicated. A new leader opens its own session, which ends the old leader's, so
+//! unfinished moves are cleaned up like the unfinished writes of any session. The FAT still shows which
+//! chunks need a move.
 
-mod lines;
+mod leases;
+mod links;
 mod progress;
-mod rooms;
 mod tally;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use ullage_model::fat::rows::{CopyPlace, MoveReason, Selection};
+use ullage_model::fat::rows::{ChunkLocation, MoveReason, Selection};
 use ullage_model::ids::{ChunkId, CopyId, SessionId, VendorId};
 use ullage_model::limits::SENDS_PER_REPLY;
-use ullage_protocol::upkeep::{MovesDone, SendOrder, Sent};
+use ullage_protocol::repair::{MoveStatistics, SendOrder, SendResult};
 
-pub(crate) use lines::{Candidate, Lines};
+pub(crate) use leases::{MoveLeases, MovePlacement};
+pub(crate) use links::{Candidate, VendorLinks};
 pub(crate) use progress::Progress;
-pub(crate) use rooms::{MoveRooms, Placed};
 pub(crate) use tally::Tally;
 
-/// Copies on their way at once, in all …
+/// The limit on moves in flight in the whole cluster.
 pub(crate) const IN_FLIGHT_MAX: usize = 256;
-/// … from one vendor, and to one vendor. A slow line gets fewer (`lines.rs`).
+/// The limit on moves in flight from one vendor, and to one vendor. A slow link gets fewer (`links.rs`).
 const IN_FLIGHT_PER_VENDOR: usize = 16;
-/// After a failure from one vendor to another, others are preferred for so long.
-const AVOIDED_FOR: Duration = Duration::from_secs(15);
+/// After a move between two vendors fails, that pair is avoided for this long.
+const FAILURE_BACKOFF: Duration = Duration::from_secs(15);
 
-/// A copy on its way.
+/// A move in flight.
 #[derive(Clone, Debug)]
 pub(crate) struct InFlight {
-    /// Where the chunk's row is.
-    pub(crate) place: CopyPlace,
+    /// The key of the chunk's row.
+    pub(crate) place: ChunkLocation,
     /// The copy that is read, and its vendor.
     pub(crate) source: (CopyId, VendorId),
-    /// Where it goes, and under which lease.
-    pub(crate) placed: Placed,
-    /// What the source is told.
+    /// The target, and the lease under which the copy is stored.
+    pub(crate) placed: MovePlacement,
+    /// The order for the source vendor.
     pub(crate) order: SendOrder,
-    /// Why.
-    pub(crate) why: MoveReason,
+    pub(crate) reason: MoveReason,
     /// The chunk is on its last copy.
     pub(crate) is_urgent: bool,
-    /// Why it goes there, and to nobody else.
+    /// The reason why this target was chosen over the others.
     pub(crate) selection: Selection,
-    /// Whose copy goes when this one counts.
+    /// The vendor whose copy is deleted once the new copy is committed.
     pub(crate) instead_of: Option<VendorId>,
-    /// When it was planned.
+    /// When the move was planned.
     pub(crate) since: Duration,
-    /// How far it has come.
     pub(crate) progress: Progress,
-    /// Its vendor has told what became of it, which is being entered in the table.
-    pub(crate) settling: bool,
+    /// The source has reported the result, which is being committed to the FAT.
+    pub(crate) is_committing: bool,
 }
 
-/// Everything that a leader has under way.
+/// All moves that the leader has in flight.
 #[derive(Debug, Default)]
 pub(crate) struct Moves {
     inner: Mutex<Inner>,
@@ -66,40 +68,37 @@ pub(crate) struct Moves {
 
 #[derive(Debug, Default)]
 pub(crate) struct Inner {
-    /// The session that holds the room.
+    /// The session that holds the leases.
     pub(crate) session: Option<SessionId>,
-    /// Its room.
-    pub(crate) rooms: MoveRooms,
-    in_flight: BTreeMap<CopyPlace, InFlight>,
-    /// When a copy did not come from one vendor to the other.
+    pub(crate) leases: MoveLeases,
+    in_flight: BTreeMap<ChunkLocation, InFlight>,
+    /// When a move last failed, by source and target.
     failed: BTreeMap<(VendorId, VendorId), Duration>,
-    /// How fast the vendors are.
-    pub(crate) lines: Lines,
-    /// What has been done.
+    /// The vendors' transfer rates.
+    pub(crate) links: VendorLinks,
+    /// Statistics of finished moves.
     pub(crate) tally: Tally,
-    /// Why chunks wait, as the last look at them all found.
+    /// The number of chunks that the last complete pass skipped, by reason.
     pub(crate) waiting: BTreeMap<String, u64>,
-    /// Chunks whose repair waits for vendors that are expected back, as the same pass found.
+    /// The number of chunks whose repair is postponed because vendors are expected back, from the same pass.
     pub(crate) postponed: u64,
 }
 
 impl Inner {
-    /// Whether the chunk at `place` has a copy on its way.
-    pub(crate) fn is_moving(&self, place: CopyPlace) -> bool {
+    /// Whether the chunk at `place` has a move in flight.
+    pub(crate) fn is_moving(&self, place: ChunkLocation) -> bool {
         self.in_flight.contains_key(&place)
     }
 
-    /// Copies on their way.
     pub(crate) fn len(&self) -> usize {
         self.in_flight.len()
     }
 
-    /// The moves in flight.
     pub(crate) fn in_flight(&self) -> impl Iterator<Item = &InFlight> {
         self.in_flight.values()
     }
 
-    /// Copies on their way from and to `vendor`.
+    /// Returns the number of moves in flight from `vendor`, and the number to it.
     pub(crate) fn of_vendor(&self, vendor: VendorId) -> (usize, usize) {
         let from = self.in_flight.values().filter(|it| it.source.1 == vendor).count();
         let to = self
@@ -110,19 +109,20 @@ impl Inner {
         (from, to)
     }
 
-    /// Whether a copy did not come from one vendor to the other a moment ago.
+    /// Whether a move between these vendors failed recently.
     pub(crate) fn has_failed(&self, from: VendorId, to: VendorId, now: Duration) -> bool {
         let at = self.failed.get(&(from, to));
-        at.is_some_and(|at| now.saturating_sub(*at) < AVOIDED_FOR)
+        at.is_some_and(|at| now.saturating_sub(*at) < FAILURE_BACKOFF)
     }
 
-    /// A copy did not come through, for a reason that may hold for others too.
+    /// Records a failure whose cause may also affect other moves between the same vendors.
     pub(crate) fn fail(&mut self, copy: &InFlight, now: Duration) {
-        self.failed.retain(|_, at| now.saturating_sub(*at) < AVOIDED_FOR);
+        self.failed
+            .retain(|_, at| now.saturating_sub(*at) < FAILURE_BACKOFF);
         self.failed.insert((copy.source.1, copy.placed.vendor), now);
     }
 
-    /// Sends a copy on its way.
+    /// Starts a move.
     pub(crate) fn begin(&mut self, copy: InFlight) {
         self.in_flight.insert(copy.place, copy);
     }
@@ -133,17 +133,17 @@ impl Moves {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What `vendor` is to send.
+    /// Returns the orders for the copies that `vendor` must send.
     pub(crate) fn orders(&self, vendor: VendorId) -> Vec<SendOrder> {
         let inner = self.lock();
         let orders = inner
             .in_flight
             .values()
-            .filter(|it| it.source.1 == vendor && !it.settling);
+            .filter(|it| it.source.1 == vendor && !it.is_committing);
         orders.take(SENDS_PER_REPLY).map(|it| it.order.clone()).collect()
     }
 
-    /// The chunks on their last copy that `vendor` is to send or receive.
+    /// Returns the chunks on their last copy that `vendor` must send or receive.
     pub(crate) fn urgent(&self, vendor: VendorId) -> Vec<ChunkId> {
         let inner = self.lock();
         let urgent = inner.in_flight().filter(|it| it.is_urgent);
@@ -151,54 +151,56 @@ impl Moves {
         own.map(|it| it.order.header.chunk).collect()
     }
 
-    /// What was done and is under way, by reason.
-    pub(crate) fn done(&self) -> Vec<MovesDone> {
+    /// Returns the counts of finished and in-flight moves, by reason.
+    pub(crate) fn done(&self) -> Vec<MoveStatistics> {
         let inner = self.lock();
-        let under_way = |why| inner.in_flight.values().filter(|it| it.why == why).count() as u64;
-        let done = MoveReason::ALL.into_iter().map(|why| {
-            let (copies, bytes, failed) = inner.tally.of(why);
-            MovesDone {
-                why,
+        let count_in_flight =
+            |reason| inner.in_flight.values().filter(|it| it.reason == reason).count() as u64;
+        let done = MoveReason::ALL.into_iter().map(|reason| {
+            let (copies, bytes, failed) = inner.tally.of(reason);
+            MoveStatistics {
+                why: reason,
                 copies,
                 bytes,
                 failed,
-                in_flight: under_way(why),
+                in_flight: count_in_flight(reason),
             }
         });
         done.collect()
     }
 
-    /// The copy that `sent`, told by `vendor`, is about. One that was given up is nobody's. It stays on its way until the answer
-    /// is dropped, so that nobody sends another one meanwhile.
-    pub(crate) fn settle(&self, vendor: VendorId, sent: &Sent) -> Option<Settling<'_>> {
+    /// Finds the move for the result `sent` that `vendor` reported. Returns `None` if the move was aborted or
+    /// is already being committed. The move stays in flight until the returned guard is dropped, so that no
+    /// second move starts for the chunk in the meantime.
+    pub(crate) fn begin_commit(&self, vendor: VendorId, sent: &SendResult) -> Option<MoveCommitGuard<'_>> {
         let mut inner = self.lock();
-        let told = |it: &&mut InFlight| {
+        let is_reported = |it: &&mut InFlight| {
             it.source == (sent.copy, vendor)
                 && it.placed.vendor == sent.to
                 && it.placed.lease == sent.lease
-                && !it.settling
+                && !it.is_committing
         };
-        let copy = inner.in_flight.values_mut().find(told)?;
-        copy.settling = true;
+        let copy = inner.in_flight.values_mut().find(is_reported)?;
+        copy.is_committing = true;
         let copy = copy.clone();
-        Some(Settling { moves: self, copy })
+        Some(MoveCommitGuard { moves: self, copy })
     }
 }
 
-/// A copy that has arrived, or has not, while that is entered in the table. Dropped, also when the vendor hangs up in the middle
-/// of it, the copy is not on its way any more.
-pub(crate) struct Settling<'a> {
+/// A guard for a move whose result is being committed to the FAT. Dropping it ends the move, even if the
+/// vendor disconnects in the middle of the call.
+pub(crate) struct MoveCommitGuard<'a> {
     moves: &'a Moves,
     pub(crate) copy: InFlight,
 }
 
-impl Drop for Settling<'_> {
+impl Drop for MoveCommitGuard<'_> {
     fn drop(&mut self) {
         let mut inner = self.moves.lock();
         let same = |it: &InFlight| it.placed == self.copy.placed && it.since == self.copy.since;
         if inner.in_flight.get(&self.copy.place).is_some_and(same) {
             inner.in_flight.remove(&self.copy.place);
-            inner.rooms.over(&self.copy.placed);
+            inner.leases.finish(&self.copy.placed);
         }
     }
 }
@@ -206,16 +208,17 @@ impl Drop for Settling<'_> {
 #[cfg(test)]
 mod tests {
     use super::{
-        CopyPlace, Duration, InFlight, MoveReason, Moves, Placed, Selection, SendOrder, Sent, VendorId,
+        ChunkLocation, Duration, InFlight, MovePlacement, MoveReason, Moves, Selection, SendOrder,
+        SendResult, VendorId,
     };
     use ullage_model::ids::{BlobId, ChunkId, CopyId, Digest, LeaseId, SessionId};
     use ullage_protocol::agent::Heartbeat;
-    use ullage_protocol::chunk::{ChunkHeader, ChunkRefusal};
-    use ullage_protocol::line::SendProgress;
+    use ullage_protocol::chunk::{ChunkHeader, ChunkRejection};
+    use ullage_protocol::link::SendProgress;
 
     const FROM: VendorId = VendorId(1);
     const TO: VendorId = VendorId(2);
-    const PLACE: CopyPlace = CopyPlace {
+    const PLACE: ChunkLocation = ChunkLocation {
         blob: BlobId {
             session: SessionId(1),
             counter: 1,
@@ -223,7 +226,7 @@ mod tests {
         index: 0,
     };
 
-    fn begun(at: Duration) -> (Moves, Sent) {
+    fn start_move(at: Duration) -> (Moves, SendResult) {
         let (moves, lease) = (Moves::default(), LeaseId(7));
         let chunk = ChunkId { lease, counter: 1 };
         let copy = CopyId { chunk, lease };
@@ -238,7 +241,7 @@ mod tests {
         moves.lock().begin(InFlight {
             place: PLACE,
             source: (copy, FROM),
-            placed: Placed {
+            placed: MovePlacement {
                 vendor: TO,
                 lease,
                 device_class: "hdd".to_owned(),
@@ -248,16 +251,16 @@ mod tests {
                 header,
                 digest: Digest::of(b"chunk"),
             },
-            why: MoveReason::Repair,
+            reason: MoveReason::Repair,
             is_urgent: false,
             selection: Selection::default(),
             instead_of: None,
             since: at,
             progress: super::Progress::default(),
-            settling: false,
+            is_committing: false,
         });
-        let result = Err(ChunkRefusal::Overloaded);
-        let sent = Sent {
+        let result = Err(ChunkRejection::Overloaded);
+        let sent = SendResult {
             copy,
             to: TO,
             lease,
@@ -267,19 +270,23 @@ mod tests {
     }
 
     #[test]
-    fn a_vendor_that_hangs_up_while_its_word_is_entered_leaves_nothing_on_its_way() {
-        let (moves, sent) = begun(Duration::ZERO);
-        let settling = moves.settle(FROM, &sent);
-        assert!(settling.is_some() && moves.lock().is_moving(PLACE));
-        assert!(moves.settle(FROM, &sent).is_none(), "it is being entered already");
+    fn move_ends_if_vendor_disconnects_while_its_result_is_committed() {
+        let (moves, sent) = start_move(Duration::ZERO);
+        let guard = moves.begin_commit(FROM, &sent);
+        assert!(guard.is_some() && moves.lock().is_moving(PLACE));
+        assert!(
+            moves.begin_commit(FROM, &sent).is_none(),
+            "the result is already being committed"
+        );
         assert!(moves.orders(FROM).is_empty());
-        drop(settling);
+        drop(guard);
         assert!(!moves.lock().is_moving(PLACE));
     }
 
-    /// The second at which a move is aborted if `reporter` reports `bytes_per_s` and it never finishes.
+    /// Returns the second at which a move is aborted if `reporter` reports `bytes_per_s` and the move never
+    /// finishes.
     fn aborted_at(reporter: VendorId, bytes_per_s: u64) -> Option<u64> {
-        let (moves, sent) = begun(Duration::ZERO);
+        let (moves, sent) = start_move(Duration::ZERO);
         (1..3600).find(|second| {
             let mut heartbeat = Heartbeat::new(reporter, Vec::new());
             heartbeat.line.sending.push(SendProgress {
@@ -290,35 +297,39 @@ mod tests {
             });
             let (mut inner, now) = (moves.lock(), Duration::from_secs(*second));
             inner.heartbeat(&heartbeat, now);
-            inner.give_up_overdue(now, |_| true);
+            inner.abort_stalled(now, |_| true);
             !inner.is_moving(PLACE)
         })
     }
 
     #[test]
-    fn a_move_lasts_as_long_as_it_makes_real_progress() {
+    fn move_continues_only_while_it_makes_real_progress() {
         assert_eq!(
             aborted_at(FROM, 4096),
             Some(993 + 120),
             "two minutes after the last step"
         );
         assert_eq!(aborted_at(FROM, 100), Some(121), "a trickle");
-        assert_eq!(aborted_at(FROM, 1 << 30), Some(121), "more than the chunk has");
-        assert_eq!(aborted_at(TO, 4096), Some(120), "only the source reports");
+        assert_eq!(
+            aborted_at(FROM, 1 << 30),
+            Some(121),
+            "more bytes than the chunk has"
+        );
+        assert_eq!(aborted_at(TO, 4096), Some(120), "only the source's reports count");
     }
 
     #[test]
-    fn silent_vendors_are_not_waited_for_as_long_as_others() {
+    fn moves_of_offline_vendors_time_out_sooner() {
         let at = Duration::from_secs;
-        let left = |heard: bool, now| {
-            let (moves, _) = begun(at(1));
-            moves.lock().give_up_overdue(now, |_| heard);
+        let is_still_moving = |is_online: bool, now| {
+            let (moves, _) = start_move(at(1));
+            moves.lock().abort_stalled(now, |_| is_online);
             let moving = moves.lock().is_moving(PLACE);
             let avoided = moves.lock().has_failed(FROM, TO, now);
             assert_ne!(moving, avoided);
             moving
         };
-        assert!(left(true, at(60)) && !left(true, at(121)));
-        assert!(left(false, at(10)) && !left(false, at(11)));
+        assert!(is_still_moving(true, at(60)) && !is_still_moving(true, at(121)));
+        assert!(is_still_moving(false, at(10)) && !is_still_moving(false, at(11)));
     }
 }

@@ -1,19 +1,19 @@
 //! The progress of moves in flight. A move has no deadline: it is aborted when it stops making progress.
 
-use super::lines::{Load, MEASURED_BYTES_MIN};
+use super::links::{Load, MEASURED_BYTES_MIN};
 use super::{IN_FLIGHT_PER_VENDOR, InFlight, Inner};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use ullage_model::fat::rows::CopyPlace;
+use ullage_model::fat::rows::ChunkLocation;
 use ullage_model::ids::VendorId;
 use ullage_model::units::stored_bytes;
 use ullage_protocol::agent::Heartbeat;
-use ullage_protocol::line::{MOVE_STALL_TIMEOUT, MOVE_STEP_BYTES};
+use ullage_protocol::link::{MOVE_STALL_TIMEOUT, MOVE_STEP_BYTES};
 
 /// Replaces [`MOVE_STALL_TIMEOUT`] while the source or the target is not online.
 const OFFLINE_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What the source has reported about one move.
+/// The progress that the source has reported for one move.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Progress {
     is_started: bool,
@@ -34,22 +34,22 @@ impl InFlight {
 }
 
 impl Inner {
-    /// Records what a heartbeat says about the vendor's line and the moves that it is sending.
+    /// Records a heartbeat's report on the vendor's link and on the moves that it is sending.
     pub(crate) fn heartbeat(&mut self, heartbeat: &Heartbeat, now: Duration) {
-        self.lines.heartbeat(heartbeat);
+        self.links.heartbeat(heartbeat);
         for report in &heartbeat.line.sending {
-            let is_meant = |it: &&InFlight| {
+            let is_reported = |it: &&InFlight| {
                 it.source == (report.copy, heartbeat.vendor)
                     && (it.placed.vendor, it.placed.lease) == (report.to, report.lease)
             };
-            if let Some(place) = self.in_flight.values().find(is_meant).map(|it| it.place) {
+            if let Some(place) = self.in_flight.values().find(is_reported).map(|it| it.place) {
                 self.advance(place, report.received_bytes, now);
             }
         }
     }
 
     /// Records that `bytes` of the move at `place` have arrived in total. Bytes beyond its length do not count.
-    pub(crate) fn advance(&mut self, place: CopyPlace, bytes: u64, now: Duration) {
+    pub(crate) fn advance(&mut self, place: ChunkLocation, bytes: u64, now: Duration) {
         let Some(copy) = self.in_flight.get_mut(&place) else {
             return;
         };
@@ -64,7 +64,7 @@ impl Inner {
         progress.is_started = true;
         if more > 0 && length >= MEASURED_BYTES_MIN {
             let ends = (copy.source.1, copy.placed.vendor);
-            self.lines.arrived(ends, more, copy.since, now);
+            self.links.arrived(ends, more, copy.since, now);
         }
     }
 
@@ -74,7 +74,7 @@ impl Inner {
         for copy in self.in_flight.values().filter(|it| it.source.1 == vendor) {
             copy.add_to(&mut load);
         }
-        load.moves < IN_FLIGHT_PER_VENDOR && self.lines.can_send(vendor, load, now)
+        load.moves < IN_FLIGHT_PER_VENDOR && self.links.can_send(vendor, load, now)
     }
 
     /// Whether `vendor` may be given another move to receive.
@@ -82,13 +82,13 @@ impl Inner {
         let (mut load, mut sources) = (Load::default(), BTreeMap::new());
         for copy in self.in_flight.values().filter(|it| it.placed.vendor == vendor) {
             copy.add_to(&mut load);
-            sources.insert(copy.source.1, self.lines.send_rate(copy.source.1, now));
+            sources.insert(copy.source.1, self.links.send_rate(copy.source.1, now));
         }
-        load.moves < IN_FLIGHT_PER_VENDOR && self.lines.can_receive(vendor, load, sources.values().sum(), now)
+        load.moves < IN_FLIGHT_PER_VENDOR && self.links.can_receive(vendor, load, sources.values().sum(), now)
     }
 
     /// Aborts the moves that have made no progress for too long.
-    pub(crate) fn give_up_overdue(&mut self, now: Duration, is_online: impl Fn(VendorId) -> bool) {
+    pub(crate) fn abort_stalled(&mut self, now: Duration, is_online: impl Fn(VendorId) -> bool) {
         let is_overdue = |it: &&InFlight| {
             let timeout = match is_online(it.source.1) && is_online(it.placed.vendor) {
                 true => MOVE_STALL_TIMEOUT,
@@ -97,7 +97,7 @@ impl Inner {
             now.saturating_sub(it.progress.step.map_or(it.since, |(_, at)| at)) >= timeout
         };
         let overdue = self.in_flight.values().filter(is_overdue);
-        let overdue: Vec<CopyPlace> = overdue.map(|it| it.place).collect();
+        let overdue: Vec<ChunkLocation> = overdue.map(|it| it.place).collect();
         if overdue.is_empty() {
             return;
         }
@@ -110,13 +110,14 @@ impl Inner {
             let Some(aborted) = self.in_flight.remove(&place) else {
                 continue;
             };
-            // A move that only waited behind others is planned again, preferably from another source. It has not failed.
+            // A move that was only queued behind others has not failed. It is planned again, preferably from
+            // another source.
             if aborted.progress.is_started || !busy.contains(&aborted.source.1) {
                 tracing::warn!(copy = %aborted.source.0, from = %aborted.source.1, to = %aborted.placed.vendor,
-                    "a move has made no progress and is aborted");
-                self.tally.failed(aborted.why);
+                    "aborting a move that has made no progress");
+                self.tally.failed(aborted.reason);
             }
-            self.rooms.over(&aborted.placed);
+            self.leases.finish(&aborted.placed);
             self.fail(&aborted, now);
         }
     }

@@ -1,27 +1,27 @@
-//! What was moved, by reason, and how fast each vendor sends.
+//! Statistics of finished moves by reason, and the rate at which each vendor sends.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 use ullage_model::fat::rows::MoveReason;
 use ullage_model::ids::VendorId;
 
-/// Over how long a vendor's rate is taken.
+/// The window over which a vendor's rate is measured.
 const WINDOW: Duration = Duration::from_secs(10);
 
-/// Sums since the leadership began.
+/// Totals since the start of the leadership.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
-    /// Copies, bytes, failures.
+    /// The number of copies, bytes and failures.
     done: BTreeMap<MoveReason, (u64, u64, u64)>,
     rates: BTreeMap<VendorId, Rate>,
-    /// Of all vendors that are drained.
+    /// The combined rate of all draining vendors.
     drains: Rate,
 }
 
-/// Bytes of the window that goes on, and of the one before.
+/// The bytes of the current window and of the previous one.
 #[derive(Clone, Copy, Debug, Default)]
 struct Rate {
-    begun: Duration,
+    started: Duration,
     bytes: u64,
     before: u64,
 }
@@ -32,7 +32,7 @@ impl Rate {
         self.bytes += bytes;
     }
 
-    /// Bytes per second lately.
+    /// Returns the recent rate in bytes per second.
     fn per_second(self, now: Duration) -> u64 {
         let rate = self.at(now);
         let before = if rate.before > 0 {
@@ -40,60 +40,60 @@ impl Rate {
         } else {
             0.0
         };
-        let lately = now.saturating_sub(rate.begun).as_secs_f64() + before;
+        let seconds = now.saturating_sub(rate.started).as_secs_f64() + before;
         #[expect(
             clippy::cast_precision_loss,
             clippy::cast_possible_truncation,
             clippy::cast_sign_loss,
-            reason = "a rate for people"
+            reason = "the rate is only an estimate"
         )]
-        let per_second = ((rate.bytes + rate.before) as f64 / lately.max(1.0)) as u64;
+        let per_second = ((rate.bytes + rate.before) as f64 / seconds.max(1.0)) as u64;
         per_second
     }
 
-    /// Begins as many windows as have passed.
+    /// Advances to a new window if the current one has ended.
     fn at(self, now: Duration) -> Self {
-        let passed = now.saturating_sub(self.begun);
-        if passed < WINDOW {
+        let elapsed = now.saturating_sub(self.started);
+        if elapsed < WINDOW {
             return self;
         }
         Self {
-            begun: now,
+            started: now,
             bytes: 0,
-            before: if passed < 2 * WINDOW { self.bytes } else { 0 },
+            before: if elapsed < 2 * WINDOW { self.bytes } else { 0 },
         }
     }
 }
 
 impl Tally {
-    /// A copy of `bytes` plaintext bytes that `from` sent counts.
-    pub(crate) fn moved(&mut self, why: MoveReason, from: VendorId, bytes: u64, now: Duration) {
-        let done = self.done.entry(why).or_default();
+    /// Records a committed move of `bytes` plaintext bytes that `from` sent.
+    pub(crate) fn moved(&mut self, reason: MoveReason, from: VendorId, bytes: u64, now: Duration) {
+        let done = self.done.entry(reason).or_default();
         done.0 += 1;
         done.1 += bytes;
         let rate = self.rates.entry(from).or_default();
         rate.add(bytes, now);
-        if why == MoveReason::Drain {
+        if reason == MoveReason::Drain {
             self.drains.add(bytes, now);
         }
     }
 
-    /// A try failed.
-    pub(crate) fn failed(&mut self, why: MoveReason) {
-        self.done.entry(why).or_default().2 += 1;
+    /// Records a failed move.
+    pub(crate) fn failed(&mut self, reason: MoveReason) {
+        self.done.entry(reason).or_default().2 += 1;
     }
 
-    /// Copies moved, their plaintext bytes, and tries that failed.
-    pub(crate) fn of(&self, why: MoveReason) -> (u64, u64, u64) {
-        self.done.get(&why).copied().unwrap_or_default()
+    /// Returns the number of copies moved, their plaintext bytes, and the number of failed moves.
+    pub(crate) fn of(&self, reason: MoveReason) -> (u64, u64, u64) {
+        self.done.get(&reason).copied().unwrap_or_default()
     }
 
-    /// Plaintext bytes per second that `vendor` sent lately.
+    /// Returns the recent send rate of `vendor`, in plaintext bytes per second.
     pub(crate) fn rate(&self, vendor: VendorId, now: Duration) -> u64 {
         self.rates.get(&vendor).map_or(0, |rate| rate.per_second(now))
     }
 
-    /// Plaintext bytes per second by which drained vendors were emptied lately, all together.
+    /// Returns the recent combined rate of all drains, in plaintext bytes per second.
     pub(crate) fn drain_rate(&self, now: Duration) -> u64 {
         self.drains.per_second(now)
     }
@@ -104,7 +104,7 @@ mod tests {
     use super::{Duration, MoveReason, Tally, VendorId};
 
     #[test]
-    fn a_rate_is_that_of_the_last_seconds() {
+    fn rate_reflects_only_recent_moves() {
         let mut tally = Tally::default();
         let vendor = VendorId(1);
         let at = Duration::from_secs;

@@ -1,5 +1,5 @@
-//! One replication group on this node: its databases, its Raft, its tasks, and the few calls the rest of the crate
-//! makes on them.
+//! One replication group on this node: its databases, its Raft instance, its background tasks, and the
+//! interface that the rest of the crate uses.
 
 mod start;
 
@@ -7,7 +7,7 @@ use super::core::{Core, stopped};
 use super::digest::DigestPoints;
 use super::machine::Machine;
 use super::metrics::Metrics;
-use super::respond::{PermitResponder, Room};
+use super::respond::{PermitResponder, ProposalPermit};
 use super::status::{Leadership, Status};
 use super::types::{CommandBytes, TypeConfig};
 use crate::error::Error;
@@ -26,10 +26,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use ullage_protocol::members::{MembersReply, MembersRequest};
 
-/// How long a shutdown waits for openraft's tasks to let go of the databases.
-const CLOSE_WITHIN: Duration = Duration::from_secs(30);
+/// How long a shutdown waits for openraft's tasks to drop their database handles.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The index a linearizable read must have applied.
+/// The log index that must be applied before a linearizable read is served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReadIndex(pub u64);
 
@@ -40,22 +40,22 @@ pub struct Group {
     leadership: watch::Receiver<Leadership>,
     stop: watch::Sender<bool>,
     tasks: Vec<JoinHandle<()>>,
-    keeper: Background,
-    closed: Closed,
+    log_trimmer: StoppableTask,
+    closed: AllClosedReceiver,
     log: Weak<LogDatabase>,
 }
 
-/// A task that ends, after what it is doing, when `stop` is sent or dropped.
-struct Background {
+/// A task that finishes its current work and exits when `stop` is signalled or dropped.
+struct StoppableTask {
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
 
-/// Held by whatever keeps a database open; sends nothing.
+/// Held by everything that keeps a database open. Nothing is ever sent on it.
 pub(super) type OpenGuard = mpsc::Sender<std::convert::Infallible>;
 
-/// Yields `None` when all [`OpenGuard`]s are gone.
-type Closed = mpsc::Receiver<std::convert::Infallible>;
+/// Yields `None` once all [`OpenGuard`]s have been dropped.
+type AllClosedReceiver = mpsc::Receiver<std::convert::Infallible>;
 
 impl std::fmt::Debug for Group {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -65,222 +65,226 @@ impl std::fmt::Debug for Group {
     }
 }
 
-/// What commands handed over together are answered.
-pub(crate) type Answers = BoxStream<'static, Result<(u64, Bytes), Error>>;
+/// The replies to a batch of commands, each with its log index.
+pub(crate) type ProposalReplies = BoxStream<'static, Result<(u64, Bytes), Error>>;
 
-pub(crate) type Answer = oneshot::Receiver<ClientWriteResult<TypeConfig>>;
+pub(crate) type ReplyReceiver = oneshot::Receiver<ClientWriteResult<TypeConfig>>;
 
 impl Group {
-    /// How often the log's database held up writes since it was opened.
-    ///
-    /// # Errors
-    /// When RocksDB does not tell.
+    /// Returns the write stalls of the log database since it was opened.
     pub(crate) fn log_stalls(&self) -> Result<Stalls, Error> {
         let log = self.log.upgrade();
         log.map_or(Ok(Stalls::default()), |log| log.write_stalls())
     }
 
-    /// Waits until the node is of a cluster, has applied what it had written before, knows a leader, and has applied
-    /// what that leader had committed when asked: from then on it can serve.
+    /// Waits until the node can serve requests: it belongs to a cluster, has re-applied its own log, knows a
+    /// leader, and has applied everything that the leader had committed when it was queried.
     ///
     /// # Errors
-    /// When that takes longer than `patience`, with what it waits for, or the group stops.
-    pub async fn ready(&self, patience: Duration) -> Result<(), Error> {
-        let deadline = tokio::time::Instant::now() + patience;
-        let mut last = Error::NotLeader { leader: None };
+    /// Fails if the group stops or `timeout` expires. After a timeout, the error says what the node was
+    /// waiting for.
+    pub async fn ready(&self, timeout: Duration) -> Result<(), Error> {
+        let deadline = tokio::time::Instant::now() + timeout;
+        let mut last_error = Error::NotLeader { leader: None };
         loop {
             if let Some(failure) = self.status().failure {
                 return Err(stopped(failure));
             }
-            let left = deadline.saturating_duration_since(tokio::time::Instant::now());
-            if left.is_zero() {
-                return Err(last);
+            let remaining = deadline.saturating_duration_since(tokio::time::Instant::now());
+            if remaining.is_zero() {
+                return Err(last_error);
             }
             if self.leader().is_some() {
-                // A leader that is lost in the middle must not eat up all patience.
-                let round = left.min(Duration::from_millis(4 * self.core.config.election_max_ms));
+                // Limit each attempt, so that a leader that fails midway does not use up the whole timeout.
+                let round = remaining.min(Duration::from_millis(4 * self.core.config.election_max_ms));
                 match self.read_index(round).await {
-                    Ok(index) => return self.wait_applied(index, left).await,
-                    Err(error) => last = error,
+                    Ok(index) => return self.wait_applied(index, remaining).await,
+                    Err(error) => last_error = error,
                 }
             }
-            tokio::time::sleep(Duration::from_millis(20).min(left)).await;
+            tokio::time::sleep(Duration::from_millis(20).min(remaining)).await;
         }
     }
 
-    /// Hands a command to Raft; the answer comes through the receiver, and `room` is given back with it.
+    /// Submits a command to Raft and returns a receiver for the reply. `permit` is released when the reply is
+    /// sent.
     ///
     /// # Errors
-    /// When Raft has stopped: the command was not appended.
-    pub(crate) async fn submit(&self, command: Bytes, room: Room) -> Result<Answer, Error> {
-        let (responder, answer) = PermitResponder::new(Some(room));
+    /// Fails if Raft has stopped. The command was not appended in that case.
+    pub(crate) async fn submit(
+        &self,
+        command: Bytes,
+        permit: ProposalPermit,
+    ) -> Result<ReplyReceiver, Error> {
+        let (responder, receiver) = PermitResponder::new(Some(permit));
         let responder: WriteResponderOf<TypeConfig> = responder;
         self.core
             .raft
             .client_write_ff(CommandBytes(command), Some(responder))
             .await
             .map_err(stopped)?;
-        Ok(answer)
+        Ok(receiver)
     }
 
-    /// Hands commands to Raft as one message; the answers come in their order, each with its log index.
+    /// Submits commands to Raft in one message. The replies arrive in the same order, each with its log
+    /// index.
     ///
     /// # Errors
-    /// When Raft has stopped: none was appended.
-    pub(crate) async fn submit_many(&self, commands: Vec<Bytes>) -> Result<Answers, Error> {
+    /// Fails if Raft has stopped. No command was appended in that case.
+    pub(crate) async fn submit_many(&self, commands: Vec<Bytes>) -> Result<ProposalReplies, Error> {
         let commands = commands.into_iter().map(CommandBytes);
-        let answers = self
+        let replies = self
             .core
             .raft
             .client_write_many(commands)
             .await
             .map_err(stopped)?;
-        let answers = answers.map(|answer| match answer {
+        let replies = replies.map(|reply| match reply {
             Ok(Ok(applied)) => Ok((applied.log_id.index, applied.response.0)),
-            Ok(Err(error)) => Err(refused(error)),
+            Ok(Err(error)) => Err(proposal_error(error)),
             Err(error) => Err(Error::OutcomeUnknown {
                 reason: error.to_string(),
             }),
         });
-        Ok(answers.boxed())
+        Ok(replies.boxed())
     }
 
-    /// The index a linearizable read arriving now must have applied: by read index, shared with the reads
-    /// that wait at the same time. A follower asks the leader.
+    /// Returns the index that must be applied before a linearizable read that starts now is served.
+    /// Concurrent reads share one ReadIndex round. A follower queries the leader.
     ///
     /// # Errors
-    /// [`Error::NotLeader`] when no leader is known, [`Error::LeaderNotReady`], [`Error::ReadUnconfirmed`] when no
-    /// quorum answered within `patience`, or [`Error::Overloaded`].
-    pub async fn read_index(&self, patience: Duration) -> Result<ReadIndex, Error> {
-        self.core.rounds.confirm(patience).await.map(ReadIndex)
+    /// [`Error::NotLeader`] if no leader is known, [`Error::LeaderNotReady`], [`Error::ReadUnconfirmed`] if
+    /// no quorum responded within `timeout`, or [`Error::Overloaded`].
+    pub async fn read_index(&self, timeout: Duration) -> Result<ReadIndex, Error> {
+        self.core.rounds.confirm(timeout).await.map(ReadIndex)
     }
 
     /// Waits until this node has applied `index`.
     ///
     /// # Errors
-    /// [`Error::ReadUnconfirmed`] when that takes longer than `patience`.
-    pub async fn wait_applied(&self, index: ReadIndex, patience: Duration) -> Result<(), Error> {
+    /// [`Error::ReadUnconfirmed`] if `timeout` expires.
+    pub async fn wait_applied(&self, index: ReadIndex, timeout: Duration) -> Result<(), Error> {
         if self.applied_index() >= index.0 {
             return Ok(());
         }
         let waited = self
             .core
             .raft
-            .wait(Some(patience))
-            .applied_index_at_least(Some(index.0), "a read waits")
+            .wait(Some(timeout))
+            .applied_index_at_least(Some(index.0), "waiting for the read index to be applied")
             .await;
         waited.map(drop).map_err(|error| Error::ReadUnconfirmed {
             reason: error.to_string(),
         })
     }
 
-    /// Whether `command` is one that this node's state machine knows.
+    /// Whether this node's state machine supports `command`.
     #[must_use]
-    pub fn understands(&self, command: &[u8]) -> bool {
-        self.machine.understands(&**self.state(), command)
+    pub fn supports(&self, command: &[u8]) -> bool {
+        self.machine.supports(&**self.state(), command)
     }
 
-    /// Who this node is. Its cluster is [`crate::store::NO_CLUSTER`] until one has adopted it.
+    /// Returns this node's identity. The cluster id is [`crate::store::NO_CLUSTER`] until a cluster has
+    /// adopted the node.
     #[must_use]
     pub fn identity(&self) -> Identity {
         self.core.me.identity()
     }
 
-    /// Whether this node leads, as far as it knows.
+    /// Whether this node believes that it is the leader.
     #[must_use]
     pub fn leads(&self) -> bool {
         self.core.leads()
     }
 
-    /// The term in which this node leads, if it does, as far as it knows.
+    /// Returns the current term if this node believes that it is the leader.
     #[must_use]
-    pub fn term_led(&self) -> Option<u64> {
+    pub fn leader_term(&self) -> Option<u64> {
         self.core.term_led()
     }
 
-    /// Whether this node leads and is the only voter: then what it has applied is all that was acknowledged.
+    /// Whether this node is the leader and the only voter. If so, it has applied every acknowledged write.
     #[must_use]
-    pub fn leads_alone(&self) -> bool {
+    pub fn is_sole_voter_and_leader(&self) -> bool {
         let server = self.core.server.borrow_watched();
         let mut voters = server.membership_config.membership().voter_ids();
         server.state == ServerState::Leader
-            && self.core.runs()
+            && self.core.is_running()
             && voters.next() == Some(self.core.me.node)
             && voters.next().is_none()
     }
 
-    /// The leader this node knows, and where the others reach it.
+    /// Returns the id and advertised address of the leader, if one is known.
     #[must_use]
     pub fn leader(&self) -> Option<(u64, String)> {
         self.core.leader()
     }
 
-    /// Who leads, now and whenever that changes.
+    /// Subscribes to leadership changes.
     #[must_use]
     pub fn watch_leadership(&self) -> watch::Receiver<Leadership> {
         self.leadership.clone()
     }
 
-    /// How many more voters may be lost before the rest is no majority any more; `None` unless this node leads.
+    /// Returns how many more voters can fail before quorum is lost, or `None` if this node is not the leader.
     #[must_use]
     pub fn spare_voters(&self) -> Option<u64> {
         self.core.spare_voters()
     }
 
-    /// The members. Only the leader knows how far each is and since when it is silent.
+    /// Lists the members. Only the leader knows each member's match index and when it last responded.
     #[must_use]
     pub fn members(&self) -> MembersReply {
         self.core.members()
     }
 
-    /// Changes the members as an operator asks; answers with the members afterwards. A new voter is first given the
-    /// log, for at most `patience`; asked again, the change goes on where it stopped.
+    /// Applies an operator's membership change and returns the resulting membership. A new voter first has up
+    /// to `timeout` to catch up with the log. Repeating the request resumes the change.
     ///
     /// # Errors
-    /// [`Error::NotLeader`], [`Error::Members`] when it is refused, [`Error::Peer`] when the new node is not reached,
-    /// or [`Error::OutcomeUnknown`].
+    /// [`Error::NotLeader`], [`Error::Members`] if the change is rejected, [`Error::Peer`] if the new node is
+    /// unreachable, or [`Error::OutcomeUnknown`].
     pub fn change_members(
         &self,
         request: MembersRequest,
-        patience: Duration,
+        timeout: Duration,
     ) -> BoxFuture<'_, Result<MembersReply, Error>> {
-        Box::pin(async move { self.core.change_members(request, patience).await })
+        Box::pin(async move { self.core.change_members(request, timeout).await })
     }
 
-    /// Hands the leadership to `to`, or to the voter that is furthest; waits until it leads. Answers who leads then.
+    /// Transfers leadership to `to`, or by default to the most up-to-date voter. Waits for the transfer and
+    /// returns the new leader's id.
     ///
     /// # Errors
-    /// [`Error::NotLeader`] when this node has nothing to hand over, [`Error::Members`] when nobody (or not `to`) is
-    /// there and has caught up, or the new leader does not appear within `patience`.
-    pub fn hand_over(&self, to: Option<u64>, patience: Duration) -> BoxFuture<'_, Result<u64, Error>> {
-        Box::pin(async move { self.core.hand_over(to, patience).await })
+    /// [`Error::NotLeader`] if this node is not the leader. [`Error::Members`] if the target (or, without
+    /// one, every other voter) is offline or lagging, or if no new leader appears within `timeout`.
+    pub fn hand_over(&self, to: Option<u64>, timeout: Duration) -> BoxFuture<'_, Result<u64, Error>> {
+        Box::pin(async move { self.core.hand_over(to, timeout).await })
     }
 
-    /// The state as applied up to now.
+    /// Returns the state as applied so far.
     #[must_use]
     pub fn state(&self) -> Arc<OpenState> {
         self.core.states.current()
     }
 
-    /// Index of the last applied entry: no state read from now on is older.
+    /// Returns the index of the last applied entry. Any state read after this call is at least that recent.
     #[must_use]
     pub fn applied_index(&self) -> u64 {
         u64::try_from(self.core.metrics.applied_index.get()).unwrap_or(0)
     }
 
-    /// Digests of the applied changes, to be compared between replicas.
+    /// Returns the digests of the applied changes, which replicas compare with each other.
     #[must_use]
     pub fn digests(&self) -> &DigestPoints {
         &self.core.digests
     }
 
-    /// Its counters.
     #[must_use]
     pub fn metrics(&self) -> &Metrics {
         &self.core.metrics
     }
 
-    /// How it does.
     #[must_use]
     pub fn status(&self) -> Status {
         self.core.status()
@@ -290,58 +294,59 @@ impl Group {
         Arc::clone(&self.core)
     }
 
-    /// Builds a snapshot now, whatever the log's length. For tests and for backups.
+    /// Builds a snapshot now, regardless of the log's length. Used by tests and backups.
     ///
     /// # Errors
-    /// When the group has stopped.
+    /// Fails if the group has stopped.
     pub fn trigger_snapshot(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move { self.core.raft.trigger().snapshot().await.map_err(stopped) })
     }
 
-    /// Stops the group: proposals under way get an unknown outcome, the log is closed, and so is the state
-    /// unless somebody still holds a handle on it. What was applied is flushed, so the next start is quick.
+    /// Stops the group. In-flight proposals end with an unknown outcome. The log is closed, and so is the
+    /// state database unless a handle to it is still held. Applied changes are flushed so that the next start
+    /// is fast.
     ///
-    /// The others are to be cut off before (a server that is still at work holds on to the databases), and a leader
-    /// hands over before ([`Group::hand_over`]).
+    /// The caller should first disconnect the peers, because a running server keeps the databases open. A
+    /// leader should first transfer its leadership ([`Group::hand_over`]).
     pub fn shutdown(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let Self {
                 core,
                 stop,
                 tasks,
-                keeper,
+                log_trimmer,
                 mut closed,
                 ..
             } = self;
             stop.send_replace(true);
-            // They first: whoever asks Raft something after its end gets an error logged.
+            // Stop the tasks first: a call to Raft after its shutdown logs an error.
             join(tasks).await;
             if let Err(error) = core.raft.shutdown().await {
-                tracing::error!(%error, "the Raft task did not end well");
+                tracing::error!(%error, "the Raft task failed during shutdown");
             }
-            let Background { stop, task } = keeper;
+            let StoppableTask { stop, task } = log_trimmer;
             drop(stop);
             join([task]).await;
             if let Some(reason) = core.health.reason() {
-                // The task that does this may have been stopped before it came to it.
+                // The task that quarantines the directory may have been stopped before it could do so.
                 core.quarantine(&reason).await;
             }
             let (states, data) = (Arc::clone(&core.states), Arc::clone(&core.data));
             drop(core);
-            let let_go = async {
+            let all_closed = async {
                 closed.recv().await;
-                // A snapshot may still be on its way to disk, a call of another member still under way.
+                // A snapshot may still be writing to disk, or a peer's request may still be in progress.
                 while Arc::strong_count(&states) > 1 {
                     tokio::time::sleep(Duration::from_millis(2)).await;
                 }
             };
-            if tokio::time::timeout(CLOSE_WITHIN, let_go).await.is_err() {
-                tracing::error!("the databases are still in use after the group has stopped");
+            if tokio::time::timeout(CLOSE_TIMEOUT, all_closed).await.is_err() {
+                tracing::error!("the databases are still in use after the Raft group has stopped");
             }
-            // Closing flushes, which may take a while.
+            // Closing flushes the memtables, which can take a while.
             let close = offload(states.blocks(), move || drop((states, data))).await;
             if let Err(error) = close {
-                tracing::error!(%error, "closing the databases did not end well");
+                tracing::error!(%error, "failed to close the databases");
             }
         })
     }
@@ -350,13 +355,13 @@ impl Group {
 async fn join(tasks: impl IntoIterator<Item = JoinHandle<()>>) {
     for task in tasks {
         if let Err(error) = task.await {
-            tracing::error!(%error, "a task of the group did not end well");
+            tracing::error!(%error, "a background task of the Raft group failed");
         }
     }
 }
 
-/// Why Raft did not apply a command.
-pub(crate) fn refused(error: ClientWriteError<TypeConfig>) -> Error {
+/// Converts the reason why Raft did not apply a command into an [`Error`].
+pub(crate) fn proposal_error(error: ClientWriteError<TypeConfig>) -> Error {
     match error {
         ClientWriteError::ForwardToLeader(ForwardToLeader {
             leader_node, reason, ..

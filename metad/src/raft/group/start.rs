@@ -1,26 +1,26 @@
 //! Starts a replication group: opens its databases, creates its Raft and spawns its tasks.
 
-use super::{Background, Group};
+use super::{Group, StoppableTask};
 use crate::error::Error;
 use crate::raft::config::{GroupConfig, GroupParts, Peers};
 use crate::raft::core::{Core, stopped};
 use crate::raft::digest::DigestPoints;
 use crate::raft::health::{Health, corruption};
-use crate::raft::link::{AddressBook, Link, Me};
+use crate::raft::link::{AddressBook, Link, LocalNode};
 use crate::raft::log_store::LogStore;
 use crate::raft::machine::Machine;
 use crate::raft::metrics::Metrics;
 use crate::raft::network::Network;
 use crate::raft::quorum::Quorum;
-use crate::raft::restore::{self, Restored};
+use crate::raft::restore::{self, RestoredState};
 use crate::raft::retention::{LogTrimmer, Retention, cover_purged};
-use crate::raft::rounds::Rounds;
+use crate::raft::rounds::ReadIndexRounds;
 use crate::raft::runtime::seeded;
-use crate::raft::snapshot_receiver::Receiving;
+use crate::raft::snapshot_receiver::SnapshotReceiveSlot;
 use crate::raft::state_machine::{RAFT_ROWS, StateMachine};
 use crate::raft::status::Leadership;
 use crate::raft::types::TypeConfig;
-use crate::raft::{comparison, duties, formation, seats, succession};
+use crate::raft::{auto_promotion, comparison, formation, succession, tasks};
 use crate::store::{Budget, DataDirectory, LogDatabase, States, Steps, offload};
 use futures::future::BoxFuture;
 use openraft::impls::BasicNode;
@@ -32,24 +32,25 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
 impl Group {
-    /// Opens the group in `parts.data`, or makes it.
+    /// Opens the group in `parts.data`, or creates it.
     ///
-    /// A group of one (no `parts.peers`) begins on first start; this returns when the node leads and has applied
-    /// everything it had written before. A member of a larger group is merely at work when this returns: it must be
-    /// reachable by the others ([`crate::raft::peer_api`]) to get any further, see [`Group::ready`].
+    /// A single-node group (no `parts.peers`) is bootstrapped on first start, and this function returns once
+    /// the node is the leader and has re-applied its log. A member of a larger group is only running when
+    /// this function returns. To make progress it must be reachable by its peers ([`crate::raft::peer_api`]);
+    /// see [`Group::ready`].
     ///
     /// # Errors
-    /// When the directory, a database or a setting is at fault, or recovery does not end in time.
+    /// Fails if the directory, a database or a setting is invalid, or if recovery times out.
     pub fn start(config: &GroupConfig, parts: GroupParts) -> BoxFuture<'_, Result<Self, Error>> {
         Box::pin(async move {
-            let alone = parts.peers.is_none();
+            let is_single_node = parts.peers.is_none();
             let seed = parts.seed;
             let opening: BoxFuture<'_, _> = Box::pin(Self::open(config, parts));
             let group = seeded(seed, opening).await?;
-            if !alone {
+            if !is_single_node {
                 return Ok(group);
             }
-            match group.lead_alone(config).await {
+            match group.become_sole_leader(config).await {
                 Ok(()) => Ok(group),
                 Err(error) => {
                     group.shutdown().await;
@@ -59,10 +60,10 @@ impl Group {
         })
     }
 
-    /// A directory whose content turns out to be corrupt is set aside.
+    /// Quarantines the data directory if its content turns out to be corrupt.
     async fn open(config: &GroupConfig, parts: GroupParts) -> Result<Self, Error> {
         let data = Arc::new(parts.data);
-        let parts = Parts {
+        let parts = SharedGroupParts {
             data: Arc::clone(&data),
             budget: parts.budget,
             machine: parts.machine,
@@ -76,13 +77,13 @@ impl Group {
             return Err(error);
         };
         let (path, node, blocks) = (data.path().to_path_buf(), data.identity().node, data.blocks());
-        let why = reason.clone();
-        offload(blocks, move || data.quarantine(&why)).await??;
+        let quarantine_reason = reason.clone();
+        offload(blocks, move || data.quarantine(&quarantine_reason)).await??;
         Err(Error::Quarantined { path, node, reason })
     }
 
-    async fn assemble(config: &GroupConfig, parts: Parts) -> Result<Self, Error> {
-        let Parts {
+    async fn assemble(config: &GroupConfig, parts: SharedGroupParts) -> Result<Self, Error> {
+        let SharedGroupParts {
             data,
             budget,
             machine,
@@ -97,32 +98,37 @@ impl Group {
         let health = Health::default();
         let (open, closed) = mpsc::channel(1);
         let mut log = LogStore::new(log, metrics.clone())?
-            .watched(health.clone())
-            .guarded(open.clone());
+            .with_health(health.clone())
+            .with_guard(open.clone());
         let log_database = log.database();
         let digests = Arc::new(DigestPoints::every(config.digest_every_entries));
-        let (kept, noted) = (Arc::clone(&states), Arc::clone(&digests));
-        let mut applies = StateMachine::new(kept, Arc::clone(&machine), noted, metrics.clone())?
-            .watched(health.clone())
-            .guarded(open);
-        cover_purged(&mut log, &mut applies, &states, &metrics).await?;
+        let (shared_states, shared_digests) = (Arc::clone(&states), Arc::clone(&digests));
+        let mut state_machine = StateMachine::new(
+            shared_states,
+            Arc::clone(&machine),
+            shared_digests,
+            metrics.clone(),
+        )?
+        .with_health(health.clone())
+        .with_guard(open);
+        cover_purged(&mut log, &mut state_machine, &states, &metrics).await?;
         let prepared =
             restore::prepare(config, peers.as_ref(), data.path(), &mut log, &states, &budget).await?;
-        let me = Arc::new(Me::new(identity));
+        let me = Arc::new(LocalNode::new(identity));
         let idle = Duration::from_millis(config.idle_ms);
         let link = peers.as_ref().map(|peers| Link {
             client: peers.client.clone(),
             me: Arc::clone(&me),
             book: Arc::new(AddressBook::default()),
             idle,
-            in_flight_most: metrics.appends_in_flight_most.clone(),
+            in_flight_peak: metrics.appends_in_flight_most.clone(),
             peer_seconds: metrics.peer_seconds.clone(),
             granting: Arc::default(),
         });
         let network = Network::new(link.clone());
-        let raft = Raft::new(identity.node, raft_config, network, log.clone(), applies).await;
+        let raft = Raft::new(identity.node, raft_config, network, log.clone(), state_machine).await;
         let raft = raft.map_err(stopped)?;
-        let keeper = keep(config, &raft, log, &states);
+        let log_trimmer = spawn_log_trimmer(config, &raft, log, &states);
         let lease = Duration::from_millis(config.election_max_ms);
         let quorum = Quorum::new(identity.node, link.clone(), lease);
         let core = Arc::new(Core {
@@ -130,18 +136,18 @@ impl Group {
             me,
             server: raft.server_metrics(),
             all: raft.metrics(),
-            rounds: Rounds::new(raft.clone(), quorum, metrics.clone()),
+            rounds: ReadIndexRounds::new(raft.clone(), quorum, metrics.clone()),
             raft,
             states,
             digests,
             link,
             health,
             metrics,
-            receiving: Receiving::default(),
-            alone: prepared.restored.as_ref().is_some_and(Restored::is_alone),
+            receiving: SnapshotReceiveSlot::default(),
+            alone: prepared.restored.as_ref().is_some_and(RestoredState::is_alone),
             restored: Mutex::new(prepared.restored),
             missing_backup: prepared.missing,
-            changing: tokio::sync::Mutex::default(),
+            membership_lock: tokio::sync::Mutex::default(),
             idle,
             data,
         });
@@ -153,36 +159,36 @@ impl Group {
             leadership,
             stop,
             tasks,
-            keeper,
+            log_trimmer,
             closed,
             log: log_database,
         })
     }
 
-    async fn lead_alone(&self, config: &GroupConfig) -> Result<(), Error> {
+    async fn become_sole_leader(&self, config: &GroupConfig) -> Result<(), Error> {
         if !self.core.initialised().await? {
             let me = BTreeMap::from([(self.core.me.node, BasicNode::new(&config.address))]);
-            self.core.begin(me).await?;
+            self.core.bootstrap(me).await?;
         }
-        let patience = Duration::from_millis(config.recovery_ms);
+        let timeout = Duration::from_millis(config.recovery_ms);
         self.core
             .raft
-            .wait_for_recovery(Some(patience))
+            .wait_for_recovery(Some(timeout))
             .await
             .map_err(stopped)?;
         let leads = |metrics: &openraft::RaftMetrics<TypeConfig>| metrics.state == ServerState::Leader;
         self.core
             .raft
-            .wait(Some(patience))
-            .metrics(leads, "this node leads")
+            .wait(Some(timeout))
+            .metrics(leads, "waiting to become the leader")
             .await
             .map_err(stopped)?;
         Ok(())
     }
 }
 
-/// [`GroupParts`] with the directory shared.
-struct Parts {
+/// [`GroupParts`] with the data directory in an `Arc`.
+struct SharedGroupParts {
     data: Arc<DataDirectory>,
     budget: Budget,
     machine: Arc<dyn Machine>,
@@ -191,7 +197,7 @@ struct Parts {
     peers: Option<Peers>,
 }
 
-/// Opens both databases at once: it is mostly waiting for syncs.
+/// Opens both databases concurrently, because most of the time is spent waiting for syncs.
 async fn open_stores(
     data: &Arc<DataDirectory>,
     budget: &Budget,
@@ -210,12 +216,12 @@ async fn open_stores(
     Ok((log??, states??))
 }
 
-fn keep(
+fn spawn_log_trimmer(
     config: &GroupConfig,
     raft: &Raft<TypeConfig, StateMachine>,
     log: LogStore,
     states: &Arc<States>,
-) -> Background {
+) -> StoppableTask {
     let retention = Retention {
         snapshot_after_bytes: config.snapshot_after_bytes,
         keep_bytes: config.keep_log_bytes,
@@ -227,21 +233,21 @@ fn keep(
         retention,
     };
     let (stop, stopping) = oneshot::channel();
-    Background {
+    StoppableTask {
         stop,
         task: tokio::spawn(trimmer.run(stopping)),
     }
 }
 
-/// Starts what a member does beside answering: it follows the leadership, becomes part of a group, and, if it leads,
-/// looks after the members.
+/// Starts the member's background tasks, which track the leadership, form or join a group and, on the leader,
+/// manage the membership.
 fn start_tasks(
     core: &Arc<Core>,
     peers: Option<Peers>,
     stop: &watch::Sender<bool>,
 ) -> (Vec<JoinHandle<()>>, watch::Receiver<Leadership>) {
-    let (told, leadership) = watch::channel(core.leadership());
-    let until = |stop: watch::Receiver<bool>, work: BoxFuture<'static, ()>| {
+    let (leadership_sender, leadership) = watch::channel(core.leadership());
+    let spawn_until_stopped = |stop: watch::Receiver<bool>, work: BoxFuture<'static, ()>| {
         tokio::spawn(async move {
             let mut stop = stop;
             tokio::select! {
@@ -251,25 +257,31 @@ fn start_tasks(
         })
     };
     let mut tasks = vec![
-        until(stop.subscribe(), Box::pin(duties::follow(Arc::clone(core), told))),
-        until(stop.subscribe(), Box::pin(duties::set_aside(Arc::clone(core)))),
-        until(stop.subscribe(), Box::pin(duties::mark_format(Arc::clone(core)))),
+        spawn_until_stopped(
+            stop.subscribe(),
+            Box::pin(tasks::watch_leader(Arc::clone(core), leadership_sender)),
+        ),
+        spawn_until_stopped(
+            stop.subscribe(),
+            Box::pin(tasks::quarantine_on_failure(Arc::clone(core))),
+        ),
+        spawn_until_stopped(stop.subscribe(), Box::pin(tasks::mark_format(Arc::clone(core)))),
     ];
     if let Some(peers) = peers {
-        let seats = seats::run(Arc::clone(core), peers.first.clone());
-        tasks.push(until(stop.subscribe(), Box::pin(seats)));
+        let promotion = auto_promotion::run(Arc::clone(core), peers.first.clone());
+        tasks.push(spawn_until_stopped(stop.subscribe(), Box::pin(promotion)));
         let succession = succession::run(Arc::clone(core), peers.first.clone());
-        tasks.push(until(stop.subscribe(), Box::pin(succession)));
+        tasks.push(spawn_until_stopped(stop.subscribe(), Box::pin(succession)));
         tasks.extend([
-            until(
+            spawn_until_stopped(
                 stop.subscribe(),
                 Box::pin(formation::run(Arc::clone(core), peers.first)),
             ),
-            until(
+            spawn_until_stopped(
                 stop.subscribe(),
-                Box::pin(duties::look_after_members(Arc::clone(core))),
+                Box::pin(tasks::finish_membership_changes(Arc::clone(core))),
             ),
-            until(stop.subscribe(), Box::pin(comparison::run(Arc::clone(core)))),
+            spawn_until_stopped(stop.subscribe(), Box::pin(comparison::run(Arc::clone(core)))),
         ]);
     }
     (tasks, leadership)

@@ -1,22 +1,23 @@
-//! Who is listened to: each of the four names in a message's head must fit, and an empty node is adopted once.
+//! Admission of peer messages: all four ids in the header must match, and an empty node is adopted by only
+//! one cluster.
 
 use super::Appender;
-use crate::raft::wire::{Head, PeerError};
+use crate::raft::wire::{PeerError, PeerHeader};
 use crate::raft::{Group, GroupConfig, GroupParts, Metrics, Peers};
 use crate::store::{Budget, DataDirectory, NO_CLUSTER, Steps};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
-use ullage_transport::authority::{Authority, ClusterSecret};
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 use ullage_transport::client::{Client, ClientLimits};
 use ullage_transport::credentials::Credentials;
 use ullage_transport::identity::{Identity, Peer};
 use ullage_transport::network::TokioNetwork;
 
-/// A member that nobody has spoken to yet.
-async fn empty_member(home: &Path) -> Group {
-    let data = DataDirectory::open_member(home, 0, &mut |bytes| bytes.fill(3)).unwrap();
-    let authority = Authority::derive(&ClusterSecret::new([1; 32])).unwrap();
+/// Starts a member that has not received any message yet.
+async fn empty_member(data_dir: &Path) -> Group {
+    let data = DataDirectory::open_member(data_dir, 0, &mut |bytes| bytes.fill(3)).unwrap();
+    let authority = CertificateAuthority::derive(&ClusterSecret::new([1; 32])).unwrap();
     let me = Identity::Metad(data.identity().node);
     let credentials = Credentials::issued_by(&authority, me, SystemTime::now()).unwrap();
     let peers = Peers {
@@ -37,42 +38,58 @@ async fn empty_member(home: &Path) -> Group {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_messages_that_name_everybody_rightly_are_heard() {
-    let home = tempfile::tempdir().unwrap();
-    let group = empty_member(home.path()).await;
+async fn admits_only_messages_with_matching_header() {
+    let data_dir = tempfile::tempdir().unwrap();
+    let group = empty_member(data_dir.path()).await;
     let core = group.core();
     let me = core.me.node;
-    let right = Head {
+    let valid = PeerHeader {
         cluster: 5,
         group: 0,
         from: 11,
         to: me,
     };
-    let sender = Peer::Known(Identity::Metad(11));
-    let nobodys = Head {
+    let sender = Peer::Authenticated(Identity::Metad(11));
+    let without_cluster = PeerHeader {
         cluster: NO_CLUSTER,
-        ..right
+        ..valid
     };
     let wrong = [
-        (right, Peer::Anonymous, PeerError::OtherSender),
-        (right, Peer::Known(Identity::Metad(12)), PeerError::OtherSender),
-        (right, Peer::Known(Identity::Gateway(11)), PeerError::OtherSender),
-        (Head { to: me + 1, ..right }, sender, PeerError::OtherNode(me)),
-        (Head { group: 1, ..right }, sender, PeerError::OtherGroup(0)),
-        (nobodys, sender, PeerError::OtherCluster(NO_CLUSTER)),
+        (valid, Peer::Anonymous, PeerError::OtherSender),
+        (
+            valid,
+            Peer::Authenticated(Identity::Metad(12)),
+            PeerError::OtherSender,
+        ),
+        (
+            valid,
+            Peer::Authenticated(Identity::Gateway(11)),
+            PeerError::OtherSender,
+        ),
+        (
+            PeerHeader { to: me + 1, ..valid },
+            sender,
+            PeerError::OtherNode(me),
+        ),
+        (PeerHeader { group: 1, ..valid }, sender, PeerError::OtherGroup(0)),
+        (without_cluster, sender, PeerError::OtherCluster(NO_CLUSTER)),
     ];
-    for (head, peer, why) in wrong.clone() {
-        assert_eq!(core.admit(&head, peer).await, Err(why));
-        assert_eq!(core.me.cluster(), None, "nobody who is refused adopts: {head:?}");
+    for (head, peer, expected) in wrong.clone() {
+        assert_eq!(core.admit(&head, peer).await, Err(expected));
+        assert_eq!(
+            core.me.cluster(),
+            None,
+            "a rejected message must not adopt the node: {head:?}"
+        );
     }
-    assert_eq!(core.admit(&right, sender).await, Ok(()));
+    assert_eq!(core.admit(&valid, sender).await, Ok(()));
     assert_eq!(core.me.cluster(), Some(5));
     assert_eq!(
         core.data.identity().cluster,
         5,
-        "it is on disk before it is believed"
+        "the cluster id must be on disk before it is used"
     );
-    let other = Head { cluster: 6, ..right };
+    let other = PeerHeader { cluster: 6, ..valid };
     assert_eq!(core.admit(&other, sender).await, Err(PeerError::OtherCluster(5)));
     for (head, peer, _) in wrong {
         assert!(core.admit(&head, peer).await.is_err(), "{head:?}");

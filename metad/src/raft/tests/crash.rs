@@ -1,8 +1,9 @@
-//! A crash between any two writes of purge, truncate, snapshot build and install: what a restart finds is
-//! either the state before or the state after, and always complete.
+//! Crashes between any two writes of a purge, truncation, snapshot build or snapshot install. A restart must
+//! find either the complete old state or the complete new state.
 //!
-//! A crash is a copy of the directory taken at a step, as a killed process leaves it; the original goes on
-//! with an error. Each scenario is crashed at its first step, then at its second, until it runs through.
+//! A crash is simulated by copying the directory at a step, which captures what a killed process would leave.
+//! The original then gets an error. Each scenario is crashed at its first step, then at its second, and so on
+//! until it completes.
 
 use super::{Appender, Stores, append, apply, at, commands, copy_tree, open};
 use crate::raft::machine::Machine;
@@ -20,21 +21,21 @@ use std::sync::{Arc, Mutex};
 use tempfile::TempDir;
 use ullage_model::store::{Column, Direction, KeyRange, Memory, Overlay, Read};
 
-/// Crashes at the step it is armed for.
-struct Crash {
-    home: TempDir,
-    left: TempDir,
-    /// Steps to let pass; `None` while disarmed.
+/// Simulates a crash at the step that it is armed for.
+struct CrashInjector {
+    data_dir: TempDir,
+    crash_copy: TempDir,
+    /// Number of steps to allow before the crash, or `None` while disarmed.
     after: Mutex<Option<usize>>,
     crashed: Mutex<Option<Step>>,
 }
 
-impl Crash {
+impl CrashInjector {
     fn new() -> Arc<Self> {
         let dir = || tempfile::tempdir().unwrap();
         Arc::new(Self {
-            home: dir(),
-            left: dir(),
+            data_dir: dir(),
+            crash_copy: dir(),
             after: Mutex::new(None),
             crashed: Mutex::new(None),
         })
@@ -50,7 +51,7 @@ impl Crash {
         match &mut *after {
             Some(0) => {
                 *after = None;
-                copy_tree(self.home.path(), self.left.path());
+                copy_tree(self.data_dir.path(), self.crash_copy.path());
                 *self.crashed.lock().unwrap() = Some(step);
                 Err(io::Error::other("crashed here"))
             }
@@ -70,17 +71,17 @@ impl Crash {
         *self.after.lock().unwrap() = None;
     }
 
-    /// Where it crashed, and what it left there.
+    /// Returns the step of the crash and the directory as the crash left it.
     fn result(&self) -> Option<(Step, PathBuf)> {
         self.crashed
             .lock()
             .unwrap()
-            .map(|step| (step, self.left.path().to_path_buf()))
+            .map(|step| (step, self.crash_copy.path().to_path_buf()))
     }
 }
 
-/// Runs `prepare`, then `scenario` crashed at every step in turn, and has `check` look at what each crash
-/// left. Returns the steps it crashed at.
+/// Runs `prepare` and then `scenario` repeatedly, crashing at each step in turn, and calls `check` on the
+/// result of each crash. Returns the steps at which it crashed.
 async fn crash_everywhere(
     prepare: impl AsyncFn(&mut Stores),
     scenario: impl AsyncFn(&mut Stores) -> io::Result<()>,
@@ -88,21 +89,21 @@ async fn crash_everywhere(
 ) -> Vec<Step> {
     let mut steps = Vec::new();
     loop {
-        let crash = Crash::new();
-        let mut stores = open(crash.home.path(), &crash.steps()).unwrap();
+        let crash = CrashInjector::new();
+        let mut stores = open(crash.data_dir.path(), &crash.steps()).unwrap();
         prepare(&mut stores).await;
         crash.arm(steps.len());
         let done = scenario(&mut stores).await;
         crash.disarm();
-        let Some((step, left)) = crash.result() else {
+        let Some((step, crash_copy)) = crash.result() else {
             done.unwrap();
             return steps;
         };
         done.unwrap_err();
         drop(stores);
-        check(step, &left).await;
+        check(step, &crash_copy).await;
         steps.push(step);
-        assert!(steps.len() < 200, "the scenario never runs through");
+        assert!(steps.len() < 200, "the scenario never completes");
     }
 }
 
@@ -148,14 +149,14 @@ async fn applied(machine: &mut StateMachine) -> u64 {
         .map_or(0, |log_id| log_id.index + 1)
 }
 
-/// Starts like openraft does: every entry up to `end` must be in the state or in the log.
-async fn assert_recovers(home: &Path, end: u64, when: &str) {
+/// Starts up as openraft does. Every entry before `end` must be in the state or in the log.
+async fn assert_recovers(data_dir: &Path, end: u64, when: &str) {
     let Stores {
         mut log,
         mut machine,
         states,
         ..
-    } = open(home, &Steps::default()).unwrap();
+    } = open(data_dir, &Steps::default()).unwrap();
     log.save_committed(Some(at(end - 1))).await.unwrap();
     StorageHelper::<TypeConfig, _, _>::new(&mut log, &mut machine)
         .with_id(1)
@@ -177,15 +178,15 @@ async fn write(stores: &mut Stores, range: std::ops::Range<u64>) {
 }
 
 #[tokio::test]
-async fn purge_and_truncate_leave_no_hole() {
+async fn crash_during_purge_or_truncate_leaves_no_gap() {
     let prepare = async |stores: &mut Stores| append(&mut stores.log, commands(0..30)).await.unwrap();
     let scenario = async |stores: &mut Stores| {
         stores.log.purge(at(9)).await?;
         stores.log.truncate_after(Some(at(24))).await?;
         stores.log.purge(at(19)).await
     };
-    let steps = crash_everywhere(prepare, scenario, async |step, left| {
-        let mut log = open(left, &Steps::default()).unwrap().log;
+    let steps = crash_everywhere(prepare, scenario, async |step, crash_copy| {
+        let mut log = open(crash_copy, &Steps::default()).unwrap().log;
         let state = log.get_log_state().await.unwrap();
         let purged = state.last_purged_log_id.map_or(0, |mark| mark.index + 1);
         let last = state.last_log_id.unwrap().index;
@@ -202,11 +203,11 @@ async fn purge_and_truncate_leave_no_hole() {
 }
 
 #[tokio::test]
-async fn a_vote_is_old_or_new() {
+async fn crash_during_vote_leaves_old_or_new_vote() {
     let prepare = async |stores: &mut Stores| stores.log.save_vote(&Vote::new(1, 1)).await.unwrap();
     let scenario = async |stores: &mut Stores| stores.log.save_vote(&Vote::new(2, 1)).await;
-    crash_everywhere(prepare, scenario, async |step, left| {
-        let vote = open(left, &Steps::default())
+    crash_everywhere(prepare, scenario, async |step, crash_copy| {
+        let vote = open(crash_copy, &Steps::default())
             .unwrap()
             .log
             .read_vote()
@@ -220,7 +221,7 @@ async fn a_vote_is_old_or_new() {
 }
 
 #[tokio::test]
-async fn a_snapshot_build_and_the_purge_behind_it_lose_nothing() {
+async fn crash_during_snapshot_build_and_purge_loses_nothing() {
     let prepare = async |stores: &mut Stores| {
         write(stores, 0..10).await;
         build(&mut stores.machine).await.unwrap();
@@ -231,25 +232,28 @@ async fn a_snapshot_build_and_the_purge_behind_it_lose_nothing() {
         let covered = meta_of(&stores.states.snapshot().unwrap())?.last_log_id.unwrap();
         stores.log.purge(covered).await
     };
-    let steps = crash_everywhere(prepare, scenario, async |step, left| {
+    let steps = crash_everywhere(prepare, scenario, async |step, crash_copy| {
         let when = format!("{step:?}");
         {
-            let stores = open(left, &Steps::default()).unwrap();
+            let stores = open(crash_copy, &Steps::default()).unwrap();
             let snapshot = stores.states.snapshot().unwrap();
             let covered = meta_of(&snapshot).unwrap().last_log_id.unwrap().index;
             assert!(
                 covered == 9 || covered == 29,
-                "{when}: the old or the new snapshot, not {covered}"
+                "{when}: expected the old or the new snapshot, but it ends at {covered}"
             );
-            // A complete one: it can be installed elsewhere.
+            // The snapshot must be complete, so it can be installed elsewhere.
             let elsewhere = tempfile::tempdir().unwrap();
             let other = open(elsewhere.path(), &Steps::default()).unwrap();
             other.states.install(&snapshot).unwrap();
             assert_state(&**other.states.current(), covered + 1, &when);
         }
-        assert_recovers(left, 30, &when).await;
-        let remains = std::fs::read_dir(left.join("state")).unwrap().count();
-        assert_eq!(remains, 3, "{when}: pointer, state and snapshot, nothing else");
+        assert_recovers(crash_copy, 30, &when).await;
+        let remains = std::fs::read_dir(crash_copy.join("state")).unwrap().count();
+        assert_eq!(
+            remains, 3,
+            "{when}: only the pointer, state and snapshot should remain"
+        );
     });
     let steps = steps.await;
     for step in [
@@ -263,7 +267,7 @@ async fn a_snapshot_build_and_the_purge_behind_it_lose_nothing() {
 }
 
 #[tokio::test]
-async fn an_install_replaces_all_or_nothing() {
+async fn snapshot_install_is_atomic_across_crashes() {
     let sender = tempfile::tempdir().unwrap();
     let mut leader = open(sender.path(), &Steps::default()).unwrap();
     write(&mut leader, 0..30).await;
@@ -284,10 +288,10 @@ async fn an_install_replaces_all_or_nothing() {
         assert_state(&**reader, 12, "a reader that holds the old state");
         stores.log.purge(at(29)).await
     };
-    let steps = crash_everywhere(prepare, scenario, async |step, left| {
+    let steps = crash_everywhere(prepare, scenario, async |step, crash_copy| {
         let when = format!("{step:?}");
         let (covered, applied) = {
-            let mut stores = open(left, &Steps::default()).unwrap();
+            let mut stores = open(crash_copy, &Steps::default()).unwrap();
             let covered = meta_of(&stores.states.snapshot().unwrap())
                 .unwrap()
                 .last_log_id
@@ -297,12 +301,12 @@ async fn an_install_replaces_all_or_nothing() {
             assert_state(&**stores.states.current(), applied, &when);
             (covered, applied)
         };
-        // The state database alone may be behind: what it had not flushed comes from the log.
+        // The state database on its own may lag. Unflushed changes are replayed from the log.
         assert!(
             (covered == 9 && (10..=12).contains(&applied)) || (covered, applied) == (29, 30),
             "{when}"
         );
-        assert_recovers(left, if covered == 29 { 30 } else { 12 }, &when).await;
+        assert_recovers(crash_copy, if covered == 29 { 30 } else { 12 }, &when).await;
     });
     let steps = steps.await;
     for step in [
@@ -316,15 +320,15 @@ async fn an_install_replaces_all_or_nothing() {
 }
 
 #[tokio::test]
-async fn a_late_build_never_replaces_a_newer_install() {
+async fn late_snapshot_build_does_not_replace_newer_install() {
     let sender = tempfile::tempdir().unwrap();
     let mut leader = open(sender.path(), &Steps::default()).unwrap();
     write(&mut leader, 0..30).await;
     build(&mut leader.machine).await.unwrap();
     let snapshot = leader.states.snapshot().unwrap();
     let meta = meta_of(&snapshot).unwrap();
-    let home = tempfile::tempdir().unwrap();
-    let mut follower = open(home.path(), &Steps::default()).unwrap();
+    let data_dir = tempfile::tempdir().unwrap();
+    let mut follower = open(data_dir.path(), &Steps::default()).unwrap();
     write(&mut follower, 0..10).await;
     let mut late = follower.machine.try_create_snapshot_builder(true).await.unwrap();
     follower.machine.install_snapshot(&meta, snapshot).await.unwrap();
@@ -336,9 +340,9 @@ async fn a_late_build_never_replaces_a_newer_install() {
 }
 
 #[tokio::test]
-async fn a_snapshot_in_use_outlives_its_successor_and_goes_with_its_last_user() {
-    let home = tempfile::tempdir().unwrap();
-    let mut stores = open(home.path(), &Steps::default()).unwrap();
+async fn replaced_snapshot_is_deleted_only_after_last_handle_drops() {
+    let data_dir = tempfile::tempdir().unwrap();
+    let mut stores = open(data_dir.path(), &Steps::default()).unwrap();
     write(&mut stores, 0..5).await;
     build(&mut stores.machine).await.unwrap();
     let sent = stores.states.snapshot().unwrap();
@@ -346,17 +350,20 @@ async fn a_snapshot_in_use_outlives_its_successor_and_goes_with_its_last_user() 
     build(&mut stores.machine).await.unwrap();
     assert!(
         !sent.files().unwrap().is_empty(),
-        "a snapshot being sent is not deleted"
+        "a snapshot must not be deleted while it is being sent"
     );
     let path = sent.path().to_path_buf();
     drop(sent);
-    assert!(!path.exists(), "nobody sends it any more");
+    assert!(
+        !path.exists(),
+        "the snapshot should be deleted with its last handle"
+    );
 }
 
 #[tokio::test]
 async fn installs_its_own_snapshot() {
-    let home = tempfile::tempdir().unwrap();
-    let mut stores = open(home.path(), &Steps::default()).unwrap();
+    let data_dir = tempfile::tempdir().unwrap();
+    let mut stores = open(data_dir.path(), &Steps::default()).unwrap();
     write(&mut stores, 0..5).await;
     build(&mut stores.machine).await.unwrap();
     let current = stores.machine.get_current_snapshot().await.unwrap().unwrap();
@@ -368,14 +375,14 @@ async fn installs_its_own_snapshot() {
         .unwrap();
     assert_eq!(applied(&mut stores.machine).await, 5);
     apply(&mut stores.machine, commands(5..9)).await.unwrap();
-    assert_state(&**stores.states.current(), 9, "after its own snapshot");
+    assert_state(&**stores.states.current(), 9, "after installing its own snapshot");
 }
 
 #[tokio::test]
 async fn digests_are_the_same_after_a_replay() {
-    let home = tempfile::tempdir().unwrap();
+    let data_dir = tempfile::tempdir().unwrap();
     let live = {
-        let mut stores = open(home.path(), &Steps::default()).unwrap();
+        let mut stores = open(data_dir.path(), &Steps::default()).unwrap();
         let long = crate::raft::DIGEST_EVERY_ENTRIES * 2 + 5;
         for start in (0..long).step_by(1000) {
             apply(&mut stores.machine, commands(start..(start + 1000).min(long)))
@@ -393,5 +400,9 @@ async fn digests_are_the_same_after_a_replay() {
     )
     .await
     .unwrap();
-    assert_eq!(stores.digests.all(), live[..2], "batching does not matter");
+    assert_eq!(
+        stores.digests.all(),
+        live[..2],
+        "digests must not depend on batching"
+    );
 }

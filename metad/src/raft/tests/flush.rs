@@ -1,5 +1,5 @@
-//! The log under slow and failing syncs: the order of completions, what they promise, and that a failure is
-//! final.
+//! The log under slow and failing syncs: the order and durability of completions, and that a failure is
+//! permanent.
 
 use super::{append, at, command, commands, copy_tree, open};
 use crate::raft::types::{TypeConfig, Vote};
@@ -16,8 +16,8 @@ fn vote(term: u64) -> Vote {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn completions_come_in_order_and_after_their_sync() {
-    let home = tempfile::tempdir().unwrap();
+async fn appends_complete_in_order_after_their_sync() {
+    let data_dir = tempfile::tempdir().unwrap();
     let syncs = Arc::new(AtomicU64::new(0));
     let counted = Arc::clone(&syncs);
     let steps = Steps::hooked(move |step| {
@@ -27,88 +27,88 @@ async fn completions_come_in_order_and_after_their_sync() {
         }
         Ok(())
     });
-    let mut log = open(home.path(), &steps).unwrap().log;
+    let mut log = open(data_dir.path(), &steps).unwrap().log;
     let order = Arc::new(Mutex::new(Vec::new()));
     let mut waiting = Vec::new();
     for index in 0..50 {
-        let (tell, told) = TypeConfig::oneshot();
+        let (sender, receiver) = TypeConfig::oneshot();
         let syncs_before = syncs.load(Ordering::SeqCst);
-        log.append([command(index, "x")], IOFlushed::signal(tell))
+        log.append([command(index, "x")], IOFlushed::signal(sender))
             .await
             .unwrap();
         let readable = log.try_get_log_entries(index..=index).await.unwrap();
-        assert_eq!(readable.len(), 1, "an entry can be read when append returns");
+        assert_eq!(readable.len(), 1, "an entry must be readable when append returns");
         let (order, syncs) = (Arc::clone(&order), Arc::clone(&syncs));
         waiting.push(async move {
-            told.await.unwrap().unwrap();
+            receiver.await.unwrap().unwrap();
             order.lock().unwrap().push(index);
             assert!(
                 syncs.load(Ordering::SeqCst) > syncs_before,
-                "completed without a sync of its own"
+                "the append completed without a later sync"
             );
         });
         if index % 7 == 0 {
             tokio::time::sleep(Duration::from_millis(3)).await;
         }
     }
-    // Polled in order and completed in order: the order they are seen in is the order they came in.
+    // The futures are polled in order and complete in order, so the observed order is the completion order.
     for one in waiting {
         one.await;
     }
     assert_eq!(*order.lock().unwrap(), (0..50).collect::<Vec<_>>());
-    assert!(syncs.load(Ordering::SeqCst) < 50, "appends share syncs");
+    assert!(syncs.load(Ordering::SeqCst) < 50, "appends should share syncs");
 }
 
 #[tokio::test]
 async fn later_appends_never_complete_before_earlier_ones() {
-    let home = tempfile::tempdir().unwrap();
+    let data_dir = tempfile::tempdir().unwrap();
     let gate = Arc::new(AtomicBool::new(false));
-    let held = Arc::clone(&gate);
+    let gate_open = Arc::clone(&gate);
     let steps = Steps::hooked(move |step| {
-        while step == Step::LogSync && !held.load(Ordering::SeqCst) {
+        while step == Step::LogSync && !gate_open.load(Ordering::SeqCst) {
             std::thread::yield_now();
         }
         Ok(())
     });
-    let mut log = open(home.path(), &steps).unwrap().log;
-    let mut told = Vec::new();
+    let mut log = open(data_dir.path(), &steps).unwrap().log;
+    let mut receivers = Vec::new();
     for index in 0..10 {
-        let (tell, receiver) = TypeConfig::oneshot();
-        log.append([command(index, "x")], IOFlushed::signal(tell))
+        let (sender, receiver) = TypeConfig::oneshot();
+        log.append([command(index, "x")], IOFlushed::signal(sender))
             .await
             .unwrap();
-        told.push(receiver);
+        receivers.push(receiver);
     }
-    for receiver in &mut told {
+    for receiver in &mut receivers {
         let early = tokio::time::timeout(Duration::from_millis(1), receiver).await;
-        assert!(early.is_err(), "nothing completes while the sync hangs");
+        assert!(early.is_err(), "no append may complete while the sync is blocked");
     }
     gate.store(true, Ordering::SeqCst);
-    for receiver in told {
+    for receiver in receivers {
         receiver.await.unwrap().unwrap();
     }
 }
 
 #[tokio::test]
-async fn a_failed_sync_is_final() {
-    let home = tempfile::tempdir().unwrap();
+async fn failed_sync_is_permanent() {
+    let data_dir = tempfile::tempdir().unwrap();
     let broken = Arc::new(AtomicBool::new(false));
     let breaks = Arc::clone(&broken);
     let steps = Steps::hooked(move |step| match step {
-        // Fails once: a disk that recovers must not be believed either.
+        // Fail only once: a disk that recovers must not be trusted either.
         Step::LogSync if breaks.swap(false, Ordering::SeqCst) => Err(io::Error::other("no disk")),
         _ => Ok(()),
     });
-    let mut log = open(home.path(), &steps).unwrap().log;
+    let mut log = open(data_dir.path(), &steps).unwrap().log;
     append(&mut log, commands(0..3)).await.unwrap();
     broken.store(true, Ordering::SeqCst);
     append(&mut log, commands(3..4)).await.unwrap_err();
     assert!(!broken.load(Ordering::SeqCst));
     for attempt in 0..3 {
-        let refused = append(&mut log, commands(4..5)).await.unwrap_err();
+        let error = append(&mut log, commands(4..5)).await.unwrap_err();
         assert!(
-            refused.to_string().contains("no disk"),
-            "attempt {attempt}: {refused}"
+            error.to_string().contains("no disk"),
+            "attempt {attempt}: {error}"
         );
     }
     log.save_vote(&vote(9)).await.unwrap_err();
@@ -118,29 +118,29 @@ async fn a_failed_sync_is_final() {
 }
 
 #[tokio::test]
-async fn a_failed_append_stops_the_log() {
-    let home = tempfile::tempdir().unwrap();
+async fn failed_vote_write_stops_the_log() {
+    let data_dir = tempfile::tempdir().unwrap();
     let steps = Steps::hooked(|step| match step {
         Step::VoteWrite => Err(io::Error::other("no disk")),
         _ => Ok(()),
     });
-    let mut log = open(home.path(), &steps).unwrap().log;
+    let mut log = open(data_dir.path(), &steps).unwrap().log;
     append(&mut log, commands(0..3)).await.unwrap();
     log.save_vote(&vote(2)).await.unwrap_err();
     append(&mut log, commands(3..4)).await.unwrap_err();
     assert_eq!(
         log.read_vote().await.unwrap(),
         None,
-        "a vote that may be lost is not shown"
+        "a vote that may not be durable must not be visible"
     );
 }
 
 #[tokio::test]
 async fn reads_are_bounded_in_bytes_and_complete() {
-    let home = tempfile::tempdir().unwrap();
-    let mut log = open(home.path(), &Steps::default()).unwrap().log;
+    let data_dir = tempfile::tempdir().unwrap();
+    let mut log = open(data_dir.path(), &Steps::default()).unwrap().log;
     let long = "y".repeat(1 << 20);
-    // More than is kept in memory, so that both sources are read.
+    // Write more than the cache holds, so that reads hit both the cache and the disk.
     for index in 0..24 {
         append(&mut log, vec![command(index, &long)]).await.unwrap();
     }
@@ -157,39 +157,35 @@ async fn reads_are_bounded_in_bytes_and_complete() {
 }
 
 #[tokio::test]
-async fn the_committed_mark_never_runs_ahead_of_the_log() {
-    let home = tempfile::tempdir().unwrap();
+async fn commit_marker_never_exceeds_last_log_entry() {
+    let data_dir = tempfile::tempdir().unwrap();
     {
-        let mut log = open(home.path(), &Steps::default()).unwrap().log;
+        let mut log = open(data_dir.path(), &Steps::default()).unwrap().log;
         append(&mut log, commands(0..5)).await.unwrap();
         log.save_committed(Some(at(4))).await.unwrap();
         log.truncate_after(Some(at(2))).await.unwrap();
         assert_eq!(log.read_committed().await.unwrap(), Some(at(2)));
     }
     let copy = tempfile::tempdir().unwrap();
-    copy_tree(home.path(), copy.path());
+    copy_tree(data_dir.path(), copy.path());
     let mut log = open(copy.path(), &Steps::default()).unwrap().log;
     assert_eq!(log.read_committed().await.unwrap(), Some(at(2)));
 }
 
 #[tokio::test]
 async fn bytes_are_counted_across_purges_truncations_and_restarts() {
-    let home = tempfile::tempdir().unwrap();
-    let check = |log: &crate::raft::LogStore, what: &str| {
-        let behind = |index| log.bytes_behind(index).unwrap();
-        assert_eq!(behind(Some(29)), 0, "{what}");
-        assert_eq!(behind(None), behind(Some(9)), "{what}");
-        let target = log.purge_target(behind(Some(19)), 29).unwrap();
-        assert_eq!(target, Some(19), "{what}");
-        assert_eq!(
-            log.purge_target(behind(Some(19)), 12).unwrap(),
-            Some(12),
-            "{what}"
-        );
-        assert_eq!(log.purge_target(u64::MAX, 29).unwrap(), None, "{what}");
+    let data_dir = tempfile::tempdir().unwrap();
+    let check = |log: &crate::raft::LogStore, when: &str| {
+        let after = |index| log.bytes_after(index).unwrap();
+        assert_eq!(after(Some(29)), 0, "{when}");
+        assert_eq!(after(None), after(Some(9)), "{when}");
+        let target = log.purge_target(after(Some(19)), 29).unwrap();
+        assert_eq!(target, Some(19), "{when}");
+        assert_eq!(log.purge_target(after(Some(19)), 12).unwrap(), Some(12), "{when}");
+        assert_eq!(log.purge_target(u64::MAX, 29).unwrap(), None, "{when}");
     };
     {
-        let mut log = open(home.path(), &Steps::default()).unwrap().log;
+        let mut log = open(data_dir.path(), &Steps::default()).unwrap().log;
         append(&mut log, commands(0..40)).await.unwrap();
         log.truncate_after(Some(at(24))).await.unwrap();
         append(&mut log, commands(25..30)).await.unwrap();
@@ -197,7 +193,7 @@ async fn bytes_are_counted_across_purges_truncations_and_restarts() {
         check(&log, "before the restart");
     }
     check(
-        &open(home.path(), &Steps::default()).unwrap().log,
+        &open(data_dir.path(), &Steps::default()).unwrap().log,
         "after the restart",
     );
 }

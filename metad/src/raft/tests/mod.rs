@@ -1,4 +1,5 @@
-//! Tests of the stores below openraft: its own suite, crashes between any two writes, failing disks.
+//! Tests of the stores underneath openraft: its conformance suite, crashes between any two writes, and
+//! failing disks.
 
 mod admission;
 mod crash;
@@ -7,7 +8,7 @@ mod suite;
 
 use super::digest::DigestPoints;
 use super::log_store::LogStore;
-use super::machine::{Applied, Machine};
+use super::machine::{ApplyOutput, Machine};
 use super::metrics::Metrics;
 use super::state_machine::{RAFT_ROWS, StateMachine};
 use super::types::{CommandBytes, Entry, LogId, TypeConfig, log_id};
@@ -22,11 +23,12 @@ use std::path::Path;
 use std::sync::Arc;
 use ullage_model::store::{Change, Column, Read, StoreError};
 
-/// Appends each command's bytes to the row of its first byte, in a hot and in a cold column.
+/// A state machine that appends each command to the row keyed by its first byte, in one hot and one cold
+/// column.
 pub(super) struct Appender;
 
 impl Machine for Appender {
-    fn apply(&self, state: &dyn Read, _index: u64, command: &[u8]) -> Result<Applied, StoreError> {
+    fn apply(&self, state: &dyn Read, _index: u64, command: &[u8]) -> Result<ApplyOutput, StoreError> {
         let key = Bytes::copy_from_slice(command.get(..1).unwrap_or_default());
         let mut changes = Vec::new();
         for column in [Column::System, Column::Live] {
@@ -39,10 +41,10 @@ impl Machine for Appender {
             });
         }
         let reply = changes[0].value.clone().unwrap_or_default();
-        Ok(Applied { changes, reply })
+        Ok(ApplyOutput { changes, reply })
     }
 
-    fn understands(&self, _state: &dyn Read, _command: &[u8]) -> bool {
+    fn supports(&self, _state: &dyn Read, _command: &[u8]) -> bool {
         true
     }
 }
@@ -55,16 +57,16 @@ pub(super) struct Stores {
     pub(super) digests: Arc<DigestPoints>,
 }
 
-pub(super) fn open(home: &Path, steps: &Steps) -> Result<Stores, crate::Error> {
+pub(super) fn open(data_dir: &Path, steps: &Steps) -> Result<Stores, crate::Error> {
     let budget = Budget::new(8 << 20, 16 << 20).with_recent_rows(1 << 20);
     let metrics = Metrics::new(&prometheus::Registry::new())?;
     let states = Arc::new(States::open(
-        &home.join("state"),
+        &data_dir.join("state"),
         &budget,
         steps.clone(),
         RAFT_ROWS,
     )?);
-    let log = LogDatabase::open(&home.join("raft-log"), &budget, steps.clone())?;
+    let log = LogDatabase::open(&data_dir.join("raft-log"), &budget, steps.clone())?;
     let log = LogStore::new(log, metrics.clone())?;
     let digests = Arc::new(DigestPoints::default());
     let machine = StateMachine::new(
@@ -92,7 +94,7 @@ pub(super) fn command(index: u64, text: &str) -> Entry {
     )
 }
 
-/// Commands at `indexes`, each its index in letters and figures.
+/// Returns one command for each of `indexes`. Each contains its own index as text.
 pub(super) fn commands(indexes: std::ops::Range<u64>) -> Vec<Entry> {
     indexes
         .map(|index| command(index, &format!("k{index};")))
@@ -101,9 +103,10 @@ pub(super) fn commands(indexes: std::ops::Range<u64>) -> Vec<Entry> {
 
 /// Appends and waits for the sync.
 pub(super) async fn append(log: &mut LogStore, entries: Vec<Entry>) -> std::io::Result<()> {
-    let (tell, told) = TypeConfig::oneshot();
-    log.append(entries, IOFlushed::<TypeConfig>::signal(tell)).await?;
-    told.await.map_err(std::io::Error::other)?
+    let (sender, receiver) = TypeConfig::oneshot();
+    log.append(entries, IOFlushed::<TypeConfig>::signal(sender))
+        .await?;
+    receiver.await.map_err(std::io::Error::other)?
 }
 
 pub(super) async fn apply(machine: &mut StateMachine, entries: Vec<Entry>) -> std::io::Result<()> {
@@ -111,7 +114,8 @@ pub(super) async fn apply(machine: &mut StateMachine, entries: Vec<Entry>) -> st
     machine.apply(futures::stream::iter(entries)).await
 }
 
-/// What killing the process now would leave: a copy of all files (what the kernel holds survives a process).
+/// Copies all files, to capture what killing the process now would leave behind. The kernel's page cache
+/// survives a process.
 pub(super) fn copy_tree(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {

@@ -1,4 +1,4 @@
-//! openraft's own tests of a log store and a state machine, on the real stores.
+//! Runs openraft's conformance suite for log stores and state machines against the real stores.
 
 use super::{LogStore, StateMachine, Stores, TypeConfig, open};
 use crate::store::Steps;
@@ -10,13 +10,13 @@ struct Builder;
 
 impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
-        let home = tempfile::tempdir().unwrap();
-        let Stores { log, machine, .. } = open(home.path(), &Steps::default()).unwrap();
-        Ok((home, log, machine))
+        let data_dir = tempfile::tempdir().unwrap();
+        let Stores { log, machine, .. } = open(data_dir.path(), &Steps::default()).unwrap();
+        Ok((data_dir, log, machine))
     }
 }
 
 #[tokio::test]
-async fn passes_openrafts_suite() {
+async fn passes_openraft_conformance_suite() {
     Suite::test_all(Builder).await.unwrap();
 }

@@ -1,4 +1,12 @@
-//! Records the result of a move that a vendor reports: checks the target's receipt, and commits the new copy.
+//! Records the results of moves that a vendor reports.
+//!
+//! The source vendor sends a copy to the target and returns the target's signed receipt in a heartbeat. The
+//! leader does not rely on the source's claim: it checks the receipt against the chunk's row in the FAT, and
+//! only then commits the new copy.
+//!
+//! Failures are classified by whether they are likely to recur. A bad receipt or a failed transfer counts
+//! against that pair of vendors. A missing or damaged source copy, overload, or a concurrent change to the
+//! FAT does not.
 
 mod receipt;
 
@@ -12,43 +20,48 @@ use ullage_model::fat::{chunks, query};
 use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::namespace::request::NOTES_LEVEL;
 use ullage_model::reply::Reply;
-use ullage_protocol::chunk::{ChunkRefusal, SignedReceipts};
-use ullage_protocol::upkeep::Sent;
+use ullage_protocol::chunk::{ChunkRejection, SignedReceipts};
+use ullage_protocol::repair::SendResult;
 
-/// Why a copy does not count.
-struct Failure {
+/// Why a moved copy was not committed.
+struct MoveFailure {
     reason: String,
-    /// The next one from that vendor to that one may fail for the same reason.
-    lasts: bool,
+    /// Whether the next move between the same two vendors may fail for the same reason.
+    may_recur: bool,
 }
 
 impl Metad {
-    /// Takes a vendor's word on copies that it was to send: those that arrived count from now on.
-    pub(crate) async fn sent(&self, moves: &Moves, vendor: VendorId, sent: Vec<Sent>) -> Result<(), Error> {
+    /// Processes a vendor's report on the copies that it was ordered to send, and commits those that arrived.
+    pub(crate) async fn sent(
+        &self,
+        moves: &Moves,
+        vendor: VendorId,
+        sent: Vec<SendResult>,
+    ) -> Result<(), Error> {
         for sent in sent {
-            let Some(settling) = moves.settle(vendor, &sent) else {
+            let Some(finishing) = moves.begin_commit(vendor, &sent) else {
                 continue;
             };
-            let copy = settling.copy.clone();
+            let copy = finishing.copy.clone();
             if sent.result.is_ok() {
                 moves.lock().advance(copy.place, u64::MAX, self.clock().now());
             }
-            let outcome = self.enter(moves, &copy, sent.result).await;
-            drop(settling);
+            let outcome = self.commit_moved_copy(moves, &copy, sent.result).await;
+            drop(finishing);
             let mut inner = moves.lock();
             match outcome? {
                 Ok(()) => {
                     let bytes = copy.order.header.plaintext_bytes;
-                    inner.tally.moved(copy.why, vendor, bytes, self.clock().now());
+                    inner.tally.moved(copy.reason, vendor, bytes, self.clock().now());
                 }
-                Err(Failure { reason, lasts }) => {
-                    inner.tally.failed(copy.why);
-                    if lasts {
+                Err(MoveFailure { reason, may_recur }) => {
+                    inner.tally.failed(copy.reason);
+                    if may_recur {
                         inner.fail(&copy, self.clock().now());
                     }
                     drop(inner);
                     tracing::warn!(copy = %copy.source.0, from = %vendor, to = %copy.placed.vendor, reason,
-                        "a copy was not moved");
+                        "failed to move a copy");
                 }
             }
         }
@@ -56,32 +69,32 @@ impl Metad {
         Ok(())
     }
 
-    /// Has a copy count that its target has signed for.
-    async fn enter(
+    /// Commits a copy if its target has signed a valid receipt for it.
+    async fn commit_moved_copy(
         &self,
         moves: &Moves,
         copy: &InFlight,
-        result: Result<SignedReceipts, ChunkRefusal>,
-    ) -> Result<Result<(), Failure>, Error> {
-        let failed = |reason, lasts| Ok(Err(Failure { reason, lasts }));
+        result: Result<SignedReceipts, ChunkRejection>,
+    ) -> Result<Result<(), MoveFailure>, Error> {
+        let failed = |reason, may_recur| Ok(Err(MoveFailure { reason, may_recur }));
         let receipts = match result {
             Ok(receipts) => receipts,
             Err(refusal) => {
-                // What is wrong with the copy itself says nothing of others.
-                let lasts = !matches!(
+                // A problem with this copy says nothing about other copies.
+                let may_recur = !matches!(
                     refusal,
-                    ChunkRefusal::NotFound(_) | ChunkRefusal::CopyDamaged(_) | ChunkRefusal::Overloaded
+                    ChunkRejection::NotFound(_) | ChunkRejection::CopyDamaged(_) | ChunkRejection::Overloaded
                 );
-                return failed(refusal.to_string(), lasts);
+                return failed(refusal.to_string(), may_recur);
             }
         };
-        let pieces = match self.receipted(copy, &receipts)? {
+        let pieces = match self.verify_move_receipt(copy, &receipts)? {
             Ok(pieces) => pieces,
-            Err(fault) => return failed(format!("the receipt does not count: {fault}"), true),
+            Err(fault) => return failed(format!("the receipt is invalid: {fault}"), true),
         };
         match self.add_copy(moves, copy, pieces).await? {
             Ok(()) => Ok(Ok(())),
-            // The table has changed meanwhile.
+            // The FAT has changed since the move was ordered.
             Err(refusal) => failed(refusal, false),
         }
     }
@@ -93,7 +106,7 @@ impl Metad {
         pieces: u32,
     ) -> Result<Result<(), String>, Error> {
         let Some(session) = moves.lock().session else {
-            return Ok(Err("the session has ended".to_owned()));
+            return Ok(Err("the leader's move session has ended".to_owned()));
         };
         let add = AddCopy {
             session,
@@ -107,7 +120,7 @@ impl Metad {
                 score: 0,
                 state: CopyState::Good,
             },
-            why: copy.why,
+            why: copy.reason,
             instead_of: copy.instead_of,
         };
         let level = query::cluster(&**self.stale())?.map_or(0, |row| row.format_level);
@@ -122,16 +135,20 @@ impl Metad {
         })
     }
 
-    /// Checks the target's receipt against what the FAT says of the chunk; answers the number of pieces.
-    fn receipted(&self, copy: &InFlight, receipts: &SignedReceipts) -> Result<Result<u32, String>, Error> {
+    /// Checks the target's receipt against the chunk's row in the FAT. Returns the number of pieces.
+    fn verify_move_receipt(
+        &self,
+        copy: &InFlight,
+        receipts: &SignedReceipts,
+    ) -> Result<Result<u32, String>, Error> {
         let state = self.stale();
         let Some(target) = query::vendor(&**state, copy.placed.vendor)? else {
-            return Ok(Err("its vendor is not registered".to_owned()));
+            return Ok(Err("the target vendor is not registered".to_owned()));
         };
         let Some(chunk) = chunks::get(&**state, copy.place)? else {
-            return Ok(Err("the chunk is gone".to_owned()));
+            return Ok(Err("the chunk has been deleted".to_owned()));
         };
-        let expected = receipt::Expected {
+        let expected = receipt::ExpectedMoveReceipt {
             cluster: self.cluster(),
             session: copy.order.header.owner,
             vendor: copy.placed.vendor,

@@ -1,4 +1,4 @@
-//! The log in memory.
+//! The in-memory backend of the log.
 
 use super::MemoryDisk;
 use crate::store::log::LogChange;
@@ -7,15 +7,15 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-/// A change, kept until it is synced.
+/// An owned change, which is buffered until it is synced.
 #[derive(Clone, Debug)]
-enum Kept {
+enum BufferedLogChange {
     Entry(u64, Bytes),
     Mark(&'static [u8], Bytes),
     Truncate(u64),
 }
 
-impl Kept {
+impl BufferedLogChange {
     fn of(change: &LogChange<'_>) -> Self {
         match change {
             LogChange::Entry(entry) => {
@@ -34,36 +34,36 @@ struct LogImage {
 }
 
 impl LogImage {
-    fn apply(&mut self, batch: &[Kept]) {
+    fn apply(&mut self, batch: &[BufferedLogChange]) {
         for change in batch {
             match change {
-                Kept::Entry(index, entry) => drop(self.entries.insert(*index, entry.clone())),
-                Kept::Mark(name, mark) => drop(self.marks.insert(name, mark.clone())),
-                Kept::Truncate(first) => drop(self.entries.split_off(first)),
+                BufferedLogChange::Entry(index, entry) => drop(self.entries.insert(*index, entry.clone())),
+                BufferedLogChange::Mark(name, mark) => drop(self.marks.insert(name, mark.clone())),
+                BufferedLogChange::Truncate(first) => drop(self.entries.split_off(first)),
             }
         }
     }
 }
 
-/// The log of a disk: as its node sees it, and as a crash would leave it.
+/// The log on a simulated disk, both as its node sees it and as a crash would leave it.
 #[derive(Debug, Default)]
 pub(super) struct LogDisk {
     live: LogImage,
     durable: LogImage,
-    /// Batches that are in `live` and not in `durable`, oldest first.
-    unsynced: Vec<Vec<Kept>>,
-    /// Batches that have become durable since the disk was made.
+    /// Batches that are in `live` but not in `durable`, oldest first.
+    unsynced: Vec<Vec<BufferedLogChange>>,
+    /// Number of batches that have become durable since the disk was created.
     synced: u64,
-    /// Crashes so far: a handle of an earlier life writes nothing any more.
-    life: u64,
+    /// Number of crashes so far. Writes through a handle from before the last crash are ignored.
+    generation: u64,
 }
 
 impl LogDisk {
-    pub(super) fn crash(&mut self, draw: u64) {
-        let kept = draw % (self.unsynced.len() as u64 + 1);
-        self.sync_up_to(self.synced + kept);
+    pub(super) fn crash(&mut self, random: u64) {
+        let surviving = random % (self.unsynced.len() as u64 + 1);
+        self.sync_up_to(self.synced + surviving);
         self.unsynced.clear();
-        self.life += 1;
+        self.generation += 1;
         self.live = self.durable.clone();
     }
 
@@ -80,61 +80,64 @@ impl LogDisk {
     }
 }
 
-/// A node's handle on the log of its disk.
+/// A node's handle to the log on its disk.
 #[derive(Clone, Debug)]
 pub(in crate::store) struct MemoryLog {
     disk: MemoryDisk,
-    life: u64,
+    generation: u64,
 }
 
 impl MemoryLog {
     pub(in crate::store) fn new(disk: &MemoryDisk) -> Self {
-        let life = disk.lock().log.life;
+        let generation = disk.lock().log.generation;
         Self {
             disk: disk.clone(),
-            life,
+            generation,
         }
     }
 
-    /// Writes a batch, all of it or nothing; with `sync`, it and all before it are durable then.
+    /// Writes a batch atomically. With `sync`, this batch and all earlier ones are durable when it returns.
     pub(in crate::store) fn write(&self, batch: &[LogChange<'_>], sync: bool) {
-        let batch: Vec<Kept> = batch.iter().map(Kept::of).collect();
+        let batch: Vec<BufferedLogChange> = batch.iter().map(BufferedLogChange::of).collect();
         let mut disk = self.disk.lock();
-        if disk.log.life != self.life {
+        if disk.log.generation != self.generation {
             return;
         }
         disk.log.live.apply(&batch);
         disk.log.unsynced.push(batch);
         if sync {
-            let all = disk.log.written().saturating_sub(disk.behaviour.lies_by);
+            let all = disk
+                .log
+                .written()
+                .saturating_sub(disk.behaviour.unsynced_batches_on_sync);
             disk.log.sync_up_to(all);
         }
     }
 
-    /// How long the next sync takes.
+    /// Returns the duration of the next sync.
     pub(in crate::store) fn sync_delay(&self) -> Duration {
         self.disk.sync_delay()
     }
 
-    /// How far the log is written: what a sync that begins now makes durable.
+    /// Returns the current write position. A sync that starts now makes everything up to it durable.
     pub(in crate::store) fn written(&self) -> u64 {
         self.disk.lock().log.written()
     }
 
-    /// Ends a sync that began at `written`.
+    /// Completes a sync that started at position `written`.
     pub(in crate::store) fn synced(&self, written: u64) {
         let mut disk = self.disk.lock();
-        if disk.log.life == self.life {
-            let durable = written.saturating_sub(disk.behaviour.lies_by);
+        if disk.log.generation == self.generation {
+            let durable = written.saturating_sub(disk.behaviour.unsynced_batches_on_sync);
             disk.log.sync_up_to(durable);
         }
     }
 
-    /// Entries up to `purged` take no room any more.
+    /// Frees the entries up to `purged`.
     pub(in crate::store) fn reclaim(&self, purged: u64) {
         let mut disk = self.disk.lock();
         let log = &mut disk.log;
-        // As with table files, only what is durably purged and durable itself goes.
+        // As with SST files, entries are only dropped if both they and their purge are durable.
         if log.unsynced.is_empty() {
             log.live.entries = log.live.entries.split_off(&(purged + 1));
             log.durable.entries = log.durable.entries.split_off(&(purged + 1));

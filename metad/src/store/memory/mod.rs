@@ -1,8 +1,10 @@
-//! The stores' twin in memory, for simulation: the same calls with the same promises, and a crash that takes
-//! what was not synced. What is "on disk" lies in a [`MemoryDisk`], which outlives the node that uses it.
+//! In-memory versions of the stores, for simulation. They have the same interface and guarantees, and a
+//! simulated crash discards unsynced data. The "on-disk" data is in a [`MemoryDisk`], which outlives the node
+//! that uses it.
 //!
-//! What a crash leaves: of the log, everything synced and any prefix of the batches written since; of the
-//! state, what was last flushed, all columns together; the snapshot and state that were last pointed to.
+//! After a crash, the log contains everything that was synced plus an arbitrary prefix of the later batches.
+//! The state is as of the last flush, consistent across all columns. The current snapshot and state are those
+//! that were last published.
 
 mod log;
 mod state;
@@ -18,19 +20,19 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How a simulated disk behaves. The default one is at once durable and flushes nothing by itself.
+/// The behaviour of a simulated disk. By default, syncs are instant and nothing is flushed automatically.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskBehaviour {
-    /// Shortest and longest time a sync takes, in milliseconds.
+    /// Minimum and maximum duration of a sync, in milliseconds.
     pub sync_ms: (u64, u64),
-    /// One in so many writes to the state makes the database flush by itself; 0: none does.
+    /// One in this many writes to the state triggers an automatic flush. 0 disables automatic flushes.
     pub flush_one_in: u64,
-    /// Lies: a sync is reported done while the last so many batches written are not durable. For the test that
-    /// a simulation finds it; 0 is honest.
-    pub lies_by: u64,
+    /// A sync reports success while this many of the latest batches are not durable. It is used to test that
+    /// the simulation detects such a disk. 0 means that syncs are correct.
+    pub unsynced_batches_on_sync: u64,
 }
 
-/// A simulated disk: what survives a crash of its node. Clones are the same disk.
+/// A simulated disk, which survives a crash of its node. Clones share the same disk.
 #[derive(Clone)]
 pub struct MemoryDisk(Arc<Mutex<Disk>>);
 
@@ -39,9 +41,9 @@ struct Disk {
     state: StateDisk,
     behaviour: DiskBehaviour,
     random: u64,
-    /// Where snapshots lie as files while they are sent and received.
+    /// The directory for snapshot files while they are sent and received.
     scratch: PathBuf,
-    /// Starts so far.
+    /// Number of times that a node has started on this disk.
     starts: u64,
 }
 
@@ -54,8 +56,8 @@ impl std::fmt::Debug for MemoryDisk {
 }
 
 impl MemoryDisk {
-    /// An empty disk. All that is random about it follows from `seed`. `scratch` is a directory for snapshots on
-    /// their way to and from other nodes; nothing in it outlives a start.
+    /// Creates an empty disk whose randomness derives from `seed`. `scratch` is a directory for snapshots in
+    /// transit, and they do not survive a restart.
     #[must_use]
     pub fn new(seed: u64, behaviour: DiskBehaviour, scratch: PathBuf) -> Self {
         Self(Arc::new(Mutex::new(Disk {
@@ -68,25 +70,25 @@ impl MemoryDisk {
         })))
     }
 
-    /// The node's crash: what was not durable is gone, but for a prefix of the unsynced log.
+    /// Simulates a crash. Data that was not durable is lost, except for a prefix of the unsynced log.
     pub fn crash(&self) {
         let mut disk = self.lock();
-        let draw = disk.draw();
-        disk.log.crash(draw);
+        let random = disk.next_random();
+        disk.log.crash(random);
         disk.state.crash();
     }
 
-    /// Where what must be a file may lie.
+    /// Returns the directory for data that must be in real files.
     pub(super) fn scratch(&self) -> PathBuf {
         self.lock().scratch.clone()
     }
 
-    /// Whether a node has opened its databases on it.
+    /// Whether a node has opened its databases on this disk.
     pub(super) fn was_used(&self) -> bool {
         self.lock().starts > 0
     }
 
-    /// A new directory for this start's snapshots on their way.
+    /// Creates a new directory for this run's snapshots in transit.
     pub(super) fn start(&self) -> Result<PathBuf, Error> {
         let mut disk = self.lock();
         if disk.starts > 0 {
@@ -94,16 +96,16 @@ impl MemoryDisk {
         }
         disk.starts += 1;
         let path = disk.scratch.join(format!("start-{}", disk.starts));
-        std::fs::create_dir_all(&path).map_err(Error::io("make", &path))?;
+        std::fs::create_dir_all(&path).map_err(Error::io("create", &path))?;
         Ok(path)
     }
 
-    /// How long the next sync takes.
+    /// Returns the duration of the next sync.
     pub(super) fn sync_delay(&self) -> Duration {
         let mut disk = self.lock();
-        let (least, most) = disk.behaviour.sync_ms;
-        let spread = most.saturating_sub(least) + 1;
-        Duration::from_millis(least + disk.draw() % spread)
+        let (min, max) = disk.behaviour.sync_ms;
+        let spread = max.saturating_sub(min) + 1;
+        Duration::from_millis(min + disk.next_random() % spread)
     }
 
     fn lock(&self) -> MutexGuard<'_, Disk> {
@@ -112,8 +114,8 @@ impl MemoryDisk {
 }
 
 impl Disk {
-    /// SplitMix64: good enough for faults, and the same everywhere.
-    fn draw(&mut self) -> u64 {
+    /// SplitMix64, which is good enough for fault injection and identical on all platforms.
+    fn next_random(&mut self) -> u64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.random ^ (self.random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

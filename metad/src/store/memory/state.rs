@@ -1,4 +1,4 @@
-//! The state and its snapshots in memory.
+//! The in-memory backend of the state and its snapshots.
 
 use super::MemoryDisk;
 use crate::store::StateWrite;
@@ -8,18 +8,18 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, PoisonError};
 use ullage_model::store::{Change, Column, Direction, KeyRange, Memory, Read, StoreError, Visit};
 
-/// A state at one instant.
+/// The state at one instant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::store) struct Image {
     rows: Memory,
     raft: BTreeMap<String, Bytes>,
 }
 
-/// A row of an image as it travels: column name (or none for Raft's own rows), key, value.
-type Travelling = (Option<String>, Vec<u8>, Vec<u8>);
+/// A serialized row: the column name (`None` for Raft's own rows), the key and the value.
+type SerializedRow = (Option<String>, Vec<u8>, Vec<u8>);
 
 impl Image {
-    /// One of Raft's own rows.
+    /// Returns one of Raft's own rows.
     pub(in crate::store) fn raft_row(&self, name: &str) -> Option<Bytes> {
         self.raft.get(name).cloned()
     }
@@ -31,9 +31,9 @@ impl Image {
         }
     }
 
-    /// Everything, as bytes.
+    /// Serializes the whole image.
     pub(in crate::store) fn to_bytes(&self) -> Result<Vec<u8>, StoreError> {
-        let mut all: Vec<Travelling> = Vec::new();
+        let mut all: Vec<SerializedRow> = Vec::new();
         for (name, row) in &self.raft {
             all.push((None, name.as_bytes().to_vec(), row.to_vec()));
         }
@@ -50,7 +50,7 @@ impl Image {
 
     /// The inverse of [`Image::to_bytes`].
     pub(in crate::store) fn from_bytes(bytes: &[u8]) -> Result<Self, StoreError> {
-        let all: Vec<Travelling> =
+        let all: Vec<SerializedRow> =
             postcard::from_bytes(bytes).map_err(|error| damaged(&error.to_string()))?;
         let mut image = Self::default();
         for (column, key, row) in all {
@@ -78,23 +78,23 @@ fn damaged(reason: &str) -> StoreError {
     }
 }
 
-/// The state of a disk, as a crash would leave it.
+/// The state on a simulated disk, as a crash would leave it.
 #[derive(Debug, Default)]
 pub(super) struct StateDisk {
     flushed: Arc<Image>,
     snapshot: Option<Arc<Image>>,
-    /// Which handle's state this is: what an older one still writes is of no account.
+    /// Identifies the current handle. Writes through older handles are ignored.
     handle: u64,
 }
 
 impl StateDisk {
-    /// What a node sees beyond what is here lies in its handle, which counts no more.
+    /// Unflushed data exists only in the node's handle, so invalidating the handle discards it.
     pub(super) fn crash(&mut self) {
         self.handle += 1;
     }
 }
 
-/// A node's handle on the state of its disk. A replaced state goes on being readable through its handle.
+/// A node's handle to the state on its disk. A state that was replaced stays readable through its handle.
 #[derive(Debug)]
 pub(in crate::store) struct MemoryState {
     disk: MemoryDisk,
@@ -103,7 +103,7 @@ pub(in crate::store) struct MemoryState {
 }
 
 impl MemoryState {
-    /// The state as the last flush left it.
+    /// Opens the state as of the last flush.
     pub(in crate::store) fn open(disk: &MemoryDisk) -> Self {
         let mut locked = disk.lock();
         locked.state.handle += 1;
@@ -114,17 +114,17 @@ impl MemoryState {
         }
     }
 
-    /// The durable snapshot.
+    /// Returns the durable snapshot.
     pub(in crate::store) fn snapshot(disk: &MemoryDisk) -> Option<Arc<Image>> {
         disk.lock().state.snapshot.clone()
     }
 
-    /// Makes `snapshot` the durable one.
+    /// Makes `snapshot` the durable snapshot.
     pub(in crate::store) fn publish(disk: &MemoryDisk, snapshot: &Arc<Image>) {
         disk.lock().state.snapshot = Some(Arc::clone(snapshot));
     }
 
-    /// Replaces state and snapshot in one durable step.
+    /// Replaces the state and the snapshot in one durable step.
     pub(in crate::store) fn install(disk: &MemoryDisk, snapshot: &Arc<Image>) -> Self {
         {
             let mut disk = disk.lock();
@@ -134,18 +134,18 @@ impl MemoryState {
         Self::open(disk)
     }
 
-    /// The state at this instant.
+    /// Returns the current state.
     pub(in crate::store) fn image(&self) -> Arc<Image> {
         Arc::clone(&self.live.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Writes a batch, all of it or nothing. It is durable when something flushes.
+    /// Writes a batch atomically. It becomes durable with the next flush.
     pub(in crate::store) fn write(&self, write: &StateWrite) {
         Arc::make_mut(&mut self.live.lock().unwrap_or_else(PoisonError::into_inner)).apply(write);
         let flushes = {
             let mut disk = self.disk.lock();
             let one_in = disk.behaviour.flush_one_in;
-            one_in > 0 && disk.draw().is_multiple_of(one_in)
+            one_in > 0 && disk.next_random().is_multiple_of(one_in)
         };
         if flushes {
             self.flush();

@@ -21,9 +21,9 @@ use ullage_model::checksum::Etag;
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::codec;
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::query::{JudgeRequest, Judgement};
+use ullage_model::fat::query::{CopyVerdict, CopyVerdictRequest};
 use ullage_model::fat::rows::{Characteristics, DeviceReport, DeviceState};
-use ullage_model::fat::rows::{ChunkRow, CopyRow, CopyState, RoomRow};
+use ullage_model::fat::rows::{ChunkRow, CopyRow, CopyState, SpaceRow};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{
     BlobId, ChunkId, CopyId, DeviceId, Digest, KekId, LeaseId, SessionId, UserId, VendorId,
@@ -34,13 +34,13 @@ use ullage_model::namespace::request::{
     Actor, Body, BucketRef, Conditions, DeleteObject, FinalizeObject, SliceCommand,
 };
 use ullage_model::namespace::rows::{Metadata, WrappedKey};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_model::store::{Change, Column, Direction, KeyRange, Memory, Read};
-use ullage_model::units::room;
-use ullage_protocol::agent::{CommandOutcome, ERASED_CONTEXT, ErasedList, Heartbeat, HeartbeatReply};
-use ullage_protocol::audit::AuditAnswer;
+use ullage_model::units::disk_space;
+use ullage_protocol::agent::{CommandOutcome, DELETION_CONTEXT, DeletedCopies, Heartbeat, HeartbeatReply};
+use ullage_protocol::audit::AuditResponse;
 use ullage_protocol::metad::{
     AllocateRequest, MetadError, OpenSessionRequest, ProvisionalFat, RenewSessionRequest, SubmitRequest,
 };
@@ -163,9 +163,9 @@ impl Node {
         Some(metric.get_gauge().get_value() + metric.get_counter().get_value())
     }
 
-    pub async fn vendors(&self) -> Vec<(VendorId, ullage_model::fat::rows::VendorState, RoomRow)> {
+    pub async fn vendors(&self) -> Vec<(VendorId, ullage_model::fat::rows::VendorState, SpaceRow)> {
         match self.ask(Query::Rooms).await {
-            Answer::Rooms(vendors) => vendors
+            QueryResponse::Rooms(vendors) => vendors
                 .into_iter()
                 .map(|(row, rooms)| {
                     let room = rooms.into_iter().find(|(class, _)| class == HDD);
@@ -180,7 +180,7 @@ impl Node {
         }
     }
 
-    pub async fn room(&self, vendor: VendorId) -> RoomRow {
+    pub async fn room(&self, vendor: VendorId) -> SpaceRow {
         let vendors = self.vendors().await;
         vendors
             .into_iter()
@@ -189,7 +189,7 @@ impl Node {
             .2
     }
 
-    pub async fn ask(&self, query: Query) -> Answer {
+    pub async fn ask(&self, query: Query) -> QueryResponse {
         self.metad.query(query).await.expect("an answer").answer
     }
 
@@ -260,7 +260,7 @@ pub struct Vendor {
     /// Another device of it is away.
     pub is_short: AtomicBool,
     /// What it shows in audits; nothing if it does not know them.
-    pub audits: Mutex<Option<Vec<AuditAnswer>>>,
+    pub audits: Mutex<Option<Vec<AuditResponse>>>,
     cluster: ullage_model::ids::ClusterId,
 }
 
@@ -336,15 +336,20 @@ impl Vendor {
         };
         for copies in copies.chunks(512) {
             let copies = copies.to_vec();
-            let request = JudgeRequest {
+            let request = CopyVerdictRequest {
                 vendor: self.id,
                 copies: copies.clone(),
             };
-            let judged = node.metad.judge(request).await.expect("judged").judgements;
+            let judged = node
+                .metad
+                .evaluate_copies(request)
+                .await
+                .expect("judged")
+                .judgements;
             let mut held = self.held.lock().unwrap();
             for (copy, judgement) in copies.iter().zip(judged) {
-                assert_ne!(judgement, Judgement::Undecided, "the lease is closed");
-                if judgement == Judgement::Erase {
+                assert_ne!(judgement, CopyVerdict::Undecided, "the lease is closed");
+                if judgement == CopyVerdict::Erase {
                     held.remove(copy);
                 }
             }
@@ -356,12 +361,12 @@ impl Vendor {
     }
 
     pub fn erased(&self, copies: Vec<CopyId>) -> CommandOutcome {
-        let list = ErasedList {
+        let list = DeletedCopies {
             cluster: self.cluster,
             vendor: self.id,
             copies: copies.clone(),
         };
-        let signed = [ERASED_CONTEXT, &codec::encode(&list)].concat();
+        let signed = [DELETION_CONTEXT, &codec::encode(&list)].concat();
         let signature = Signature(Bytes::copy_from_slice(&self.key.sign(&signed).to_bytes()));
         CommandOutcome::Erased { copies, signature }
     }
@@ -421,12 +426,12 @@ impl Gateway {
         };
         if !matches!(
             node.ask(Query::Bucket("first".to_owned())).await,
-            Answer::Bucket(Some(_))
+            QueryResponse::Bucket(Some(_))
         ) {
             gateway.submit(node, create).await.expect("a bucket");
         }
         match node.ask(Query::Bucket("first".to_owned())).await {
-            Answer::Bucket(Some(found)) => {
+            QueryResponse::Bucket(Some(found)) => {
                 gateway.bucket = BucketRef {
                     bucket: found.row.bucket,
                     settings_version: found.row.settings_version,
@@ -522,7 +527,7 @@ impl Gateway {
 
     pub async fn class(&self, node: &Node) -> (String, u64) {
         match node.ask(Query::Classes).await {
-            Answer::Classes(classes) => (DEFAULT_CLASS.to_owned(), classes[0].settings_version),
+            QueryResponse::Classes(classes) => (DEFAULT_CLASS.to_owned(), classes[0].settings_version),
             other => panic!("{other:?}"),
         }
     }
@@ -596,7 +601,7 @@ impl Gateway {
         vendors: &[&Vendor],
     ) {
         let fat = self
-            .allocate(node, (count as u64 + 1) * room(chunk_bytes, 1))
+            .allocate(node, (count as u64 + 1) * disk_space(chunk_bytes, 1))
             .await;
         let (blob, class) = (self.blob(), self.class(node).await);
         let chunks = |first: usize, end: usize| -> Vec<ChunkRow> {

@@ -20,7 +20,7 @@ use ullage_metad::reads::Reads;
 use ullage_metad::store::{Budget, DataDirectory, Steps};
 use ullage_model::store::{Column, Read};
 use ullage_transport::api::Api;
-use ullage_transport::authority::{Authority, ClusterSecret};
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 use ullage_transport::client::{Client, ClientLimits};
 use ullage_transport::credentials::Credentials;
 use ullage_transport::identity::Identity;
@@ -170,7 +170,7 @@ impl World {
         let path = self.path(number);
         let data = DataDirectory::open_member(&path, group, &mut random())?;
         let node = data.identity().node;
-        let authority = Authority::derive(&ClusterSecret::new(self.secret)).unwrap();
+        let authority = CertificateAuthority::derive(&ClusterSecret::new(self.secret)).unwrap();
         let credentials =
             Credentials::issued_by(&authority, Identity::Metad(node), SystemTime::now()).unwrap();
         let network: Arc<dyn Network> = Arc::new(CutNetwork {
@@ -211,7 +211,7 @@ impl World {
             proposer: Proposer::new(
                 Arc::clone(&group),
                 ProposalLimits {
-                    patience: self.patience,
+                    timeout: self.patience,
                     ..ProposalLimits::default()
                 },
             ),

@@ -228,7 +228,7 @@ fn a_fourth_waits_for_a_fifth_and_all_for_an_operator_if_told_so() {
     for seats_on in [true, false] {
         let mut world = World::default();
         world.config = GroupConfig {
-            seats: seats_on,
+            auto_promotion: seats_on,
             ..world.config
         };
         let seats = addresses(5);

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use tempfile::TempDir;
-use ullage_model::digest_tree::{Excerpt, Excerpting};
+use ullage_model::digest_tree::{Excerpt, ExcerptBuilder};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::StandingRow;
 use ullage_model::ids::{ChunkId, CopyId, Digest, VendorId};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::units::stored_bytes;
 use ullage_protocol::agent::HeartbeatReply;
-use ullage_protocol::audit::{AuditAnswer, AuditOrder, NotShown};
+use ullage_protocol::audit::{AuditOrder, AuditReadError, AuditResponse};
 
 /// Plaintext of each chunk: several parts of a digest tree.
 const BYTES: u64 = 100_000;
@@ -49,13 +49,13 @@ fn bytes(chunk: ChunkId) -> Vec<u8> {
 }
 
 fn excerpt(order: &AuditOrder, at: u64) -> Excerpt {
-    let mut excerpting = Excerpting::new(order.stored_bytes, at);
+    let mut excerpting = ExcerptBuilder::new(order.stored_bytes, at);
     excerpting.update(&bytes(order.copy.chunk));
     excerpting.finish().unwrap()
 }
 
 impl Shows {
-    fn answer(self, order: &AuditOrder, first: &mut Option<Excerpt>) -> Option<AuditAnswer> {
+    fn answer(self, order: &AuditOrder, first: &mut Option<Excerpt>) -> Option<AuditResponse> {
         let whole = excerpt(order, order.at);
         let result = match self {
             Self::All => Ok(whole),
@@ -68,11 +68,11 @@ impl Shows {
                 (order.at + order.stored_bytes / 2) % order.stored_bytes,
             )),
             Self::TheFirstAgain => Ok(first.get_or_insert(whole).clone()),
-            Self::Loss => Err(NotShown::NotHere),
-            Self::Excuses => Err(NotShown::NotNow),
+            Self::Loss => Err(AuditReadError::NotHere),
+            Self::Excuses => Err(AuditReadError::NotNow),
             Self::Nothing | Self::NoPart => return None,
         };
-        Some(AuditAnswer {
+        Some(AuditResponse {
             nonce: order.nonce,
             result,
         })
@@ -102,7 +102,7 @@ impl Audited {
 async fn audited(home: &Path, answer_ms: u64, all: &[Shows]) -> (Node, Vec<Audited>, Arc<Gateway>) {
     let node = Node::start_with(home, |config| {
         config.audits_per_day = PER_DAY;
-        config.audit_answer_ms = answer_ms;
+        config.audit_timeout_ms = answer_ms;
     })
     .await;
     let mut vendors = Vec::new();
@@ -144,7 +144,7 @@ async fn audited(home: &Path, answer_ms: u64, all: &[Shows]) -> (Node, Vec<Audit
 
 async fn standings(node: &Node) -> BTreeMap<VendorId, StandingRow> {
     match node.ask(Query::Standings).await {
-        Answer::Standings(rows) => rows.into_iter().collect(),
+        QueryResponse::Standings(rows) => rows.into_iter().collect(),
         other => panic!("{other:?}"),
     }
 }

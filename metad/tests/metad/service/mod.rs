@@ -12,12 +12,12 @@ use std::time::Duration;
 use tempfile::TempDir;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::query::ErasePermit;
+use ullage_model::fat::query::DeletionPermit;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
 use ullage_model::limits::{CHUNK_BYTES_DEFAULT, SESSION_MS};
-use ullage_model::namespace::lookup::{ByteRange, Found, PageSize, SpanPlace};
-use ullage_model::query::{Answer, Query};
+use ullage_model::namespace::lookup::{ByteRange, ObjectLookup, PageSize, SpanLocation};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::store::{Column, Direction, KeyRange, Read};
@@ -89,8 +89,8 @@ async fn an_object_is_stored_found_deleted_and_its_room_is_free_again() {
         )),
     };
     match node.ask(object("key")).await {
-        Answer::Object(Found::Object(found)) => match &found.spans[0].place {
-            SpanPlace::Chunk { row, .. } => assert_eq!(row.copies.len(), 2),
+        QueryResponse::Object(ObjectLookup::Object(found)) => match &found.spans[0].place {
+            SpanLocation::Chunk { row, .. } => assert_eq!(row.copies.len(), 2),
             other => panic!("{other:?}"),
         },
         other => panic!("{other:?}"),
@@ -116,7 +116,7 @@ async fn an_object_is_stored_found_deleted_and_its_room_is_free_again() {
     let released_at = gateway.delete(&node, "key").await;
     assert!(matches!(
         node.ask(object("key")).await,
-        Answer::Object(Found::Nothing)
+        QueryResponse::Object(ObjectLookup::Nothing)
     ));
     eventually("the queue is drained", async || {
         node.metad.status().unwrap().release_backlog == 0
@@ -141,7 +141,7 @@ async fn an_object_is_stored_found_deleted_and_its_room_is_free_again() {
             after: None,
             limit: 9,
         };
-        assert!(matches!(node.ask(copies).await, Answer::Copies(copies, false) if copies.is_empty()));
+        assert!(matches!(node.ask(copies).await, QueryResponse::Copies(copies, false) if copies.is_empty()));
         assert!(vendor.held.lock().unwrap().is_empty());
     }
     let returned = SessionCommand::ReturnLease { lease: fat.lease };
@@ -152,8 +152,8 @@ async fn an_object_is_stored_found_deleted_and_its_room_is_free_again() {
     for column in [
         Column::Chunks,
         Column::Copies,
-        Column::EraseOrders,
-        Column::Releases,
+        Column::DeletionOrders,
+        Column::GarbageQueue,
         Column::Leases,
     ] {
         assert_eq!(left(&rows, column), 0, "{column:?}");
@@ -197,7 +197,7 @@ async fn a_closed_lease_frees_what_each_vendor_confirms_and_unknown_copies_are_e
     beat(&node, &vendors).await;
     beat(&node, &vendors).await;
     assert_eq!(node.room(vendors[1].id).await.leased, 0);
-    assert!(matches!(node.ask(Query::Leases).await, Answer::Leases(leases) if leases.is_empty()));
+    assert!(matches!(node.ask(Query::Leases).await, QueryResponse::Leases(leases) if leases.is_empty()));
     node.stop(home.path()).await;
 }
 
@@ -211,7 +211,7 @@ async fn what_has_waited_for_a_leader_is_dated_when_it_is_done() {
         limit: 1000,
     };
     let opened = async |node: &Node, vendor: VendorId| {
-        let Answer::Settled { open, .. } = node.ask(all.clone()).await else {
+        let QueryResponse::Settled { open, .. } = node.ask(all.clone()).await else {
             panic!("accounts are asked for");
         };
         open.into_iter().find(|it| it.vendor == vendor).map(|it| it.from)
@@ -503,7 +503,7 @@ async fn a_restart_in_the_middle_of_everything_changes_nothing() {
     node.metad.end_session(gateway.session).await.unwrap();
     until_all_is_free(&node, &vendors).await;
     let drain = Command::DrainReleases {
-        permit: ErasePermit::ALL,
+        permit: DeletionPermit::ALL,
     };
     assert_eq!(
         node.metad.propose(&drain).await.unwrap(),
@@ -514,8 +514,8 @@ async fn a_restart_in_the_middle_of_everything_changes_nothing() {
     for column in [
         Column::Chunks,
         Column::Copies,
-        Column::EraseOrders,
-        Column::Releases,
+        Column::DeletionOrders,
+        Column::GarbageQueue,
         Column::Leases,
     ] {
         assert_eq!(left(&rows, column), 0, "{column:?}");

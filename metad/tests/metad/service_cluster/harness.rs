@@ -24,7 +24,7 @@ use ullage_protocol::enrol::{
 };
 use ullage_protocol::metad::{MetadError, OpenSessionReply};
 use ullage_protocol::routes;
-use ullage_transport::authority::{Authority, ClusterSecret, Fingerprint};
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret, Fingerprint};
 use ullage_transport::client::{CallError, Client, ClientLimits, Target};
 use ullage_transport::credentials::{Chain, Credentials, TlsKey};
 use ullage_transport::identity::{Expect, Identity};
@@ -34,8 +34,8 @@ use ullage_transport::network::TokioNetwork;
 /// How long a call may take.
 pub const WITHIN: Duration = Duration::from_secs(20);
 
-pub fn authority() -> Arc<Authority> {
-    Arc::new(Authority::derive(&ClusterSecret::new([7; 32])).unwrap())
+pub fn authority() -> Arc<CertificateAuthority> {
+    Arc::new(CertificateAuthority::derive(&ClusterSecret::new([7; 32])).unwrap())
 }
 
 /// Nodes with their directories.
@@ -116,7 +116,7 @@ impl Cluster {
             data: None,
             registry: self.registries[at].clone(),
         };
-        let node = Node::start_trusting(&file, authority(), environment)
+        let node = Node::start_with_ca(&file, authority(), environment)
             .await
             .unwrap();
         self.nodes[at] = Some(node);
@@ -301,7 +301,7 @@ fn target(address: &str) -> Target {
     Target {
         address: address.to_owned(),
         expect: Expect::AnyMetad,
-        lane: 0,
+        channel: 0,
     }
 }
 
@@ -380,7 +380,7 @@ impl Vendor {
         let reply: EnrolReply = Caller::anonymous().call(address, routes::ENROL, &request).await?;
         let chain = Chain {
             leaf: reply.certificate.to_vec(),
-            authority: reply.authority.to_vec(),
+            ca: reply.authority.to_vec(),
         };
         assert!(
             reply.metad.iter().any(|known| known == address),

@@ -15,7 +15,7 @@ use ullage_transport::identity::Identity;
 use ullage_transport::join_key::{JoinKey, Proof};
 
 fn stranger() -> Caller {
-    Caller::with(Credentials::trusting_nobody().unwrap())
+    Caller::with(Credentials::without_server_verification().unwrap())
 }
 
 fn status(error: CallError<impl std::fmt::Debug>) -> u16 {
@@ -40,11 +40,11 @@ async fn holders_of_the_key_are_invited_by_any_node_and_become_vendors_only() {
         let (address, key) = (addresses[number % 2], &key);
         async move {
             let caller = stranger();
-            let joined = caller.join(address, |binding| key.proof_of_vendor(binding));
+            let joined = caller.join(address, |binding| key.vendor_proof(binding));
             let (reply, binding) = joined.await.unwrap();
             let token = codec::encode(&reply.token);
             assert!(
-                key.is_of_metad(&binding, &token, &reply.proof),
+                key.verify_metad_proof(&binding, &token, &reply.proof),
                 "the node has the key too"
             );
             assert_eq!(reply.token.authority, super::harness::authority().fingerprint().0);
@@ -68,7 +68,7 @@ async fn holders_of_the_key_are_invited_by_any_node_and_become_vendors_only() {
         for address in addresses {
             let (joined, asked) = (stranger(), HeaderMap::new());
             joined
-                .join(address, |binding| key.proof_of_vendor(binding))
+                .join(address, |binding| key.vendor_proof(binding))
                 .await
                 .unwrap();
             assert_eq!(
@@ -91,7 +91,7 @@ async fn who_does_not_hold_the_key_is_refused_whatever_he_shows() {
     let (mut shown, mut answered) = (Proof::default(), Proof::default());
     let caller = stranger();
     let joined = caller.join(&address, |binding| {
-        shown = key.proof_of_vendor(binding);
+        shown = key.vendor_proof(binding);
         shown
     });
     answered.copy_from_slice(&joined.await.unwrap().0.proof);
@@ -110,18 +110,18 @@ async fn who_does_not_hold_the_key_is_refused_whatever_he_shows() {
 
     cluster.set_join_key(&"02".repeat(32));
     let old = stranger()
-        .join(&address, |binding| key.proof_of_vendor(binding))
+        .join(&address, |binding| key.vendor_proof(binding))
         .await;
     assert_eq!(is_refused(old), Rejection::NotInvited, "the key was replaced");
     let new = JoinKey::read(&cluster.join_key_file()).unwrap();
     let joined = stranger()
-        .join(&address, |binding| new.proof_of_vendor(binding))
+        .join(&address, |binding| new.vendor_proof(binding))
         .await;
     joined.expect("no restart is needed");
     for unusable in ["", "02", &"07".repeat(32)] {
         cluster.set_join_key(unusable);
         let answer = stranger()
-            .join(&address, |binding| new.proof_of_vendor(binding))
+            .join(&address, |binding| new.vendor_proof(binding))
             .await;
         let unavailable = matches!(&answer, Err(CallError::Application(MetadError::Unavailable(_))));
         assert!(unavailable, "{unusable}: {answer:?}");
@@ -131,7 +131,7 @@ async fn who_does_not_hold_the_key_is_refused_whatever_he_shows() {
     cluster.start_node(0).await;
     cluster.until_ready().await;
     let none = stranger()
-        .join(&address, |binding| new.proof_of_vendor(binding))
+        .join(&address, |binding| new.vendor_proof(binding))
         .await;
     assert_eq!(is_refused(none), Rejection::NotInvited, "this node takes no key");
     // As many tries at once as there never are: some are turned away.

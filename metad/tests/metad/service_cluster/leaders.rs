@@ -5,10 +5,12 @@ use super::{bucket, renewal};
 use crate::fakes::{self, Gateway, Vendor, eventually};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 use ullage_protocol::members::{MembersReply, MembersRequest};
-use ullage_protocol::metad::{Done, MetadError, QueryReply, RenewSessionReply, StatusReply, SubmitReply};
+use ullage_protocol::metad::{
+    EmptyMessage, MetadError, QueryReply, RenewSessionReply, StatusReply, SubmitReply,
+};
 use ullage_protocol::routes;
 use ullage_transport::client::CallError;
 
@@ -66,7 +68,7 @@ async fn a_leader_that_is_cut_off_is_replaced_and_sessions_go_on() {
         )
         .await;
     assert!(
-        matches!(found.answer, Answer::Bucket(Some(_))),
+        matches!(found.answer, QueryResponse::Bucket(Some(_))),
         "written while it was away"
     );
     if cluster.leader().await == second {
@@ -228,7 +230,7 @@ async fn a_member_that_is_removed_is_told_of_no_more_and_its_grants_stay_good() 
     .await;
     let status: StatusReply = gateway
         .caller
-        .call(&address, routes::STATUS, &Done)
+        .call(&address, routes::STATUS, &EmptyMessage)
         .await
         .unwrap();
     assert_eq!(

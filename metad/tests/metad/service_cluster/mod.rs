@@ -13,17 +13,17 @@ use std::collections::BTreeSet;
 use ullage_metad::http::{ROUTES, routes_served};
 use ullage_model::codec::{self, FORMAT_LEVEL};
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::query::ErasePermit;
+use ullage_model::fat::query::DeletionPermit;
 use ullage_model::ids::{SessionId, VendorId};
-use ullage_model::limits::COMMANDS_TOGETHER;
-use ullage_model::query::{Answer, Query};
+use ullage_model::limits::COMMANDS_PER_BATCH;
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::{
-    Done, EndSessionRequest, MetadError, QueryManyReply, QueryManyRequest, QueryReply, RenewSessionReply,
-    RenewSessionRequest, ReportDamagedRequest, ResolveRequest, StatusReply, SubmitManyReply,
-    SubmitManyRequest, SubmitReply, SubmitRequest,
+    EmptyMessage, EndSessionRequest, MetadError, QueryManyReply, QueryManyRequest, QueryReply,
+    RenewSessionReply, RenewSessionRequest, ReportDamagedRequest, ResolveRequest, StatusReply,
+    SubmitManyReply, SubmitManyRequest, SubmitReply, SubmitRequest,
 };
 use ullage_protocol::routes;
 use ullage_transport::client::CallError;
@@ -85,7 +85,7 @@ async fn any_node_takes_any_call_and_answers_what_was_written_through_another() 
                 .await
                 .unwrap();
             assert!(
-                matches!(found.answer, Answer::Bucket(Some(_))),
+                matches!(found.answer, QueryResponse::Bucket(Some(_))),
                 "{name} at {address}"
             );
         }
@@ -97,7 +97,11 @@ async fn any_node_takes_any_call_and_answers_what_was_written_through_another() 
             .await
             .unwrap();
         assert_eq!(renewed.classes.len(), 1);
-        let status: StatusReply = gateway.caller.call(address, routes::STATUS, &Done).await.unwrap();
+        let status: StatusReply = gateway
+            .caller
+            .call(address, routes::STATUS, &EmptyMessage)
+            .await
+            .unwrap();
         let node = cluster.nodes[at].as_ref().unwrap().metad().node();
         assert_eq!(status.node, node);
         assert_eq!(
@@ -144,7 +148,7 @@ async fn commands_and_questions_that_came_together_are_each_answered_by_themselv
     ]);
     // Not a session's, and nothing at all.
     request.commands.push(codec::encode(&Command::DrainReleases {
-        permit: ErasePermit::ALL,
+        permit: DeletionPermit::ALL,
     }));
     request.commands.push(bytes::Bytes::from_static(b"?"));
     for (through, said) in [(follower, Some(leads.clone())), (leader, None)] {
@@ -182,7 +186,7 @@ async fn commands_and_questions_that_came_together_are_each_answered_by_themselv
         );
     }
     let many = SubmitManyRequest {
-        commands: vec![bytes::Bytes::new(); COMMANDS_TOGETHER + 1],
+        commands: vec![bytes::Bytes::new(); COMMANDS_PER_BATCH + 1],
     };
     is_refused(
         owner
@@ -206,16 +210,19 @@ async fn commands_and_questions_that_came_together_are_each_answered_by_themselv
             .await
             .unwrap();
         assert!(
-            matches!(reply.answers[0], Ok(Answer::Bucket(Some(_)))),
+            matches!(reply.answers[0], Ok(QueryResponse::Bucket(Some(_)))),
             "{reply:?}"
         );
         assert!(
             matches!(reply.answers[1], Err(MetadError::Refused(_))),
             "{reply:?}"
         );
-        assert!(matches!(reply.answers[2], Ok(Answer::Bucket(None))), "{reply:?}");
         assert!(
-            matches!(reply.answers[3], Ok(Answer::Bucket(Some(_)))),
+            matches!(reply.answers[2], Ok(QueryResponse::Bucket(None))),
+            "{reply:?}"
+        );
+        assert!(
+            matches!(reply.answers[3], Ok(QueryResponse::Bucket(Some(_)))),
             "{reply:?}"
         );
     }
@@ -289,13 +296,17 @@ async fn a_session_is_its_openers() {
             .await,
     );
     let end = EndSessionRequest { session };
-    is_refused(caller.call::<_, Done>(address, routes::SESSION_END, &end).await);
+    is_refused(
+        caller
+            .call::<_, EmptyMessage>(address, routes::SESSION_END, &end)
+            .await,
+    );
     let made: SubmitReply = owner.caller.call(address, routes::SUBMIT, &submit).await.unwrap();
     assert!(
         matches!(made.reply, Reply::Bucket(_)),
         "nobody has used its sequence"
     );
-    let _: Done = owner
+    let _: EmptyMessage = owner
         .caller
         .call(address, routes::SESSION_END, &end)
         .await
@@ -307,7 +318,7 @@ async fn a_session_is_its_openers() {
         copies: Vec::new(),
     };
     let reported = caller
-        .call::<_, Done>(address, routes::REPORT_DAMAGED, &report)
+        .call::<_, EmptyMessage>(address, routes::REPORT_DAMAGED, &report)
         .await;
     assert_eq!(is_refused(reported), Rejection::SessionGone);
     // What is the service's own is no operator's.
@@ -356,14 +367,14 @@ async fn every_route_is_shut_to_those_it_does_not_name() {
     let address = &cluster.addresses[0];
     let peers = [
         Peer::Anonymous,
-        Peer::Known(Identity::Metad(99)),
-        Peer::Known(Identity::Gateway(1)),
-        Peer::Known(Identity::Vendor(VendorId(1))),
+        Peer::Authenticated(Identity::Metad(99)),
+        Peer::Authenticated(Identity::Gateway(1)),
+        Peer::Authenticated(Identity::Vendor(VendorId(1))),
     ];
     for peer in peers {
         let caller = match peer {
             Peer::Anonymous => Caller::anonymous(),
-            Peer::Known(identity) => Caller::known(identity),
+            Peer::Authenticated(identity) => Caller::known(identity),
         };
         for route in routes_served() {
             // Raft's streams answer before they read.
@@ -378,7 +389,7 @@ async fn every_route_is_shut_to_those_it_does_not_name() {
             let expected = match (route.callers.admit(&peer), peer) {
                 (true, _) => 400,
                 (false, Peer::Anonymous) => 401,
-                (false, Peer::Known(_)) => 403,
+                (false, Peer::Authenticated(_)) => 403,
             };
             assert_eq!(status, expected, "{} by {peer}", route.path);
         }
@@ -408,7 +419,7 @@ async fn a_metadata_node_may_ask_for_others_only_and_others_may_not_ask_for_anyb
     for node in [99, own] {
         is_refused(
             metad
-                .call::<_, Done>(address, "/v1/member/publish", &row(node))
+                .call::<_, EmptyMessage>(address, "/v1/member/publish", &row(node))
                 .await,
         );
     }

@@ -6,7 +6,7 @@ use crate::fakes::{self, eventually};
 use ullage_model::command::Command;
 use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::query;
-use ullage_model::fat::query::{JudgeReply, JudgeRequest};
+use ullage_model::fat::query::{CopyVerdictReply, CopyVerdictRequest};
 use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::limits::{COPIES_PER_REPORT, OUTCOMES_PER_REPORT};
 use ullage_model::rejection::Rejection;
@@ -94,13 +94,15 @@ async fn a_vendor_speaks_for_itself_only_and_not_at_all_when_it_is_shut_out() {
         vendors.push((vendor, id, caller));
     }
     let [(one, first, caller), (two, second, other)] = vendors.try_into().unwrap_or_else(|_| panic!("two"));
-    let judge = |vendor| JudgeRequest {
+    let judge = |vendor| CopyVerdictRequest {
         vendor,
         copies: Vec::new(),
     };
     let beaten: Result<HeartbeatReply, _> = caller.call(address, routes::HEARTBEAT, &report(second)).await;
     is_refused(beaten);
-    let judged: Result<JudgeReply, _> = caller.call(address, routes::JUDGE, &judge(second)).await;
+    let judged: Result<CopyVerdictReply, _> = caller
+        .call(address, routes::EVALUATE_COPIES, &judge(second))
+        .await;
     is_refused(judged);
     let registered: Result<RegisterReply, _> =
         caller.call(address, routes::REGISTER, &two.registration()).await;
@@ -115,7 +117,10 @@ async fn a_vendor_speaks_for_itself_only_and_not_at_all_when_it_is_shut_out() {
         .await
         .unwrap();
     assert_eq!(again.vendor, first);
-    let _: JudgeReply = caller.call(address, routes::JUDGE, &judge(first)).await.unwrap();
+    let _: CopyVerdictReply = caller
+        .call(address, routes::EVALUATE_COPIES, &judge(first))
+        .await
+        .unwrap();
 
     let revoke = Command::RevokeVendor { vendor: first };
     let done: Reply = gateway
@@ -130,7 +135,8 @@ async fn a_vendor_speaks_for_itself_only_and_not_at_all_when_it_is_shut_out() {
     let registered: Result<RegisterReply, _> =
         caller.call(address, routes::REGISTER, &one.registration()).await;
     assert_eq!(is_refused(registered), out);
-    let judged: Result<JudgeReply, _> = caller.call(address, routes::JUDGE, &judge(first)).await;
+    let judged: Result<CopyVerdictReply, _> =
+        caller.call(address, routes::EVALUATE_COPIES, &judge(first)).await;
     assert_eq!(is_refused(judged), out);
     let token = gateway.invite(address, 600_000).await;
     assert_eq!(is_refused(one.try_enrol(address, Some(token.secret)).await), out);

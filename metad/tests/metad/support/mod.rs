@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use ullage_metad::Error;
 use ullage_metad::propose::{ProposalLimits, Proposer};
-use ullage_metad::raft::{Applied, Group, GroupConfig, GroupParts, Machine, Metrics};
+use ullage_metad::raft::{ApplyOutput, Group, GroupConfig, GroupParts, Machine, Metrics};
 use ullage_metad::store::{Budget, DataDirectory, Steps};
 use ullage_model::store::{Change, Column, Read, StoreError};
 
@@ -15,7 +15,7 @@ use ullage_model::store::{Change, Column, Read, StoreError};
 pub struct Puts;
 
 impl Machine for Puts {
-    fn apply(&self, state: &dyn Read, _index: u64, command: &[u8]) -> Result<Applied, StoreError> {
+    fn apply(&self, state: &dyn Read, _index: u64, command: &[u8]) -> Result<ApplyOutput, StoreError> {
         let malformed = || StoreError::Inconsistent("a malformed row".to_owned());
         let (length, rest) = command.split_first_chunk::<2>().ok_or_else(malformed)?;
         let (key, value) = rest
@@ -41,13 +41,13 @@ impl Machine for Puts {
             key: Bytes::from_static(b"count"),
             value: Some(Bytes::copy_from_slice(&count.to_be_bytes())),
         });
-        Ok(Applied {
+        Ok(ApplyOutput {
             changes,
             reply: before.unwrap_or_default(),
         })
     }
 
-    fn understands(&self, _state: &dyn Read, command: &[u8]) -> bool {
+    fn supports(&self, _state: &dyn Read, command: &[u8]) -> bool {
         command.len() >= 2
     }
 }

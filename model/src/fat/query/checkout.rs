@@ -1,7 +1,7 @@
-//! What is known of an object that its user took back.
+//! Queries for checkout records and their deletion receipts.
 
 use crate::fat::rows::{
-    CheckoutId, CheckoutReceiptRow, CheckoutRow, EraseOrderRow, ErasureReceipt, ErasureReceiptRow,
+    CheckoutId, CheckoutReceiptRow, CheckoutRow, DeletionOrderRow, DeletionReceipt, DeletionReceiptRow,
 };
 use crate::fat::{checkout, keys, query};
 use crate::ids::{CopyId, VendorId};
@@ -12,39 +12,35 @@ use crate::store::{Column, KeyRange, Read, StoreError};
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 
-/// A released object with some of its receipts.
+/// A checkout record with one page of its receipts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CheckoutAnswer {
-    /// What was released, and how far it is.
+pub struct CheckoutPage {
+    /// The object and the progress of its deletion.
     pub row: CheckoutRow,
-    /// Names and keys of the vendors that held copies, as far as they are known.
+    /// The names and keys of the vendors that held copies, where known.
     pub vendors: Vec<(VendorId, String, PublicKey)>,
-    /// Receipts, in the order in which they came.
+    /// In the order in which they arrived.
     pub receipts: Vec<CheckoutReceipt>,
-    /// Where to go on, if there are more.
+    /// Where to resume, if there are more.
     pub next: Option<u64>,
 }
 
-/// A receipt, and what of it is about the object.
+/// A deletion receipt, with the entries in it that belong to the object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckoutReceipt {
-    /// Who signed.
+    /// The signer.
     pub vendor: VendorId,
-    /// What was signed.
-    pub receipt: ErasureReceipt,
-    /// Places of the object's copies in its list, rising.
+    pub receipt: DeletionReceipt,
+    /// The positions of the object's copies in the receipt's list, in ascending order.
     pub places: Vec<u16>,
 }
 
-/// A released object with its receipts behind `after`: `Query::Checkout`.
-///
-/// # Errors
-/// When the store fails.
+/// Serves `Query::Checkout`: returns a checkout record with its receipts after `after`.
 pub fn checkout(
     rows: &dyn Read,
     id: CheckoutId,
     after: Option<u64>,
-) -> Result<Option<CheckoutAnswer>, StoreError> {
+) -> Result<Option<CheckoutPage>, StoreError> {
     let Some(row) = checkout::get(rows, id)? else {
         return Ok(None);
     };
@@ -59,8 +55,8 @@ pub fn checkout(
         let index = keys::tail::<8>(&key).map(u64::from_be_bytes);
         let index = index.ok_or_else(|| StoreError::Inconsistent("a receipt without an index".to_owned()))?;
         last = Some(index);
-        // The oldest go early when there are too many.
-        if let Some(kept) = rows.row::<ErasureReceiptRow>(Column::Blobs, &keys::erasure_receipt(index))? {
+        // The oldest receipts are pruned early when there are too many.
+        if let Some(kept) = rows.row::<DeletionReceiptRow>(Column::Blobs, &keys::deletion_receipt(index))? {
             receipts.push(CheckoutReceipt {
                 vendor: kept.vendor,
                 receipt: kept.receipt,
@@ -74,7 +70,7 @@ pub fn checkout(
             vendors.push((entry.vendor, vendor.name, vendor.public_key));
         }
     }
-    Ok(Some(CheckoutAnswer {
+    Ok(Some(CheckoutPage {
         row,
         vendors,
         receipts,
@@ -82,14 +78,11 @@ pub fn checkout(
     }))
 }
 
-/// Erase orders of a vendor, each with the index of its release.
+/// A vendor's deletion orders, each with its garbage index.
 pub type Orders = Vec<(u64, CopyId)>;
 
-/// Of a vendor's erase orders, those for whose copies somebody wants a receipt, and the others.
-///
-/// # Errors
-/// When the store fails.
-pub fn with_receipts(
+/// Splits a vendor's deletion orders into those that need a receipt for a checkout, and the rest.
+pub fn partition_by_receipt(
     rows: &dyn Read,
     vendor: VendorId,
     orders: Orders,
@@ -99,8 +92,8 @@ pub fn with_receipts(
     }
     let (mut wanted, mut others) = (Vec::new(), Vec::new());
     for (index, copy) in orders {
-        let order: Option<EraseOrderRow> =
-            rows.row(Column::EraseOrders, &keys::erase_order(vendor, index, copy))?;
+        let order: Option<DeletionOrderRow> =
+            rows.row(Column::DeletionOrders, &keys::deletion_order(vendor, index, copy))?;
         let is_wanted = match order {
             Some(order) => checkout::of_blob(rows, order.place.blob)?.is_some(),
             None => false,

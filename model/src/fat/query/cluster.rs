@@ -1,15 +1,16 @@
-//! The cluster itself: its rows, its members, its keys, its classes, and numbers for status.
+//! Cluster-wide queries: identity, members, keys, classes and status counts.
 
-use super::release::queued;
+use super::garbage::garbage_range;
 use super::{count, live_sessions, select};
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::fat::class::{BUILT_IN, BUILT_IN_LEVEL, built_in};
 use crate::fat::cluster::STANDARD;
 use crate::fat::keys;
 use crate::fat::rows::{
-    BackupRow, ClassRow, ClusterRow, CountersRow, FoundedRow, InlineRow, InviteRow, MemberRow, QuarantineRow,
+    BackupRow, ClassRow, ClusterRow, CountersRow, IncarnationRow, InlineRow, InviteRow, MemberRow,
+    QuarantineRow,
 };
-use crate::ids::{Digest, Epoch, KekId, Life};
+use crate::ids::{ClusterIncarnation, Digest, Epoch, KekId};
 use crate::limits::BACKLOG_COUNTED_MAX;
 use crate::signature::PublicKey;
 use crate::step::ReadRows;
@@ -17,73 +18,51 @@ use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::ops::ControlFlow;
 
-/// The cluster's row; `None` before it is initialised.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the cluster's row, or `None` before the cluster is initialised.
 pub fn cluster(rows: &dyn Read) -> Result<Option<ClusterRow>, StoreError> {
     rows.row(Column::System, keys::CLUSTER)
 }
 
-/// Cluster time as applied; 0 before the cluster is initialised.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the applied cluster time, or 0 before the cluster is initialised.
 pub fn cluster_time(rows: &dyn Read) -> Result<ClusterTime, StoreError> {
     Ok(rows.row(Column::System, keys::CLUSTER_TIME)?.unwrap_or_default())
 }
 
-/// Id counters; `None` before the cluster is initialised.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the id counters, or `None` before the cluster is initialised.
 pub fn counters(rows: &dyn Read) -> Result<Option<CountersRow>, StoreError> {
     rows.row(Column::System, keys::COUNTERS)
 }
 
-/// Whether the cluster has never had a vendor, a bucket or a user: there is nothing that a release before could be wanted for.
-///
-/// # Errors
-/// When the store fails.
+/// Returns whether the cluster has never had a vendor, a bucket or a user, so that there is no reason to roll
+/// back to an earlier release.
 pub fn is_unused(rows: &dyn Read) -> Result<bool, StoreError> {
     let counters = counters(rows)?;
     Ok(counters.is_none_or(|next| (next.vendor, next.bucket, next.user) == (1, 1, 1)))
 }
 
-/// Which life of the cluster this is.
-///
-/// # Errors
-/// When the store fails.
-pub fn life(rows: &dyn Read) -> Result<Life, StoreError> {
-    let founded: Option<FoundedRow> = rows.row(Column::System, keys::FOUNDED)?;
-    Ok(Life {
+/// Returns the cluster's current incarnation.
+pub fn incarnation(rows: &dyn Read) -> Result<ClusterIncarnation, StoreError> {
+    let founded: Option<IncarnationRow> = rows.row(Column::System, keys::INCARNATION_START)?;
+    Ok(ClusterIncarnation {
         founded: founded.map_or(0, |row| row.time.0),
         epoch: cluster(rows)?.map_or(Epoch::default(), |row| row.epoch),
     })
 }
 
-/// When the last backup was made, if one ever was.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the time of the last backup, if there has been one.
 pub fn backup_time(rows: &dyn Read) -> Result<Option<WallTime>, StoreError> {
     let row: Option<BackupRow> = rows.row(Column::System, keys::BACKUP)?;
     Ok(row.map(|row| row.time))
 }
 
-/// The epoch below which copies may be erased that the FAT does not name: see [`crate::fat::epoch`].
-///
-/// # Errors
-/// When the store fails.
+/// Returns the epoch below which copies that the FAT does not reference may be deleted: see
+/// [`crate::fat::epoch`].
 pub fn quarantine_ends(rows: &dyn Read) -> Result<Epoch, StoreError> {
     let row: Option<QuarantineRow> = rows.row(Column::System, keys::QUARANTINE_ENDS)?;
     Ok(row.map_or(Epoch::default(), |row| row.ends))
 }
 
-/// Inlining; off before the cluster is initialised.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the inline settings and usage. Inlining is off before the cluster is initialised.
 pub fn inline(rows: &dyn Read) -> Result<InlineRow, StoreError> {
     let off = InlineRow {
         cap_bytes: 0,
@@ -93,18 +72,12 @@ pub fn inline(rows: &dyn Read) -> Result<InlineRow, StoreError> {
     Ok(rows.row(Column::System, keys::INLINE)?.unwrap_or(off))
 }
 
-/// The check value of a KEK, if it is registered.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the check value of a KEK, if it is registered.
 pub fn kek_value(rows: &dyn Read, kek: KekId) -> Result<Option<Bytes>, StoreError> {
     rows.get(Column::System, &keys::kek_check(kek))
 }
 
-/// All registered KEKs: a gateway that comes with another one holds the wrong key.
-///
-/// # Errors
-/// When the store fails.
+/// Returns all registered KEKs. A gateway that presents any other KEK has the wrong key.
 pub fn keks(rows: &dyn Read) -> Result<Vec<KekId>, StoreError> {
     let mut found = Vec::new();
     rows.scan(
@@ -119,10 +92,7 @@ pub fn keks(rows: &dyn Read) -> Result<Vec<KekId>, StoreError> {
     Ok(found)
 }
 
-/// The metadata nodes that have told of themselves, those that left lately among them.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the registered metadata nodes, including those that left recently.
 pub fn members(rows: &dyn Read) -> Result<Vec<MemberRow>, StoreError> {
     select(
         rows,
@@ -133,34 +103,22 @@ pub fn members(rows: &dyn Read) -> Result<Vec<MemberRow>, StoreError> {
     )
 }
 
-/// The row of a metadata node.
-///
-/// # Errors
-/// When the store fails.
 pub fn member(rows: &dyn Read, node: u64) -> Result<Option<MemberRow>, StoreError> {
     rows.row(Column::System, &keys::member(node))
 }
 
-/// Keys whose grants are good: of all metadata nodes, and of those that left while their grants run.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the keys that verify access tokens: those of all metadata nodes, including departed nodes whose
+/// tokens may still be valid.
 pub fn issuers(rows: &dyn Read) -> Result<Vec<PublicKey>, StoreError> {
     Ok(members(rows)?.into_iter().map(|row| row.issuer).collect())
 }
 
-/// The invitation with this digest of its secret.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the invitation whose secret has this digest.
 pub fn invite(rows: &dyn Read, secret: &Digest) -> Result<Option<InviteRow>, StoreError> {
     rows.row(Column::System, &keys::invite(secret))
 }
 
-/// Up to `limit` invitations that `keep` holds for, with their keys.
-///
-/// # Errors
-/// When the store fails.
+/// Returns up to `limit` invitations that satisfy `keep`, with their keys.
 pub fn invites(
     rows: &dyn Read,
     keep: impl Fn(&InviteRow) -> bool,
@@ -171,10 +129,7 @@ pub fn invites(
     Ok(all.into_iter().filter(|(_, row)| keep(row)).take(limit).collect())
 }
 
-/// The class of this name, defined or built in.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the class with this name, whether defined or built in.
 pub fn class(rows: &dyn Read, name: &str) -> Result<Option<ClassRow>, StoreError> {
     let defined = defined_class(rows, name)?;
     if defined.is_some()
@@ -186,18 +141,13 @@ pub fn class(rows: &dyn Read, name: &str) -> Result<Option<ClassRow>, StoreError
     Ok(defined_class(rows, STANDARD)?.map(|standard| built_in(name, &standard)))
 }
 
-/// The class of this name, if it has a definition of its own.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the class with this name, if it has its own definition.
 pub fn defined_class(rows: &dyn Read, name: &str) -> Result<Option<ClassRow>, StoreError> {
     rows.row(Column::Classes, name.as_bytes())
 }
 
-/// All defined classes by name. Any other class has the rule of `STANDARD`, which is among them.
-///
-/// # Errors
-/// When the store fails.
+/// Returns all defined classes, sorted by name. They include `STANDARD`, whose rule applies to every other
+/// class.
 pub fn classes(rows: &dyn Read) -> Result<Vec<ClassRow>, StoreError> {
     select(
         rows,
@@ -208,10 +158,7 @@ pub fn classes(rows: &dyn Read) -> Result<Vec<ClassRow>, StoreError> {
     )
 }
 
-/// The addresses of the metadata nodes.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the addresses of the current metadata nodes.
 pub fn member_addresses(rows: &dyn Read) -> Result<Vec<String>, StoreError> {
     let nodes = members(rows)?
         .into_iter()
@@ -219,29 +166,26 @@ pub fn member_addresses(rows: &dyn Read) -> Result<Vec<String>, StoreError> {
     Ok(nodes.map(|row| row.address).collect())
 }
 
-/// Numbers for status.
+/// Counts for the cluster status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Live sessions.
     pub live_sessions: u64,
     /// Open and closing leases.
     pub leases: u64,
-    /// Erase orders not acknowledged, counted up to the bound asked.
-    pub erase_orders: u64,
-    /// Releases not drained, counted up to the bound asked.
-    pub releases: u64,
+    /// Unacknowledged deletion orders, counted up to the requested limit.
+    pub deletion_orders: u64,
+    /// Entries in the garbage queue, counted up to the requested limit.
+    pub garbage_entries: u64,
 }
 
-/// Counts what status shows; backlogs up to `most`, at most `limits::BACKLOG_COUNTED_MAX`.
-///
-/// # Errors
-/// When the store fails.
-pub fn counts(rows: &dyn Read, most: u64) -> Result<Counts, StoreError> {
-    let most = most.min(BACKLOG_COUNTED_MAX);
+/// Returns the counts for the cluster status. Backlogs are counted up to `limit`, which is capped at
+/// `limits::BACKLOG_COUNTED_MAX`.
+pub fn counts(rows: &dyn Read, limit: u64) -> Result<Counts, StoreError> {
+    let limit = limit.min(BACKLOG_COUNTED_MAX);
     Ok(Counts {
         live_sessions: live_sessions(rows)?,
         leases: count(rows, Column::Leases, &KeyRange::prefix(b"l"), u64::MAX)?,
-        erase_orders: count(rows, Column::EraseOrders, &KeyRange::all(), most)?,
-        releases: count(rows, Column::Releases, &queued(rows)?, most)?,
+        deletion_orders: count(rows, Column::DeletionOrders, &KeyRange::all(), limit)?,
+        garbage_entries: count(rows, Column::GarbageQueue, &garbage_range(rows)?, limit)?,
     })
 }

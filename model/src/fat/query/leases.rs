@@ -1,89 +1,82 @@
-//! Leases: who holds which room until when, which are closed, and what becomes of copies under closed ones.
+//! Queries about leases: who holds which space until when, which leases are closed, and what to do with
+//! copies written under closed leases.
 
-use super::{cluster, counters, id_at_end, life, quarantine_ends, select};
+use super::{cluster, counters, id_at_end, incarnation, quarantine_ends, select};
 use crate::codec::{extends, follows, versioned};
 use crate::fat::keys;
 use crate::fat::rows::{LeaseRow, LeaseState, LeaseVendorRow};
-use crate::ids::{CopyId, Epoch, LeaseId, Life, SessionId, VendorId};
+use crate::ids::{ClusterIncarnation, CopyId, Epoch, LeaseId, SessionId, VendorId};
 use crate::step::ReadRows;
 use crate::store::{Column, KeyRange, Read, StoreError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Which leases are closed: those below `mark` that are not in `open`.
+/// The set of closed leases: all below `mark` that are not in `open`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClosedLeases {
-    /// No lease at or above this had been made when this was read.
+    /// No lease with this or a higher id existed when the set was read.
     pub mark: LeaseId,
-    /// Leases below the mark that still take copies, in order.
+    /// The leases below the mark that still accept copies, sorted.
     pub open: Vec<LeaseId>,
 }
 
 impl ClosedLeases {
-    /// Whether `lease` is known to be closed.
+    /// Returns whether `lease` is known to be closed.
     #[must_use]
     pub fn is_closed(&self, lease: LeaseId) -> bool {
         lease < self.mark && self.open.binary_search(&lease).is_err()
     }
 }
 
-/// Asks which of these copies of a closed lease the FAT knows. At most `limits::COPIES_PER_BATCH`.
+/// A vendor's request for verdicts on copies written under closed leases. At most `limits::COPIES_PER_BATCH`
+/// copies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JudgeRequest {
-    /// Who asks.
+pub struct CopyVerdictRequest {
     pub vendor: VendorId,
-    /// The copies.
     pub copies: Vec<CopyId>,
 }
 
-/// What to do with a copy.
+/// What a vendor should do with a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Judgement {
-    /// The FAT names it.
+pub enum CopyVerdict {
+    /// The FAT references the copy.
     Keep,
-    /// Its lease is closed and the FAT does not name it.
+    /// The copy's lease is closed and the FAT does not reference it, so it must be deleted.
     Erase,
-    /// Its lease is open, or of another epoch, or anything else: do nothing.
+    /// The lease is open or from another epoch, or the case is otherwise unclear. The vendor does nothing.
     Undecided,
 }
 
-/// One judgement per copy asked, in order.
+/// One verdict for each copy in the request, in order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JudgeReply {
-    /// The judgements.
-    pub judgements: Vec<Judgement>,
-    /// The life of the FAT that was asked, if it tells: only that of the vendor's own counts.
-    pub life: Option<Life>,
+pub struct CopyVerdictReply {
+    pub judgements: Vec<CopyVerdict>,
+    /// The incarnation of the FAT that responded, if it reports one. A vendor accepts verdicts only from the
+    /// incarnation that it follows.
+    pub life: Option<ClusterIncarnation>,
 }
 
-/// [`JudgeReply`] at format level 1.
+/// [`CopyVerdictReply`] at format level 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JudgeReply1 {
-    /// See [`JudgeReply::judgements`].
-    pub judgements: Vec<Judgement>,
+pub struct CopyVerdictReply1 {
+    /// See [`CopyVerdictReply::judgements`].
+    pub judgements: Vec<CopyVerdict>,
 }
 
-versioned!(JudgeRequest, JudgeReply1 as "JudgeReply");
+versioned!(CopyVerdictRequest as "JudgeRequest", CopyVerdictReply1 as "JudgeReply");
 
-extends!(JudgeReply1 { judgements } by JudgeReply { life: None });
+extends!(CopyVerdictReply1 { judgements } by CopyVerdictReply { life: None });
 
-follows!(JudgeReply after JudgeReply1, level 4);
+follows!(CopyVerdictReply after CopyVerdictReply1, level 4);
 
 /// A lease with its rows by vendor.
 pub type LeaseWithRows = (LeaseRow, Vec<(VendorId, LeaseVendorRow)>);
 
-/// The lease's row.
-///
-/// # Errors
-/// When the store fails.
 pub fn lease(rows: &dyn Read, lease: LeaseId) -> Result<Option<LeaseRow>, StoreError> {
     rows.row(Column::Leases, &keys::lease(lease))
 }
 
-/// The lease's rows by vendor.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the lease's rows by vendor.
 pub fn lease_rows(rows: &dyn Read, lease: LeaseId) -> Result<Vec<(VendorId, LeaseVendorRow)>, StoreError> {
     let range = KeyRange::prefix(&keys::lease_vendors(lease));
     let found = rows.rows::<LeaseVendorRow>(Column::Leases, &range, usize::MAX)?;
@@ -93,10 +86,7 @@ pub fn lease_rows(rows: &dyn Read, lease: LeaseId) -> Result<Vec<(VendorId, Leas
         .collect()
 }
 
-/// Open and closing leases with their rows: `Query::Leases`.
-///
-/// # Errors
-/// When the store fails.
+/// Serves `Query::Leases`: returns the open and closing leases with their rows.
 pub fn leases(rows: &dyn Read) -> Result<Vec<LeaseWithRows>, StoreError> {
     let found = lease_heads(rows, |_| true, usize::MAX)?.into_iter();
     found
@@ -104,10 +94,7 @@ pub fn leases(rows: &dyn Read) -> Result<Vec<LeaseWithRows>, StoreError> {
         .collect()
 }
 
-/// Up to `limit` open leases that `keep` holds for.
-///
-/// # Errors
-/// When the store fails.
+/// Returns up to `limit` open leases that satisfy `keep`.
 pub fn open_leases(
     rows: &dyn Read,
     keep: impl Fn(&LeaseRow) -> bool,
@@ -116,56 +103,41 @@ pub fn open_leases(
     lease_heads(rows, |row| row.state == LeaseState::Open && keep(row), limit)
 }
 
-/// Open leases of a session.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the open leases of a session.
 pub fn session_leases(rows: &dyn Read, session: SessionId) -> Result<Vec<LeaseRow>, StoreError> {
     open_leases(rows, |row| row.session == session, usize::MAX)
 }
 
-/// Open and closing leases of a session, as far as `limit`.
-///
-/// # Errors
-/// When the store fails.
+/// Counts the open and closing leases of a session, up to `limit`.
 pub fn count_session_leases(rows: &dyn Read, session: SessionId, limit: usize) -> Result<usize, StoreError> {
     Ok(lease_heads(rows, |row| row.session == session, limit)?.len())
 }
 
-/// Open leases that hold unsettled room, and whether their sessions were asked to give it back already.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the open leases that hold uncommitted space, and whether each has already been recalled.
 pub fn recallable_leases(rows: &dyn Read) -> Result<Vec<(LeaseId, bool)>, StoreError> {
     let mut found = Vec::new();
     for row in open_leases(rows, |_| true, usize::MAX)? {
-        let unsettled = |(_, row): &(VendorId, LeaseVendorRow)| row.locked > row.settled;
-        if lease_rows(rows, row.lease)?.iter().any(unsettled) {
+        let has_uncommitted = |(_, row): &(VendorId, LeaseVendorRow)| row.locked > row.settled;
+        if lease_rows(rows, row.lease)?.iter().any(has_uncommitted) {
             found.push((row.lease, row.recalled));
         }
     }
     Ok(found)
 }
 
-/// An open lease that holds unsettled room at one of `vendors` and was not asked back yet.
-///
-/// # Errors
-/// When the store fails.
+/// Returns an open lease that holds uncommitted space on one of `vendors` and has not been recalled yet.
 pub fn lease_to_recall(rows: &dyn Read, vendors: &BTreeSet<VendorId>) -> Result<Option<LeaseId>, StoreError> {
     for row in open_leases(rows, |row| !row.recalled, usize::MAX)? {
-        let is_there =
+        let has_uncommitted =
             |(vendor, row): &(VendorId, LeaseVendorRow)| vendors.contains(vendor) && row.locked > row.settled;
-        if lease_rows(rows, row.lease)?.iter().any(is_there) {
+        if lease_rows(rows, row.lease)?.iter().any(has_uncommitted) {
             return Ok(Some(row.lease));
         }
     }
     Ok(None)
 }
 
-/// Which leases are closed, in the form that agents keep.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the set of closed leases, in the form that agents store.
 pub fn closed_leases(rows: &dyn Read) -> Result<ClosedLeases, StoreError> {
     let open = open_leases(rows, |_| true, usize::MAX)?
         .into_iter()
@@ -179,10 +151,7 @@ pub fn closed_leases(rows: &dyn Read) -> Result<ClosedLeases, StoreError> {
     })
 }
 
-/// Up to `limit` closing leases that name `vendor`, whose confirmation is still to come.
-///
-/// # Errors
-/// When the store fails.
+/// Returns up to `limit` closing leases that are waiting for a confirmation from `vendor`.
 pub fn leases_to_confirm(
     rows: &dyn Read,
     vendor: VendorId,
@@ -204,29 +173,31 @@ pub fn leases_to_confirm(
     Ok(found)
 }
 
-/// What to do with copies of leases that the asking vendor holds closed. Only a copy that the FAT does not name may be
-/// erased: of this epoch, if its lease is closed; of an earlier one, when an operator has said so.
-///
-/// # Errors
-/// When the store fails.
-pub fn judge(rows: &dyn Read, request: &JudgeRequest) -> Result<JudgeReply, StoreError> {
+/// Evaluates copies whose leases the requesting vendor considers closed. Only a copy that the FAT does not
+/// reference may be deleted. If it is from this epoch, its lease must be closed. If it is from an earlier
+/// epoch, an operator must have ended the quarantine.
+pub fn evaluate_copies(
+    rows: &dyn Read,
+    request: &CopyVerdictRequest,
+) -> Result<CopyVerdictReply, StoreError> {
     let epoch = cluster(rows)?.map(|row| row.epoch);
     let (closed, quarantine_ends) = (closed_leases(rows)?, quarantine_ends(rows)?);
-    let judge = |copy: &CopyId| {
+    let evaluate_copies = |copy: &CopyId| {
         let key = keys::copy(request.vendor, *copy);
-        let of = Epoch::of(copy.lease.0);
+        let copy_epoch = Epoch::of(copy.lease.0);
         Ok(if rows.get(Column::Copies, &key)?.is_some() {
-            Judgement::Keep
-        } else if (Some(of) == epoch && closed.is_closed(copy.lease)) || of < quarantine_ends {
-            Judgement::Erase
+            CopyVerdict::Keep
+        } else if (Some(copy_epoch) == epoch && closed.is_closed(copy.lease)) || copy_epoch < quarantine_ends
+        {
+            CopyVerdict::Erase
         } else {
-            Judgement::Undecided
+            CopyVerdict::Undecided
         })
     };
-    let judgements: Result<Vec<Judgement>, StoreError> = request.copies.iter().map(judge).collect();
-    Ok(JudgeReply {
-        judgements: judgements?,
-        life: Some(life(rows)?),
+    let verdicts: Result<Vec<CopyVerdict>, StoreError> = request.copies.iter().map(evaluate_copies).collect();
+    Ok(CopyVerdictReply {
+        judgements: verdicts?,
+        life: Some(incarnation(rows)?),
     })
 }
 

@@ -1,42 +1,43 @@
-//! Pure questions about the FAT: what services, people and transitions ask of its rows. Nothing here changes
-//! anything; whether the state asked is fresh enough is the caller's matter.
+//! Read-only queries over the FAT, used by services, operators and transitions. The caller is responsible for
+//! reading a state that is fresh enough.
 
 mod audits;
 mod checkout;
 mod cluster;
+mod garbage;
 mod leases;
-mod release;
+mod repair;
 mod reservations;
 mod sessions;
 mod trust;
-mod upkeep;
 mod vendors;
 
-pub use audits::{any_copy, distrusted, owed_copy, standing, standings};
-pub use checkout::{CheckoutAnswer, CheckoutReceipt, checkout, with_receipts};
+pub use audits::{challenged_copy, distrusted, random_copy, standing, standings};
+pub use checkout::{CheckoutPage, CheckoutReceipt, checkout, partition_by_receipt};
 pub use cluster::{
-    Counts, backup_time, class, classes, cluster, cluster_time, counters, counts, defined_class, inline,
-    invite, invites, is_unused, issuers, kek_value, keks, life, member, member_addresses, members,
+    Counts, backup_time, class, classes, cluster, cluster_time, counters, counts, defined_class, incarnation,
+    inline, invite, invites, is_unused, issuers, kek_value, keks, member, member_addresses, members,
     quarantine_ends,
 };
-pub use leases::{
-    ClosedLeases, JudgeReply, JudgeReply1, JudgeRequest, Judgement, LeaseWithRows, closed_leases,
-    count_session_leases, judge, lease, lease_rows, lease_to_recall, leases, leases_to_confirm, open_leases,
-    recallable_leases, session_leases,
+pub use garbage::{
+    DeletionPermit, collected_index, deletion_orders, deletion_orders_from, garbage_entries, garbage_index,
+    may_collect, parse_deletion_order_key,
 };
-pub use release::{
-    ErasePermit, drained_index, erase_order_of, erase_orders, erase_orders_from, may_drain, release_index,
-    releases,
+pub use leases::{
+    ClosedLeases, CopyVerdict, CopyVerdictReply, CopyVerdictReply1, CopyVerdictRequest, LeaseWithRows,
+    closed_leases, count_session_leases, evaluate_copies, lease, lease_rows, lease_to_recall, leases,
+    leases_to_confirm, open_leases, recallable_leases, session_leases,
+};
+pub use repair::{
+    CompareReply, CompareRequest, CompareRequest1, UnderReplicatedChunk, UnderReplicatedCursor, chunk_counts,
+    compare, copies_digest, copy_place, moves, placement_scan, selections, under_replicated, unhealthy,
+    vendor_plan, vendor_plans,
 };
 pub use reservations::{lease_origin, reservation, reservations};
-pub use sessions::{has_sessions, live_sessions, safe_erase_index, session, sessions};
+pub use sessions::{has_sessions, live_sessions, safe_deletion_index, session, sessions};
 pub use trust::{probation, sites, trust_rules, vendor_trust, vendors_trust};
-pub use upkeep::{
-    CompareReply, CompareRequest, CompareRequest1, LackingAt, LackingChunk, chunk_counts, compare,
-    copies_digest, copy_place, lacking, moves, selections, survey, unhealthy, vendor_plan, vendor_plans,
-};
 pub use vendors::{
-    VendorWithRooms, copies, revoked, room, rooms, vendor, vendor_by_key, vendor_release, vendor_releases,
+    VendorWithSpace, copies, revoked, space, spaces, vendor, vendor_by_key, vendor_release, vendor_releases,
     vendor_rows, vendors,
 };
 
@@ -46,11 +47,11 @@ use crate::step::decode_row;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use std::ops::ControlFlow;
 
-fn count(rows: &dyn Read, column: Column, range: &KeyRange, most: u64) -> Result<u64, StoreError> {
+fn count(rows: &dyn Read, column: Column, range: &KeyRange, limit: u64) -> Result<u64, StoreError> {
     let mut counted = 0;
     rows.scan(column, range, Direction::Forward, &mut |_, _| {
         counted += 1;
-        if counted >= most {
+        if counted >= limit {
             ControlFlow::Break(())
         } else {
             ControlFlow::Continue(())
@@ -59,7 +60,7 @@ fn count(rows: &dyn Read, column: Column, range: &KeyRange, most: u64) -> Result
     Ok(counted)
 }
 
-/// Up to `limit` rows of `range` that `keep` holds for.
+/// Returns up to `limit` rows of `range` that satisfy `keep`.
 pub(crate) fn select<T: Versioned>(
     rows: &dyn Read,
     column: Column,

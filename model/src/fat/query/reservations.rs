@@ -1,4 +1,4 @@
-//! Reservations, and the leases that take their room from them.
+//! Queries about reservations, and about the leases that take their space from them.
 
 use super::select;
 use crate::fat::keys;
@@ -7,10 +7,6 @@ use crate::ids::{LeaseId, ReservationId};
 use crate::step::ReadRows;
 use crate::store::{Column, KeyRange, Read, StoreError};
 
-/// The reservation's row.
-///
-/// # Errors
-/// When the store fails.
 pub fn reservation(
     rows: &dyn Read,
     reservation: ReservationId,
@@ -18,10 +14,7 @@ pub fn reservation(
     rows.row(Column::Leases, &keys::reservation(reservation))
 }
 
-/// All reservations, those that ended lately among them.
-///
-/// # Errors
-/// When the store fails.
+/// Returns all reservations, including those that ended recently.
 pub fn reservations(rows: &dyn Read) -> Result<Vec<ReservationRow>, StoreError> {
     let range = KeyRange::prefix(keys::RESERVATIONS);
     select(rows, Column::Leases, &range, usize::MAX, |_: &ReservationRow| {
@@ -29,10 +22,7 @@ pub fn reservations(rows: &dyn Read) -> Result<Vec<ReservationRow>, StoreError> 
     })
 }
 
-/// The reservation that a lease takes its room from, if any.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the reservation that a lease takes its space from, if any.
 pub fn lease_origin(rows: &dyn Read, lease: LeaseId) -> Result<Option<ReservationId>, StoreError> {
     let row: Option<LeaseOriginRow> = rows.row(Column::Leases, &keys::lease_origin(lease))?;
     Ok(row.map(|row| row.reservation))

@@ -8,27 +8,17 @@ use crate::ids::VendorId;
 use crate::step::ReadRows;
 use crate::store::{Column, KeyRange, Read, StoreError};
 
-/// How far a vendor is trusted.
-///
-/// # Errors
-/// When the store fails.
 pub fn vendor_trust(rows: &dyn Read, vendor: VendorId) -> Result<TrustRow, StoreError> {
     let row = rows.row(Column::Vendors, &keys::vendor_trust(vendor))?;
     Ok(row.unwrap_or_default())
 }
 
-/// A vendor's progress, if it is on probation.
-///
-/// # Errors
-/// When the store fails.
+/// Returns a vendor's progress, if it is on probation.
 pub fn probation(rows: &dyn Read, vendor: VendorId) -> Result<Option<Probation>, StoreError> {
     Ok(vendor_trust(rows, vendor)?.probation)
 }
 
-/// The vendors that have an assigned owner or are on probation, by id.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the vendors that have an assigned owner or are on probation, sorted by id.
 pub fn vendors_trust(rows: &dyn Read) -> Result<Vec<(VendorId, TrustRow)>, StoreError> {
     let range = KeyRange::prefix(keys::VENDOR_TRUST);
     let found = rows.rows::<TrustRow>(Column::Vendors, &range, usize::MAX)?;
@@ -38,10 +28,7 @@ pub fn vendors_trust(rows: &dyn Read) -> Result<Vec<(VendorId, TrustRow)>, Store
         .collect()
 }
 
-/// The rules for all vendors.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the trust rules for all vendors.
 pub fn trust_rules(rows: &dyn Read) -> Result<TrustRules, StoreError> {
     let mut rules = TrustRules::default();
     for (vendor, row) in vendors_trust(rows)? {
@@ -51,10 +38,7 @@ pub fn trust_rules(rows: &dyn Read) -> Result<TrustRules, StoreError> {
     Ok(rules)
 }
 
-/// The site of each of `vendors`.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the site of each of `vendors`.
 pub fn sites<'a>(
     rows: &dyn Read,
     vendors: impl IntoIterator<Item = &'a VendorRow>,

@@ -1,8 +1,8 @@
-//! Vendors, their room by device class, and the copies that lie there.
+//! Queries about vendors, their space by device class, and the copies that they store.
 
 use super::{id_at_end, select};
 use crate::fat::keys;
-use crate::fat::rows::{CopyPlace, RoomRow, VendorReleaseRow, VendorRow, VendorState};
+use crate::fat::rows::{ChunkLocation, SpaceRow, VendorReleaseRow, VendorRow, VendorState};
 use crate::ids::{CopyId, VendorId};
 use crate::limits::LIST_SCAN_ROWS_MAX;
 use crate::signature::PublicKey;
@@ -12,21 +12,14 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// A vendor with its room by device class.
-pub type VendorWithRooms = (VendorRow, Vec<(String, RoomRow)>);
+/// A vendor with its space by device class.
+pub type VendorWithSpace = (VendorRow, Vec<(String, SpaceRow)>);
 
-/// The vendor's row.
-///
-/// # Errors
-/// When the store fails.
 pub fn vendor(rows: &dyn Read, vendor: VendorId) -> Result<Option<VendorRow>, StoreError> {
     rows.row(Column::Vendors, &keys::vendor(vendor))
 }
 
-/// All vendors by id.
-///
-/// # Errors
-/// When the store fails.
+/// Returns all vendors, sorted by id.
 pub fn vendor_rows(rows: &dyn Read) -> Result<Vec<VendorRow>, StoreError> {
     select(
         rows,
@@ -37,10 +30,7 @@ pub fn vendor_rows(rows: &dyn Read) -> Result<Vec<VendorRow>, StoreError> {
     )
 }
 
-/// The releases of vendors, as far as they are known.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the software releases of the vendors that have reported one.
 pub fn vendor_releases(rows: &dyn Read) -> Result<BTreeMap<VendorId, String>, StoreError> {
     let found: Vec<(Bytes, VendorReleaseRow)> = rows.rows(
         Column::Vendors,
@@ -53,19 +43,13 @@ pub fn vendor_releases(rows: &dyn Read) -> Result<BTreeMap<VendorId, String>, St
     named.collect()
 }
 
-/// The release of a vendor, if it is known.
-///
-/// # Errors
-/// When the store fails.
+/// Returns a vendor's software release, if it has reported one.
 pub fn vendor_release(rows: &dyn Read, vendor: VendorId) -> Result<Option<String>, StoreError> {
     let row: Option<VendorReleaseRow> = rows.row(Column::Vendors, &keys::vendor_release(vendor))?;
     Ok(row.map(|row| row.release))
 }
 
-/// The vendor with this public key.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the vendor with this public key.
 pub fn vendor_by_key(rows: &dyn Read, key: &PublicKey) -> Result<Option<VendorRow>, StoreError> {
     let Some(id) = rows.get(Column::Vendors, &keys::vendor_by_key(key))? else {
         return Ok(None);
@@ -73,10 +57,7 @@ pub fn vendor_by_key(rows: &dyn Read, key: &PublicKey) -> Result<Option<VendorRo
     vendor(rows, VendorId(id_at_end(&id)?))
 }
 
-/// Vendors that were shut out.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the ids of all revoked vendors.
 pub fn revoked(rows: &dyn Read) -> Result<Vec<VendorId>, StoreError> {
     let revoked = select(
         rows,
@@ -88,17 +69,14 @@ pub fn revoked(rows: &dyn Read) -> Result<Vec<VendorId>, StoreError> {
     Ok(revoked.into_iter().map(|row| row.vendor).collect())
 }
 
-/// Copies of a vendor in the order of their names from behind `after`, at most `limit` (and
-/// `limits::LIST_SCAN_ROWS_MAX`), and whether there are more: `Query::Copies`.
-///
-/// # Errors
-/// When the store fails.
+/// Serves `Query::Copies`: returns a vendor's copies after `after` in id order, and whether there are more.
+/// `limit` is capped at `limits::LIST_SCAN_ROWS_MAX`.
 pub fn copies(
     rows: &dyn Read,
     vendor: VendorId,
     after: Option<CopyId>,
     limit: usize,
-) -> Result<(Vec<(CopyId, CopyPlace)>, bool), StoreError> {
+) -> Result<(Vec<(CopyId, ChunkLocation)>, bool), StoreError> {
     let limit = limit.min(LIST_SCAN_ROWS_MAX);
     if limit == 0 {
         return Ok((Vec::new(), false));
@@ -107,7 +85,7 @@ pub fn copies(
     if let Some(after) = after {
         range = range.from(Bound::Excluded(keys::copy(vendor, after)));
     }
-    let mut found: Vec<(Bytes, CopyPlace)> = rows.rows(Column::Copies, &range, limit + 1)?;
+    let mut found: Vec<(Bytes, ChunkLocation)> = rows.rows(Column::Copies, &range, limit + 1)?;
     let more = found.len() > limit;
     found.truncate(limit);
     let named = found.into_iter().map(|(key, place)| {
@@ -118,33 +96,24 @@ pub fn copies(
     Ok((named.collect::<Result<_, StoreError>>()?, more))
 }
 
-/// All vendors with their room by device class: `Query::Vendors`.
-///
-/// # Errors
-/// When the store fails.
-pub fn vendors(rows: &dyn Read) -> Result<Vec<VendorWithRooms>, StoreError> {
+/// Serves `Query::Vendors`: returns all vendors with their space by device class.
+pub fn vendors(rows: &dyn Read) -> Result<Vec<VendorWithSpace>, StoreError> {
     let found = vendor_rows(rows)?.into_iter();
     found
-        .map(|row| rooms(rows, row.vendor).map(|rooms| (row, rooms)))
+        .map(|row| spaces(rows, row.vendor).map(|spaces| (row, spaces)))
         .collect()
 }
 
-/// Room of a vendor in one device class.
-///
-/// # Errors
-/// When the store fails.
-pub fn room(rows: &dyn Read, vendor: VendorId, device_class: &str) -> Result<Option<RoomRow>, StoreError> {
-    rows.row(Column::Rooms, &keys::room(vendor, device_class))
+/// Returns a vendor's space row for one device class.
+pub fn space(rows: &dyn Read, vendor: VendorId, device_class: &str) -> Result<Option<SpaceRow>, StoreError> {
+    rows.row(Column::Space, &keys::space(vendor, device_class))
 }
 
-/// Room of a vendor by device class.
-///
-/// # Errors
-/// When the store fails.
-pub fn rooms(rows: &dyn Read, vendor: VendorId) -> Result<Vec<(String, RoomRow)>, StoreError> {
+/// Returns a vendor's space rows by device class.
+pub fn spaces(rows: &dyn Read, vendor: VendorId) -> Result<Vec<(String, SpaceRow)>, StoreError> {
     let prefix = vendor.0.to_be_bytes();
-    let found = rows.rows::<RoomRow>(Column::Rooms, &KeyRange::prefix(&prefix), usize::MAX)?;
-    let named = |(key, row): (Bytes, RoomRow)| match std::str::from_utf8(&key[prefix.len()..]) {
+    let found = rows.rows::<SpaceRow>(Column::Space, &KeyRange::prefix(&prefix), usize::MAX)?;
+    let named = |(key, row): (Bytes, SpaceRow)| match std::str::from_utf8(&key[prefix.len()..]) {
         Ok(device_class) => Ok((device_class.to_owned(), row)),
         Err(_) => Err(StoreError::Inconsistent("a device class is not text".to_owned())),
     };

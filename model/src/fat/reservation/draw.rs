@@ -1,21 +1,21 @@
-//! Leases whose room is taken from a reservation, and what comes back of it.
+//! Leases that take their space from a reservation, and the return of their unused space.
 
-use super::{bounded, check_level, put, usable};
-use crate::fat::room::Holder;
-use crate::fat::rows::{LeaseOriginRow, ReservedRoom};
+use super::{check_level, put, usable, with_max_price};
+use crate::fat::rows::{LeaseOriginRow, VendorReservation};
+use crate::fat::space::Holder;
 use crate::fat::{allocate, keys, query};
 use crate::ids::{LeaseId, ReservationId, SessionId, UserId, VendorId};
 use crate::limits::{LEASES_PER_RESERVATION, VENDORS_PER_RESERVATION};
 use crate::rejection::{Rejection, ReservationProblem};
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 
-/// Locks room of a reservation for `session`, which stores for `user`.
+/// Locks space from a reservation for `session`, which writes on behalf of `user`.
 ///
 /// # Errors
-/// As [`allocate::allocate`]; and when the reservation has ended, is not the user's, is for another class, or does not have
-/// that room.
+/// The same as for [`allocate::allocate`]. Also rejected if the reservation has ended, belongs to another
+/// user, is for another class, or does not hold that space.
 pub fn lease(
     step: &mut Step<'_>,
     session: SessionId,
@@ -23,7 +23,7 @@ pub fn lease(
     class: &str,
     rows: &[(VendorId, String, u64)],
     duration_ms: u64,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     check_level(step)?;
     let mut row = usable(step, user, reservation, class)?;
     if row.leases.len() >= LEASES_PER_RESERVATION {
@@ -35,13 +35,13 @@ pub fn lease(
     let class = query::class(step, class)?.ok_or_else(|| Rejection::NoSuchClass(class.to_owned()))?;
     for (vendor, device_class, bytes) in rows {
         let held = row.rooms.iter_mut();
-        let mut held = held.filter(|room| room.vendor == *vendor && room.device_class == *device_class);
-        let Some(held) = held.next().filter(|room| room.bytes >= *bytes) else {
+        let mut held = held.filter(|space| space.vendor == *vendor && space.device_class == *device_class);
+        let Some(held) = held.next().filter(|space| space.bytes >= *bytes) else {
             return Err(ReservationProblem::UsedUp.of(reservation).into());
         };
         held.bytes -= bytes;
     }
-    let class = bounded(class, row.max_price);
+    let class = with_max_price(class, row.max_price);
     let reply = allocate::lease(step, session, class, rows, duration_ms, Holder::Reserved)?;
     if let Reply::Lease { lease, .. } = &reply {
         row.leases.push(*lease);
@@ -52,14 +52,15 @@ pub fn lease(
     Ok(reply)
 }
 
-/// Who gets back `bytes` of a lease that were locked at `vendor` and not settled: the reservation that they came from while it
-/// lasts. `settled` is noted as used.
-pub(crate) fn returned(
+/// Returns the new holder of `bytes` that a lease locked on `vendor` and did not commit. They return to the
+/// lease's reservation if it is still active, and otherwise become free. `committed` is added to the
+/// reservation's usage.
+pub(crate) fn return_unused(
     step: &mut Step<'_>,
     lease: LeaseId,
     (vendor, device_class): (VendorId, &str),
     bytes: u64,
-    settled: u64,
+    committed: u64,
 ) -> Result<Holder, StoreError> {
     let Some(reservation) = query::lease_origin(step, lease)? else {
         return Ok(Holder::Free);
@@ -67,35 +68,37 @@ pub(crate) fn returned(
     let Some(mut row) = query::reservation(step, reservation)? else {
         return Ok(Holder::Free);
     };
-    row.used = row.used.saturating_add(settled);
-    let there = row.rooms.len();
-    let is_kept = row.ended.is_none() && bytes > 0 && {
-        match row.rooms.iter_mut().find(|room| room.vendor == vendor) {
-            Some(room) if room.device_class == device_class => {
-                room.bytes = room.bytes.saturating_add(bytes);
+    row.used = row.used.saturating_add(committed);
+    let vendor_count = row.rooms.len();
+    let is_reserved = row.ended.is_none() && bytes > 0 && {
+        match row.rooms.iter_mut().find(|space| space.vendor == vendor) {
+            Some(space) if space.device_class == device_class => {
+                space.bytes = space.bytes.saturating_add(bytes);
                 true
             }
-            None if there < VENDORS_PER_RESERVATION => {
-                row.rooms.push(ReservedRoom {
+            None if vendor_count < VENDORS_PER_RESERVATION => {
+                row.rooms.push(VendorReservation {
                     vendor,
                     device_class: device_class.to_owned(),
                     bytes,
                 });
                 true
             }
-            // Its vendor keeps room on other devices by now, or there are too many.
+            // The vendor now holds the reservation on another device class, or the reservation has too many
+            // vendors.
             _ => false,
         }
     };
     put(step, row);
-    Ok(if is_kept { Holder::Reserved } else { Holder::Free })
+    Ok(if is_reserved {
+        Holder::Reserved
+    } else {
+        Holder::Free
+    })
 }
 
-/// Open leases that hold unsettled room which anybody could have if it came back, and whether their sessions were asked to give it
-/// back already. What others hold goes back to a reservation.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the open leases whose uncommitted space would become free if they were recalled, and whether each
+/// has already been recalled. The space of other leases would return to a reservation.
 pub fn unreserved_leases(rows: &dyn Read) -> Result<Vec<(LeaseId, bool)>, StoreError> {
     let mut found = query::recallable_leases(rows)?;
     for row in query::reservations(rows)?
@@ -107,8 +110,8 @@ pub fn unreserved_leases(rows: &dyn Read) -> Result<Vec<(LeaseId, bool)>, StoreE
     Ok(found)
 }
 
-/// A lease is gone, wherever its room came from.
-pub(crate) fn forget(step: &mut Step<'_>, lease: LeaseId) -> Result<(), StoreError> {
+/// Unlinks a deleted lease from its reservation, if it has one.
+pub(crate) fn unlink_lease(step: &mut Step<'_>, lease: LeaseId) -> Result<(), StoreError> {
     let Some(reservation) = query::lease_origin(step, lease)? else {
         return Ok(());
     };

@@ -1,22 +1,25 @@
-//! Reservations: room that is kept for one user until a time. free → reserved → leased → used; what a lease did not use goes
-//! back to the reservation that it came from, and is free when that has ended.
+//! Reservations: space that is held for one user until a deadline.
 //!
-//! | | by | |
+//! Space moves from free to reserved, then to leased, then to used. Space that a lease did not use returns to
+//! its reservation, or becomes free if the reservation has ended. An ended reservation keeps its row for a
+//! while, so that requests that use it get a specific error.
+//!
+//! | operation | initiated by | code |
 //! |---|---|---|
-//! | made, extended, returned | its owner | here |
-//! | drawn down | leases of gateways that store for its owner | [`draw`] |
-//! | placed anew when a vendor is gone | a duty of the leader | [`place`], [`spread`] |
-//! | ended | the tick | [`end_due`] |
+//! | create, extend, return | the owner | this file |
+//! | draw down | leases of gateways that write for the owner | [`draw`] |
+//! | move off an unavailable vendor | a background task of the leader | [`relocate`], [`spread`] |
+//! | expire | the tick | [`end_due`] |
 
 pub mod draw;
 pub mod spread;
 mod state;
 
 use crate::cluster_time::{ClusterTime, WallTime};
-use crate::fat::account::DAY_MS;
-use crate::fat::room::{Holder, Rooms};
-use crate::fat::rows::{ClassRow, ReservationRow, ReservedRoom, VendorRow};
-use crate::fat::{allocate, cluster, fits, keys, placement, query};
+use crate::fat::ledger::DAY_MS;
+use crate::fat::rows::{ClassRow, ReservationRow, VendorReservation, VendorRow};
+use crate::fat::space::{Holder, SpaceBatch};
+use crate::fat::{allocate, capacity, cluster, keys, placement, query};
 use crate::ids::{ReservationId, UserId, VendorId};
 use crate::limits::{
     BUCKET_BYTES_MAX, ENDED_RESERVATION_KEPT_MS, RESERVATION_MS_MAX, RESERVATION_MS_MIN, RESERVATIONS_KEPT,
@@ -24,25 +27,27 @@ use crate::limits::{
 };
 use crate::rejection::{self, Rejection, ReservationProblem};
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
-use crate::units::in_words;
+use crate::units::format_bytes;
 use serde::{Deserialize, Serialize};
 
 pub use draw::unreserved_leases;
 pub(crate) use state::free_with_and_without;
-pub use state::{ReservationState, effective_class, is_kept_at, leased_of_all, need, state, states};
+pub use state::{
+    ReservationState, effective_class, leased_of_all, required_space, state, states, usable_bytes,
+};
 
-/// Format level from which on room is reserved.
+/// The format level from which space can be reserved.
 pub const RESERVATION_LEVEL: u32 = 5;
-/// Chunks for which each vendor keeps room beyond its part: what is left at the end, less than a chunk here and there, and
-/// copies that vendors took in vain must not make a write fail.
-pub const HEAD_CHUNKS: u64 = 2;
+/// The headroom, in chunks, that each vendor holds in addition to its share. It prevents writes from failing
+/// because of leftover fragments smaller than a chunk, or because of copies that were sent but never
+/// committed.
+pub const HEADROOM_CHUNKS: u64 = 2;
 
-/// A reservation to be made.
+/// A request to create a reservation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewReservation {
-    /// Whose it is to be.
     pub owner: UserId,
     /// See `ReservationRow::class`.
     pub class: String,
@@ -50,11 +55,10 @@ pub struct NewReservation {
     pub bytes: u64,
     /// See `ReservationRow::max_price`.
     pub max_price: Option<u64>,
-    /// How long it lasts, in ms of cluster time.
+    /// The lifetime, in ms of cluster time.
     pub life_ms: u64,
-    /// When it is made.
     pub now: WallTime,
-    /// Vendors that keep none of it: they are farther than its class allows from the gateway that was asked, and so of no use there.
+    /// Vendors to exclude, because their latency from the requesting gateway exceeds what the class allows.
     pub avoid: Vec<VendorId>,
 }
 
@@ -65,14 +69,17 @@ pub(crate) struct Validated<'a> {
     until: ClusterTime,
 }
 
-pub(crate) fn validate<'a>(step: &Step<'_>, new: &'a NewReservation) -> Result<Validated<'a>, Stop> {
+pub(crate) fn validate<'a>(
+    step: &Step<'_>,
+    new: &'a NewReservation,
+) -> Result<Validated<'a>, TransitionError> {
     check_level(step)?;
     let class = query::class(step, &new.class)?.ok_or_else(|| Rejection::NoSuchClass(new.class.clone()))?;
-    let class = bounded(class, new.max_price);
+    let class = with_max_price(class, new.max_price);
     if !(1..=BUCKET_BYTES_MAX).contains(&new.bytes) {
         return Err(Rejection::Invalid(format!(
             "a reservation is of 1 byte to {}, not of {} bytes",
-            in_words(BUCKET_BYTES_MAX),
+            format_bytes(BUCKET_BYTES_MAX),
             new.bytes
         ))
         .into());
@@ -81,32 +88,32 @@ pub(crate) fn validate<'a>(step: &Step<'_>, new: &'a NewReservation) -> Result<V
     Ok(Validated { new, class, until })
 }
 
-/// Keeps room for a user: `rows`, which the leader has chosen. `counts_for_owner` selects the users whose reservations
-/// count against the owner's `RESERVATIONS_PER_USER`.
+/// Reserves `rows`, which the leader has chosen, for a user. `counts_for_owner` selects the users whose
+/// reservations count against the owner's `RESERVATIONS_PER_USER`.
 ///
 /// # Errors
-/// Refused when there are too many reservations, or the rows do not keep what is asked for.
-pub(crate) fn make(
+/// Rejected if there are too many reservations, or if the rows cannot hold the requested bytes.
+pub(crate) fn create(
     step: &mut Step<'_>,
     validated: Validated<'_>,
     rows: &[(VendorId, String, u64)],
     counts_for_owner: impl Fn(UserId) -> bool,
-) -> Result<ReservationId, Stop> {
+) -> Result<ReservationId, TransitionError> {
     let Validated { new, class, until } = validated;
-    make_place(step, counts_for_owner)?;
-    let mut rooms = Rooms::default();
-    let mut kept = Vec::with_capacity(rows.len());
+    ensure_slot(step, counts_for_owner)?;
+    let mut batch = SpaceBatch::default();
+    let mut reserved = Vec::with_capacity(rows.len());
     let mut vendors = Vec::with_capacity(rows.len());
     for row in rows {
-        vendors.push(keep(step, &mut rooms, &class, &mut kept, row)?);
+        vendors.push(reserve_on_vendor(step, &mut batch, &class, &mut reserved, row)?);
     }
     let sites = query::sites(step, &vendors)?;
-    let spaces = sites.into_iter().zip(rows.iter().map(|row| row.2));
-    if fits::room_per_copy(&class, spaces) < fits::room_for(&class, new.bytes) {
-        let words = format_args!("the vendors chosen cannot keep {} bytes", new.bytes);
-        return Err(placement::refused(&class, words).into());
+    let vendor_spaces = sites.into_iter().zip(rows.iter().map(|row| row.2));
+    if capacity::space_per_copy(&class, vendor_spaces) < capacity::space_for(&class, new.bytes) {
+        let message = format_args!("the vendors chosen cannot keep {} bytes", new.bytes);
+        return Err(placement::violation(&class, message).into());
     }
-    rooms.write(step);
+    batch.write(step);
     let reservation = ReservationId(cluster::mint(step, |counters| &mut counters.lease)?);
     let row = ReservationRow {
         reservation,
@@ -120,28 +127,32 @@ pub(crate) fn make(
         ended: None,
         used: 0,
         leases: Vec::new(),
-        rooms: kept,
+        rooms: reserved,
         avoid: new.avoid.clone(),
     };
     put(step, row);
     Ok(reservation)
 }
 
-/// Refuses one more reservation if there are too many; forgets one that ended, if there is no place else.
-fn make_place(step: &mut Step<'_>, counts_for_owner: impl Fn(UserId) -> bool) -> Result<(), Stop> {
+/// Rejects a new reservation if there are too many. If the table is full, deletes the reservation that ended
+/// first.
+fn ensure_slot(
+    step: &mut Step<'_>,
+    counts_for_owner: impl Fn(UserId) -> bool,
+) -> Result<(), TransitionError> {
     let all = query::reservations(step)?;
     let live = all.iter().filter(|row| row.ended.is_none());
     let of_owner = live.clone().filter(|row| counts_for_owner(row.owner)).count();
     if of_owner >= RESERVATIONS_PER_USER {
-        let words = format!(
+        let message = format!(
             "{RESERVATIONS_PER_USER} reservations are the most that a user has at a time: return one that is not needed"
         );
-        return Err(Rejection::Invalid(words).into());
+        return Err(Rejection::Invalid(message).into());
     }
     if live.count() >= RESERVATIONS_MAX {
-        let words =
+        let message =
             format!("the store has {RESERVATIONS_MAX} reservations, the most that it keeps at a time");
-        return Err(Rejection::Invalid(words).into());
+        return Err(Rejection::Invalid(message).into());
     }
     if all.len() >= RESERVATIONS_KEPT {
         let ended = all.iter().filter(|row| row.ended.is_some());
@@ -152,98 +163,102 @@ fn make_place(step: &mut Step<'_>, counts_for_owner: impl Fn(UserId) -> bool) ->
     Ok(())
 }
 
-/// Keeps room of one vendor for a reservation.
-fn keep(
+/// Reserves space on one vendor, and adds it to `reserved`.
+fn reserve_on_vendor(
     step: &Step<'_>,
-    rooms: &mut Rooms,
+    spaces: &mut SpaceBatch,
     class: &ClassRow,
-    kept: &mut Vec<ReservedRoom>,
+    reserved: &mut Vec<VendorReservation>,
     row: &(VendorId, String, u64),
-) -> Result<VendorRow, Stop> {
+) -> Result<VendorRow, TransitionError> {
     let (vendor, device_class, bytes) = row;
-    let there = kept.len();
-    match kept.iter_mut().find(|room| room.vendor == *vendor) {
-        Some(room) if room.device_class == *device_class => {
-            room.bytes = room.bytes.saturating_add(*bytes);
+    let vendor_count = reserved.len();
+    match reserved.iter_mut().find(|space| space.vendor == *vendor) {
+        Some(space) if space.device_class == *device_class => {
+            space.bytes = space.bytes.saturating_add(*bytes);
         }
-        Some(room) => {
-            let words = format_args!("{vendor} keeps room on {:?} devices already", room.device_class);
-            return Err(placement::refused(class, words).into());
+        Some(space) => {
+            let message = format_args!("{vendor} keeps room on {:?} devices already", space.device_class);
+            return Err(placement::violation(class, message).into());
         }
-        None if there >= VENDORS_PER_RESERVATION => {
-            let words = format_args!("more than {VENDORS_PER_RESERVATION} vendors");
-            return Err(placement::refused(class, words).into());
+        None if vendor_count >= VENDORS_PER_RESERVATION => {
+            let message = format_args!("more than {VENDORS_PER_RESERVATION} vendors");
+            return Err(placement::violation(class, message).into());
         }
-        None => kept.push(ReservedRoom {
+        None => reserved.push(VendorReservation {
             vendor: *vendor,
             device_class: device_class.clone(),
             bytes: *bytes,
         }),
     }
-    allocate::lock(step, rooms, class, row, (Holder::Free, Holder::Reserved))
+    allocate::lock(step, spaces, class, row, (Holder::Free, Holder::Reserved))
 }
 
-/// Moves the end of a reservation; never to an earlier time. Returns the end, and whether it has moved.
+/// Extends a reservation, whose end never moves earlier. Returns the end, and whether it has changed.
 ///
 /// # Errors
-/// Refused when it is not `user`'s, has ended, or would last too long.
+/// Rejected if the reservation belongs to another user, has ended, or would last too long.
 pub(crate) fn extend(
     step: &mut Step<'_>,
     user: UserId,
     reservation: ReservationId,
-    life_ms: u64,
+    lifetime_ms: u64,
     now: WallTime,
-) -> Result<(ClusterTime, bool), Stop> {
+) -> Result<(ClusterTime, bool), TransitionError> {
     let mut row = live(step, user, reservation)?;
-    let later = until(step.at.cluster_time, life_ms)?;
+    let later = until(step.at.cluster_time, lifetime_ms)?;
     let is_extended = later > row.until;
     if is_extended {
         row.until = later;
-        row.ends = WallTime(now.0.saturating_add(life_ms));
+        row.ends = WallTime(now.0.saturating_add(lifetime_ms));
     }
     let until = row.until;
     put(step, row);
     Ok((until, is_extended))
 }
 
-/// Returns a reservation: what is left of it is free. Returned twice is no matter.
+/// Returns a reservation, which frees its remaining space. Idempotent.
 ///
 /// # Errors
-/// Refused when there is none, or it is not `user`'s.
-pub fn give_back(step: &mut Step<'_>, user: UserId, reservation: ReservationId) -> Result<Reply, Stop> {
+/// Rejected if the reservation does not exist or belongs to another user.
+pub fn return_reservation(
+    step: &mut Step<'_>,
+    user: UserId,
+    reservation: ReservationId,
+) -> Result<Reply, TransitionError> {
     let row = of_user(step, user, reservation)?;
     if row.ended.is_none() {
-        let mut rooms = Rooms::default();
-        end(step, &mut rooms, row, step.at.cluster_time)?;
-        rooms.write(step);
+        let mut spaces = SpaceBatch::default();
+        end(step, &mut spaces, row, step.at.cluster_time)?;
+        spaces.write(step);
     }
     Ok(Reply::Done)
 }
 
-/// Keeps room elsewhere: gives up `less` of what vendors keep, and keeps `more`. The leader has chosen both.
+/// Moves reserved space between vendors: releases `less` and reserves `more`. The leader has chosen both.
 ///
 /// # Errors
-/// Refused when the reservation has ended, does not have what is given up, or the room is not free.
-pub fn place(
+/// Rejected if the reservation has ended or does not hold `less`, or if `more` is not free.
+pub fn relocate(
     step: &mut Step<'_>,
     reservation: ReservationId,
     less: &[(VendorId, u64)],
     more: &[(VendorId, String, u64)],
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     check_level(step)?;
     let row = query::reservation(step, reservation)?.filter(|row| row.ended.is_none());
     let mut row = row.ok_or_else(|| ReservationProblem::Unknown.of(reservation))?;
     let class = query::class(step, &row.class)?.ok_or_else(|| Rejection::NoSuchClass(row.class.clone()))?;
-    let class = bounded(class, row.max_price);
-    let mut rooms = Rooms::default();
+    let class = with_max_price(class, row.max_price);
+    let mut spaces = SpaceBatch::default();
     for (vendor, bytes) in less {
-        let held = row.rooms.iter_mut().find(|room| room.vendor == *vendor);
-        let Some(held) = held.filter(|room| room.bytes >= *bytes) else {
-            let words = format!("{reservation} has not {bytes} bytes at {vendor}");
-            return Err(Rejection::Invalid(words).into());
+        let held = row.rooms.iter_mut().find(|space| space.vendor == *vendor);
+        let Some(held) = held.filter(|space| space.bytes >= *bytes) else {
+            let message = format!("{reservation} has not {bytes} bytes at {vendor}");
+            return Err(Rejection::Invalid(message).into());
         };
         held.bytes -= bytes;
-        rooms.shift(
+        spaces.shift(
             step,
             (*vendor, &held.device_class),
             *bytes,
@@ -251,55 +266,60 @@ pub fn place(
             Holder::Free,
         )?;
     }
-    row.rooms.retain(|room| room.bytes > 0);
+    row.rooms.retain(|space| space.bytes > 0);
     for added in more {
-        keep(step, &mut rooms, &class, &mut row.rooms, added)?;
+        reserve_on_vendor(step, &mut spaces, &class, &mut row.rooms, added)?;
     }
-    rooms.write(step);
+    spaces.write(step);
     put(step, row);
     Ok(Reply::Done)
 }
 
-/// Ends reservations whose time is over at `now`, and forgets those that ended long ago, a bounded number of each.
-pub(crate) fn end_due(step: &mut Step<'_>, now: ClusterTime) -> Result<(), Stop> {
+/// Ends the reservations that have expired at `now`, and deletes those that ended long ago. Handles a bounded
+/// number of each.
+pub(crate) fn end_due(step: &mut Step<'_>, now: ClusterTime) -> Result<(), TransitionError> {
     if step.level < RESERVATION_LEVEL {
         return Ok(());
     }
     let all = query::reservations(step)?;
-    let past = |row: &&ReservationRow| {
+    let is_stale = |row: &&ReservationRow| {
         row.ended
             .is_some_and(|ended| now.since(ended) > ENDED_RESERVATION_KEPT_MS)
     };
-    for row in all.iter().filter(past).take(RESERVATIONS_PER_TICK) {
+    for row in all.iter().filter(is_stale).take(RESERVATIONS_PER_TICK) {
         step.delete(Column::Leases, keys::reservation(row.reservation));
     }
-    let mut rooms = Rooms::default();
+    let mut spaces = SpaceBatch::default();
     let due = |row: &ReservationRow| row.ended.is_none() && row.until <= now;
     for row in all.into_iter().filter(due).take(RESERVATIONS_PER_TICK) {
         let until = row.until;
-        end(step, &mut rooms, row, until)?;
+        end(step, &mut spaces, row, until)?;
     }
-    rooms.write(step);
+    spaces.write(step);
     Ok(())
 }
 
 fn end(
     step: &mut Step<'_>,
-    rooms: &mut Rooms,
+    spaces: &mut SpaceBatch,
     mut row: ReservationRow,
     at: ClusterTime,
 ) -> Result<(), StoreError> {
-    for room in std::mem::take(&mut row.rooms) {
-        let place = (room.vendor, room.device_class.as_str());
-        rooms.shift(step, place, room.bytes, Holder::Reserved, Holder::Free)?;
+    for space in std::mem::take(&mut row.rooms) {
+        let space_key = (space.vendor, space.device_class.as_str());
+        spaces.shift(step, space_key, space.bytes, Holder::Reserved, Holder::Free)?;
     }
     row.ended = Some(at);
     put(step, row);
     Ok(())
 }
 
-/// The reservation, if `user` may do something with it: its owner may, and the root user.
-fn of_user(rows: &dyn Read, user: UserId, reservation: ReservationId) -> Result<ReservationRow, Stop> {
+/// Returns the reservation if `user` is its owner or the root user.
+fn of_user(
+    rows: &dyn Read,
+    user: UserId,
+    reservation: ReservationId,
+) -> Result<ReservationRow, TransitionError> {
     let row = query::reservation(rows, reservation)?;
     let row = row.ok_or_else(|| ReservationProblem::Unknown.of(reservation))?;
     if row.owner != user && user != UserId::default() {
@@ -308,8 +328,12 @@ fn of_user(rows: &dyn Read, user: UserId, reservation: ReservationId) -> Result<
     Ok(row)
 }
 
-/// As [`of_user`], and it has not ended.
-fn live(rows: &dyn Read, user: UserId, reservation: ReservationId) -> Result<ReservationRow, Stop> {
+/// Like [`of_user`], but also rejects a reservation that has ended.
+fn live(
+    rows: &dyn Read,
+    user: UserId,
+    reservation: ReservationId,
+) -> Result<ReservationRow, TransitionError> {
     let row = of_user(rows, user, reservation)?;
     match row.ended {
         None => Ok(row),
@@ -318,16 +342,16 @@ fn live(rows: &dyn Read, user: UserId, reservation: ReservationId) -> Result<Res
     }
 }
 
-/// The reservation, if `user` may store under it with `class`.
+/// Returns the reservation if `user` may write under it with `class`.
 ///
 /// # Errors
-/// Refused when it has ended, is not the user's, or is for another class.
+/// Rejected if the reservation has ended, belongs to another user, or is for another class.
 pub fn usable(
     rows: &dyn Read,
     user: UserId,
     reservation: ReservationId,
     class: &str,
-) -> Result<ReservationRow, Stop> {
+) -> Result<ReservationRow, TransitionError> {
     let row = live(rows, user, reservation)?;
     if row.class != class {
         return Err(ReservationProblem::OfClass(row.class).of(reservation).into());
@@ -335,9 +359,9 @@ pub fn usable(
     Ok(row)
 }
 
-/// `class`, whose vendors cost no more than `max_price` either.
+/// Returns `class` with its maximum price capped at `max_price`.
 #[must_use]
-pub fn bounded(class: ClassRow, max_price: Option<u64>) -> ClassRow {
+pub fn with_max_price(class: ClassRow, max_price: Option<u64>) -> ClassRow {
     let max_price = match (class.max_price, max_price) {
         (Some(class), Some(own)) => Some(class.min(own)),
         (class, own) => class.or(own),
@@ -345,23 +369,23 @@ pub fn bounded(class: ClassRow, max_price: Option<u64>) -> ClassRow {
     ClassRow { max_price, ..class }
 }
 
-fn until(now: ClusterTime, life_ms: u64) -> Result<ClusterTime, Rejection> {
-    if !(RESERVATION_MS_MIN..=RESERVATION_MS_MAX).contains(&life_ms) {
-        let (least, most) = (RESERVATION_MS_MIN / 1000, RESERVATION_MS_MAX / DAY_MS);
+fn until(now: ClusterTime, lifetime_ms: u64) -> Result<ClusterTime, Rejection> {
+    if !(RESERVATION_MS_MIN..=RESERVATION_MS_MAX).contains(&lifetime_ms) {
+        let (min_seconds, max_days) = (RESERVATION_MS_MIN / 1000, RESERVATION_MS_MAX / DAY_MS);
         return Err(Rejection::Invalid(format!(
-            "a reservation lasts {least} s to {most} days from now, not {} s",
-            life_ms / 1000
+            "a reservation lasts {min_seconds} s to {max_days} days from now, not {} s",
+            lifetime_ms / 1000
         )));
     }
-    Ok(now.plus(life_ms))
+    Ok(now.plus(lifetime_ms))
 }
 
 fn check_level(step: &Step<'_>) -> Result<(), Rejection> {
     rejection::check_level(step.level, RESERVATION_LEVEL)
 }
 
-/// Writes the row; vendors that keep nothing any more are left out.
+/// Writes the row, omitting vendors that have no reserved space left.
 fn put(step: &mut Step<'_>, mut row: ReservationRow) {
-    row.rooms.retain(|room| room.bytes > 0);
+    row.rooms.retain(|space| space.bytes > 0);
     step.put(Column::Leases, keys::reservation(row.reservation), &row);
 }

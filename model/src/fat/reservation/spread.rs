@@ -1,10 +1,18 @@
-//! Which vendors keep the room of a reservation: so that whatever is stored under it finds all its copies and zones. Pure; the
-//! leader's choice, which `decide` checks again by the same measure, [`crate::fat::fits::room_per_copy`].
+//! Chooses the vendors that hold a reservation's space, so that everything written under it can get all its
+//! copies and zones.
+//!
+//! The code first calculates how many bytes per copy fit into the eligible vendors. It then assigns that
+//! space in small increments, each to the vendor that has the most left and still contributes a missing copy
+//! or zone. Space that the reservation already holds is used first. If this greedy pass fails to cover the
+//! zones because of a limit per owner, it starts again from an assignment that covers them.
+//!
+//! The choice is pure and runs on the leader. `decide` validates a new reservation with the same measure,
+//! [`crate::fat::capacity::space_per_copy`].
 
-use super::{HEAD_CHUNKS, effective_class, is_kept_at, leased_of_all, need, state};
-use crate::fat::choice::{Seen, VendorLoad};
-use crate::fat::fits::{Pool, chunk_room};
-use crate::fat::rows::{ClassRow, ReservationRow, ReservedRoom, TrustRow, VendorRow};
+use super::{HEADROOM_CHUNKS, effective_class, leased_of_all, required_space, state, usable_bytes};
+use crate::fat::capacity::{Pool, chunk_space};
+use crate::fat::choice::{SpaceView, VendorLoad};
+use crate::fat::rows::{ClassRow, ReservationRow, TrustRow, VendorReservation, VendorRow};
 use crate::fat::site::Site;
 use crate::fat::trust::Limits;
 use crate::fat::{choice, placement, query};
@@ -14,32 +22,32 @@ use crate::store::{Read, StoreError};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// Into so many parts the room is cut, each of which is given to the vendor that has most then.
+/// The space is divided into this many increments, each assigned to the vendor that has the most left.
 const PARTS: u64 = 256;
 
-/// Where room is looked for.
+/// The inputs of a search for space.
 #[derive(Clone, Copy)]
 pub struct Search<'a> {
-    /// What vendors reported.
+    /// The load that each vendor last reported.
     pub load: &'a dyn Fn(VendorId) -> VendorLoad,
-    /// Vendors that are not to keep anything.
+    /// Vendors to exclude.
     pub avoid: &'a [VendorId],
-    /// As if nothing were leased but what is reserved.
-    pub unlocked: bool,
+    /// Counts leased space as free, except for space that was leased from reservations.
+    pub after_recall: bool,
 }
 
-/// What one vendor has for a reservation.
+/// The space that one vendor can contribute to a reservation.
 #[derive(Clone, Debug)]
 struct Offer {
     row: VendorRow,
     trust: TrustRow,
     device_class: String,
-    /// Kept for it already, or leased by its owner.
-    kept: u64,
-    /// More that it could keep.
+    /// Bytes that the reservation already holds, or that its owner has leased.
+    reserved: u64,
+    /// Additional bytes that the vendor could reserve.
     free: u64,
-    /// Given so far.
-    given: u64,
+    /// Bytes assigned so far.
+    assigned: u64,
 }
 
 impl Offer {
@@ -47,165 +55,158 @@ impl Offer {
         Site::new(&self.row, self.trust)
     }
 
-    fn room(&self) -> u64 {
-        self.kept.saturating_add(self.free)
+    fn total(&self) -> u64 {
+        self.reserved.saturating_add(self.free)
     }
 }
 
-/// Room to be kept, and what of it could not be found.
+/// The space to reserve, and the shortfall.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Chosen {
-    /// (vendor, device class, bytes), in the order of vendors.
+pub struct ReservationPlacement {
+    /// (vendor, device class, bytes), sorted by vendor.
     pub rows: Vec<(VendorId, String, u64)>,
-    /// Room that no vendors were found for, in bytes for each copy.
-    pub short: u64,
+    /// The bytes per copy for which no vendors were found.
+    pub shortfall: u64,
 }
 
-/// How a reservation is placed anew: as `Command::PlaceReserved` carries it.
+/// A relocation of reserved space, as carried by `Command::PlaceReserved`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Change {
-    /// What is given up, in bytes.
+pub struct ReservationChange {
+    /// The bytes to release on each vendor.
     pub less: Vec<(VendorId, u64)>,
-    /// (vendor, device class, bytes) that are kept instead.
+    /// The (vendor, device class, bytes) to reserve instead.
     pub more: Vec<(VendorId, String, u64)>,
 }
 
-/// Chooses the room of a new reservation, `bytes_per_copy` for each copy.
-///
-/// # Errors
-/// When the store fails.
+/// Chooses the space for a new reservation of `bytes_per_copy`.
 pub fn choose_new(
     rows: &dyn Read,
     class: &ClassRow,
     bytes_per_copy: u64,
     search: Search<'_>,
-) -> Result<Chosen, StoreError> {
+) -> Result<ReservationPlacement, StoreError> {
     let offers = offers(rows, class, &[], search)?;
     Ok(spread(class, offers, bytes_per_copy))
 }
 
-/// Where `bytes_per_copy` would lie if they were stored now: as the room of a reservation, without what that needs beside.
-///
-/// # Errors
-/// When the store fails.
-pub fn lay(
+/// Returns where `bytes_per_copy` would be stored if they were written now. This is the placement of a
+/// reservation without its headroom.
+pub fn simulate_placement(
     rows: &dyn Read,
     class: &ClassRow,
     bytes_per_copy: u64,
     load: &dyn Fn(VendorId) -> VendorLoad,
-) -> Result<Chosen, StoreError> {
-    let head = chunk_room(class).saturating_mul(HEAD_CHUNKS);
+) -> Result<ReservationPlacement, StoreError> {
+    let headroom = chunk_space(class).saturating_mul(HEADROOM_CHUNKS);
     let search = Search {
         load,
         avoid: &[],
-        unlocked: false,
+        after_recall: false,
     };
     let mut chosen = choose_new(rows, class, bytes_per_copy, search)?;
     for (_, _, bytes) in &mut chosen.rows {
-        *bytes = bytes.saturating_sub(head);
+        *bytes = bytes.saturating_sub(headroom);
     }
     Ok(chosen)
 }
 
-/// Chooses what a reservation needs beside what it has, because a vendor is gone, is being emptied, or has less than it had; and what
-/// it gives up for that. Nothing if nobody has room.
-///
-/// # Errors
-/// When the store fails.
-pub fn choose_more(
+/// Chooses the additional space that a reservation needs because a vendor is offline, is draining or has lost
+/// capacity, and the space to release in exchange. Returns no change if no vendor has space.
+pub fn choose_replacement(
     rows: &dyn Read,
     row: &ReservationRow,
     load: &dyn Fn(VendorId) -> VendorLoad,
-) -> Result<Change, StoreError> {
+) -> Result<ReservationChange, StoreError> {
     let Some(class) = effective_class(rows, row)? else {
-        return Ok(Change::default());
+        return Ok(ReservationChange::default());
     };
     let now = state(rows, row)?;
-    let kept: Vec<ReservedRoom> = now.kept_rooms(rows, &class)?;
+    let reserved: Vec<VendorReservation> = now.usable_spaces(rows, &class)?;
     let search = Search {
         load,
         avoid: &row.avoid,
-        unlocked: false,
+        after_recall: false,
     };
-    let offers = offers(rows, &class, &kept, search)?;
-    let chosen = spread(&class, offers, need(&class, row, now.used_room));
+    let offers = offers(rows, &class, &reserved, search)?;
+    let chosen = spread(&class, offers, required_space(&class, row, now.used_room));
     if chosen.rows.is_empty() {
-        return Ok(Change::default());
+        return Ok(ReservationChange::default());
     }
-    Ok(Change {
-        less: given_up(rows, &class, row, &chosen)?,
+    Ok(ReservationChange {
+        less: space_to_release(rows, &class, row, &chosen)?,
         more: chosen.rows,
     })
 }
 
-/// The vendors that keep room for it already, and the best of the others.
+/// Returns the vendors that already hold space for the reservation, and the best of the others.
 fn offers(
     rows: &dyn Read,
     class: &ClassRow,
-    kept: &[ReservedRoom],
+    reserved: &[VendorReservation],
     search: Search<'_>,
 ) -> Result<Vec<Offer>, StoreError> {
     let now = query::cluster_time(rows)?;
-    let head = chunk_room(class).saturating_mul(HEAD_CHUNKS);
-    let of_reservations = match search.unlocked {
+    let headroom = chunk_space(class).saturating_mul(HEADROOM_CHUNKS);
+    let of_reservations = match search.after_recall {
         true => leased_of_all(rows)?,
         false => Vec::new(),
     };
-    let seen = match search.unlocked {
-        true => Seen::Unlocked(&of_reservations),
-        false => Seen::Free,
+    let view = match search.after_recall {
+        true => SpaceView::AfterRecall(&of_reservations),
+        false => SpaceView::Free,
     };
     let mut offers = Vec::new();
     for row in query::vendor_rows(rows)? {
-        let held = kept.iter().find(|room| room.vendor == row.vendor);
+        let held = reserved.iter().find(|space| space.vendor == row.vendor);
         let takes_more = !search.avoid.contains(&row.vendor)
             && placement::check_vendor(class, &row).is_ok()
             && placement::check_availability(rows, class, row.vendor)?.is_ok()
-            && query::vendor_plan(rows, row.vendor)?.takes_copies(now);
-        let rooms = query::rooms(rows, row.vendor)?.into_iter();
-        let rooms = rooms.filter(|(name, _)| held.is_none_or(|held| held.device_class == *name));
-        let rooms = rooms.map(|(name, room)| {
-            let room = seen.room(row.vendor, &name, room);
-            (name, room)
+            && query::vendor_plan(rows, row.vendor)?.accepts_copies(now);
+        let spaces = query::spaces(rows, row.vendor)?.into_iter();
+        let spaces = spaces.filter(|(name, _)| held.is_none_or(|held| held.device_class == *name));
+        let spaces = spaces.map(|(name, space)| {
+            let space = view.space(row.vendor, &name, space);
+            (name, space)
         });
         let best = match takes_more {
-            true => choice::best_devices(class, &row, rooms, &(search.load)(row.vendor)).ok(),
+            true => choice::best_devices(class, &row, spaces, &(search.load)(row.vendor)).ok(),
             false => None,
         };
         let (free, device_class) = match (best, held) {
-            (Some((free, device_class)), None) => (free.saturating_sub(head), device_class),
+            (Some((free, device_class)), None) => (free.saturating_sub(headroom), device_class),
             (Some((free, device_class)), Some(_)) => (free, device_class),
             (None, Some(held)) => (0, held.device_class.clone()),
             (None, None) => continue,
         };
-        let kept = held.map_or(0, |held| held.bytes);
-        if kept > 0 || free > 0 {
+        let reserved = held.map_or(0, |held| held.bytes);
+        if reserved > 0 || free > 0 {
             offers.push(Offer {
                 trust: query::vendor_trust(rows, row.vendor)?,
                 row,
                 device_class,
-                kept,
+                reserved,
                 free,
-                given: 0,
+                assigned: 0,
             });
         }
     }
-    offers.sort_by_key(|offer| (Reverse(offer.kept), Reverse(offer.free), offer.row.vendor));
+    offers.sort_by_key(|offer| (Reverse(offer.reserved), Reverse(offer.free), offer.row.vendor));
     Ok(narrow(class, offers))
 }
 
-/// At most as many as one reservation names: zones and owners in turn, so that all that are needed are among them.
+/// Limits the offers to the maximum number of vendors per reservation. Zones and owners are interleaved, so
+/// that all those needed are included.
 fn narrow(class: &ClassRow, offers: Vec<Offer>) -> Vec<Offer> {
     if offers.len() <= VENDORS_PER_RESERVATION {
         return offers;
     }
-    let mut seen = std::collections::BTreeMap::new();
+    let mut zone_counts = std::collections::BTreeMap::new();
     let rounds = Limits::of(class).rounds(&offers.iter().map(Offer::site).collect::<Vec<_>>());
     let mut turns: Vec<(bool, (usize, usize), Offer)> = Vec::with_capacity(offers.len());
     for (offer, round) in offers.into_iter().zip(rounds) {
         let zone = placement::zone(&offer.row).map(|(region, zone)| (region.to_owned(), zone.to_owned()));
-        let turn = seen.entry(zone).or_insert(0usize);
-        turns.push((offer.kept == 0, (round, *turn), offer));
+        let turn = zone_counts.entry(zone).or_insert(0usize);
+        turns.push((offer.reserved == 0, (round, *turn), offer));
         *turn += 1;
     }
     turns.sort_by_key(|(is_new, turn, _)| (*is_new, *turn));
@@ -213,76 +214,87 @@ fn narrow(class: &ClassRow, offers: Vec<Offer>) -> Vec<Offer> {
     kept.map(|(_, _, offer)| offer).collect()
 }
 
-/// Gives as much room for each copy as fits, `bytes_per_copy` at most: what is kept already, and of the rest no more than is needed.
-fn spread(class: &ClassRow, mut offers: Vec<Offer>, bytes_per_copy: u64) -> Chosen {
-    let pool = Pool::new(class, offers.iter().map(|offer| (offer.site(), offer.room())));
-    let fits = pool.room_per_copy(class).min(bytes_per_copy);
-    let kept: Vec<u64> = offers.iter().map(|offer| offer.kept.min(fits)).collect();
-    if !give(class, &pool, &mut offers, &kept, fits) {
+/// Assigns as much space per copy as fits, up to `bytes_per_copy`. Uses the space that is already reserved,
+/// and adds no more than is needed.
+fn spread(class: &ClassRow, mut offers: Vec<Offer>, bytes_per_copy: u64) -> ReservationPlacement {
+    let pool = Pool::new(class, offers.iter().map(|offer| (offer.site(), offer.total())));
+    let fits = pool.space_per_copy(class).min(bytes_per_copy);
+    let reserved: Vec<u64> = offers.iter().map(|offer| offer.reserved.min(fits)).collect();
+    if !assign(class, &pool, &mut offers, &reserved, fits) {
         // An owner's share was used up outside the zone that only this owner can cover.
-        let covering = pool.cover_zones(fits, placement::least_zones(class));
-        give(class, &pool, &mut offers, &covering, fits);
+        let covering = pool.cover_zones(fits, placement::required_zones(class));
+        assign(class, &pool, &mut offers, &covering, fits);
     }
-    let head = chunk_room(class).saturating_mul(HEAD_CHUNKS);
+    let headroom = chunk_space(class).saturating_mul(HEADROOM_CHUNKS);
     offers.sort_by_key(|offer| offer.row.vendor);
-    let more = offers.into_iter().filter(|offer| offer.given > offer.kept);
+    let more = offers.into_iter().filter(|offer| offer.assigned > offer.reserved);
     let row = |offer: Offer| {
-        let head = if offer.kept == 0 { head } else { 0 };
-        let bytes = (offer.given - offer.kept).saturating_add(head);
+        let headroom = if offer.reserved == 0 { headroom } else { 0 };
+        let bytes = (offer.assigned - offer.reserved).saturating_add(headroom);
         (offer.row.vendor, offer.device_class, bytes)
     };
-    Chosen {
+    ReservationPlacement {
         rows: more.map(row).collect(),
-        short: bytes_per_copy - fits,
+        shortfall: bytes_per_copy - fits,
     }
 }
 
-/// Starts from the amounts `first` and gives more until `fits` bytes have all their copies. Returns whether they have all
-/// their zones.
-fn give(class: &ClassRow, pool: &Pool, offers: &mut [Offer], first: &[u64], fits: u64) -> bool {
+/// Starts from the amounts `first`, and assigns more until `fits` bytes have all their copies. Returns
+/// whether they also have all their zones.
+fn assign(class: &ClassRow, pool: &Pool, offers: &mut [Offer], first: &[u64], fits: u64) -> bool {
     let mut of_groups = pool.group_limits(fits);
     for (at, offer) in offers.iter_mut().enumerate() {
         let spare = &mut of_groups[pool.group[at]];
-        offer.given = first[at].min(u64::try_from(*spare).unwrap_or(u64::MAX));
-        *spare -= u128::from(offer.given);
+        offer.assigned = first[at].min(u64::try_from(*spare).unwrap_or(u64::MAX));
+        *spare -= u128::from(offer.assigned);
     }
-    let part = (fits / PARTS).max(chunk_room(class));
+    let part = (fits / PARTS).max(chunk_space(class));
     loop {
         let spare = |at: usize| u64::try_from(of_groups[pool.group[at]]).unwrap_or(u64::MAX);
-        let Some((at, bytes)) = next(class, offers, fits, &spare) else {
+        let Some((at, bytes)) = next_assignment(class, offers, fits, &spare) else {
             break;
         };
-        offers[at].given += bytes.min(part);
+        offers[at].assigned += bytes.min(part);
         of_groups[pool.group[at]] -= u128::from(bytes.min(part));
     }
-    let given = Pool::new(class, offers.iter().map(|offer| (offer.site(), offer.given)));
-    given.room_per_copy(class) >= fits
+    let assigned = Pool::new(class, offers.iter().map(|offer| (offer.site(), offer.assigned)));
+    assigned.space_per_copy(class) >= fits
 }
 
-/// Who is to give more, and how much at most, until `fits` bytes have all their copies and zones: of those whose room helps, the one
-/// that has most left. `spare` returns how much more the group of an offer may hold.
-fn next(class: &ClassRow, offers: &[Offer], fits: u64, spare: &dyn Fn(usize) -> u64) -> Option<(usize, u64)> {
+/// Returns the offer to assign more space to, and the maximum useful amount, until `fits` bytes have all
+/// their copies and zones. Among the vendors whose space helps, it picks the one with the most left. `spare`
+/// returns how much more an offer's group may hold.
+fn next_assignment(
+    class: &ClassRow,
+    offers: &[Offer],
+    fits: u64,
+    spare: &dyn Fn(usize) -> u64,
+) -> Option<(usize, u64)> {
     let mut zones: BTreeMap<(&str, &str), u64> = BTreeMap::new();
     for offer in offers {
         if let Some(zone) = placement::zone(&offer.row) {
-            let given = zones.entry(zone).or_default();
-            *given = given.saturating_add(offer.given);
+            let assigned = zones.entry(zone).or_default();
+            *assigned = assigned.saturating_add(offer.assigned);
         }
     }
-    let missing = |times: u64, given: u128| {
-        let missing = (u128::from(times) * u128::from(fits)).saturating_sub(given);
+    let missing = |times: u64, assigned: u128| {
+        let missing = (u128::from(times) * u128::from(fits)).saturating_sub(assigned);
         u64::try_from(missing).unwrap_or(u64::MAX)
     };
-    // A vendor, and a zone, has one copy of anything as far as this counts: what is beyond that helps nobody.
-    let in_zones = zones.values().map(|given| u128::from(*given.min(&fits))).sum();
-    let of_zones = missing(placement::least_zones(class) as u64, in_zones);
+    // Each vendor and each zone counts for at most one copy of the data here, so space beyond that is
+    // useless.
+    let in_zones = zones
+        .values()
+        .map(|assigned| u128::from(*assigned.min(&fits)))
+        .sum();
+    let of_zones = missing(placement::required_zones(class) as u64, in_zones);
     let of_copies = missing(
         u64::from(class.copies),
-        offers.iter().map(|offer| u128::from(offer.given)).sum(),
+        offers.iter().map(|offer| u128::from(offer.assigned)).sum(),
     );
     let helpful = |offer: &Offer| {
-        let left = offer.room().min(fits).saturating_sub(offer.given);
-        // A copy in a zone that lacks one is one of the copies, too.
+        let left = offer.total().min(fits).saturating_sub(offer.assigned);
+        // A copy in a missing zone also counts towards the total number of copies.
         match (of_zones, placement::zone(&offer.row)) {
             (0, _) => left.min(of_copies),
             (_, Some(zone)) => left.min(of_zones).min(fits.saturating_sub(zones[&zone])),
@@ -294,26 +306,27 @@ fn next(class: &ClassRow, offers: &[Offer], fits: u64, spare: &dyn Fn(usize) -> 
         .filter(|(_, bytes)| *bytes > 0)
         .max_by_key(|(at, _)| {
             let offer = &offers[*at];
-            (offer.room() - offer.given, Reverse(offer.row.vendor))
+            (offer.total() - offer.assigned, Reverse(offer.row.vendor))
         })
 }
 
-/// What is kept at vendors that do not count any more, and is given up for what was `chosen`. A vendor that is away may return: it is
-/// given up only when all of it is replaced. Who keeps the replacement himself, on other devices, gives up what he had.
-fn given_up(
+/// Returns the reserved space on unusable vendors that is released in exchange for `chosen`. An offline
+/// vendor may return, so its space is released only once it is fully replaced. A vendor that holds the
+/// replacement itself, on another device class, always releases its old space.
+fn space_to_release(
     rows: &dyn Read,
     class: &ClassRow,
     row: &ReservationRow,
-    chosen: &Chosen,
+    chosen: &ReservationPlacement,
 ) -> Result<Vec<(VendorId, u64)>, StoreError> {
     let mut found = Vec::new();
-    for room in &row.rooms {
+    for space in &row.rooms {
         let mut others = chosen.rows.iter();
         let is_moved =
-            others.any(|(vendor, devices, _)| *vendor == room.vendor && *devices != room.device_class);
-        let backed = is_kept_at(rows, class, room)?;
-        if backed < room.bytes && (chosen.short == 0 || is_moved) {
-            found.push((room.vendor, room.bytes - backed));
+            others.any(|(vendor, devices, _)| *vendor == space.vendor && *devices != space.device_class);
+        let backed = usable_bytes(rows, class, space)?;
+        if backed < space.bytes && (chosen.shortfall == 0 || is_moved) {
+            found.push((space.vendor, space.bytes - backed));
         }
     }
     Ok(found)

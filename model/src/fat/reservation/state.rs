@@ -1,53 +1,51 @@
-//! What there is to say of a reservation: who keeps how much, what is used, and whether it can be kept.
+//! The status of a reservation: which vendors hold how much, how much is used, and whether it can still be
+//! honoured.
 
-use super::bounded;
-use crate::fat::rows::{ClassRow, ReservationRow, ReservedRoom, VendorState};
-use crate::fat::{fits, placement, query};
+use super::with_max_price;
+use crate::fat::rows::{ClassRow, ReservationRow, VendorReservation, VendorState};
+use crate::fat::{capacity, placement, query};
 use crate::ids::{ReservationId, UserId, VendorId};
 use crate::store::{Read, StoreError};
 use serde::{Deserialize, Serialize};
 
-/// A reservation as it stands now.
+/// The current status of a reservation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReservationState {
-    /// Its row.
     pub row: ReservationRow,
-    /// Room of it that gateways have leased and not used, by vendor.
-    pub leased: Vec<ReservedRoom>,
-    /// Room that its copies have taken, at all vendors together, in bytes.
+    /// Its space that gateways have leased but not used, by vendor.
+    pub leased: Vec<VendorReservation>,
+    /// The bytes that its copies occupy, summed over all vendors.
     pub used_room: u64,
-    /// Plaintext bytes that this room is worth, had they come in whole chunks: at most what was asked for.
+    /// The plaintext equivalent of the used space, assuming full chunks. At most the requested size.
     pub used_bytes: u64,
-    /// Plaintext bytes that can be stored under it yet.
+    /// The plaintext bytes that can still be written under it.
     pub left_bytes: u64,
-    /// Plaintext bytes for which no room is kept: a vendor is gone, and there is none elsewhere.
+    /// The plaintext bytes for which no space is reserved, because a vendor is unavailable and no other has
+    /// space.
     pub short_bytes: u64,
 }
 
-/// How a reservation stands.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the current status of a reservation.
 pub fn state(rows: &dyn Read, row: &ReservationRow) -> Result<ReservationState, StoreError> {
-    let (leased, settled) = leased(rows, row)?;
-    let used_room = row.used.saturating_add(settled);
+    let (leased, committed) = leased(rows, row)?;
+    let used_space = row.used.saturating_add(committed);
     let mut state = ReservationState {
         row: row.clone(),
         leased,
-        used_room,
+        used_room: used_space,
         used_bytes: 0,
         left_bytes: 0,
         short_bytes: 0,
     };
     if let Some(class) = effective_class(rows, row)? {
-        let used = fits::plaintext_of(&class, used_room / u64::from(class.copies.max(1)));
+        let used = capacity::plaintext_of(&class, used_space / u64::from(class.copies.max(1)));
         state.used_bytes = used.min(row.bytes);
         if row.ended.is_none() {
             let unused = row.bytes - state.used_bytes;
             let fits = state.fits(rows, &class)?;
-            state.left_bytes = fits::plaintext_of(&class, fits).min(unused);
-            // A last chunk that is not whole takes a little more than its part.
-            state.short_bytes = match fits >= need(&class, row, used_room) {
+            state.left_bytes = capacity::plaintext_of(&class, fits).min(unused);
+            // A partial last chunk takes slightly more than its proportional share.
+            state.short_bytes = match fits >= required_space(&class, row, used_space) {
                 true => 0,
                 false => unused - state.left_bytes,
             };
@@ -56,55 +54,55 @@ pub fn state(rows: &dyn Read, row: &ReservationRow) -> Result<ReservationState, 
     Ok(state)
 }
 
-/// Room that leases of a reservation hold and have not settled, each vendor's devices of a class once; and what they have settled, in bytes.
-fn leased(rows: &dyn Read, row: &ReservationRow) -> Result<(Vec<ReservedRoom>, u64), StoreError> {
-    let (mut leased, mut settled) = (Vec::new(), 0u64);
+/// Returns the uncommitted space that a reservation's leases hold, with one entry per vendor and device
+/// class, and the total bytes that they have committed.
+fn leased(rows: &dyn Read, row: &ReservationRow) -> Result<(Vec<VendorReservation>, u64), StoreError> {
+    let (mut leased, mut committed) = (Vec::new(), 0u64);
     for lease in &row.leases {
         for (vendor, held) in query::lease_rows(rows, *lease)? {
             if held.confirmed {
                 continue;
             }
-            settled = settled.saturating_add(held.settled);
-            let room = ReservedRoom {
+            committed = committed.saturating_add(held.settled);
+            let space = VendorReservation {
                 vendor,
                 device_class: held.device_class,
                 bytes: held.locked.saturating_sub(held.settled),
             };
-            add(&mut leased, room);
+            add(&mut leased, space);
         }
     }
-    Ok((leased, settled))
+    Ok((leased, committed))
 }
 
-/// Adds `room` to that of the same devices.
-fn add(rooms: &mut Vec<ReservedRoom>, room: ReservedRoom) {
-    let is_same = |it: &&mut ReservedRoom| it.vendor == room.vendor && it.device_class == room.device_class;
-    match rooms.iter_mut().find(is_same) {
-        Some(known) => known.bytes = known.bytes.saturating_add(room.bytes),
-        None if room.bytes > 0 => rooms.push(room),
+/// Adds `space` to the entry for the same vendor and device class.
+fn add(spaces: &mut Vec<VendorReservation>, space: VendorReservation) {
+    let is_same =
+        |it: &&mut VendorReservation| it.vendor == space.vendor && it.device_class == space.device_class;
+    match spaces.iter_mut().find(is_same) {
+        Some(known) => known.bytes = known.bytes.saturating_add(space.bytes),
+        None if space.bytes > 0 => spaces.push(space),
         None => {}
     }
 }
 
-/// Room that leases hold of all reservations that have not ended: it goes back to them.
-///
-/// # Errors
-/// When the store fails.
-pub fn leased_of_all(rows: &dyn Read) -> Result<Vec<ReservedRoom>, StoreError> {
+/// Returns the space that is leased from all active reservations, and that will return to them if unused.
+pub fn leased_of_all(rows: &dyn Read) -> Result<Vec<VendorReservation>, StoreError> {
     let mut all = Vec::new();
     for row in query::reservations(rows)?
         .iter()
         .filter(|row| row.ended.is_none())
     {
-        for room in leased(rows, row)?.0 {
-            add(&mut all, room);
+        for space in leased(rows, row)?.0 {
+            add(&mut all, space);
         }
     }
     Ok(all)
 }
 
-/// The space that is free for `class`, in bytes for each copy: as it is, and as it would be without the reservations `held`.
-/// Leases outside reservations count as free, because the leader recalls them when space is short.
+/// Returns the free space for `class` in bytes per copy, both as it is and as it would be without the
+/// reservations `held`. Leases outside reservations count as free, because the leader recalls them when space
+/// is short.
 pub(crate) fn free_with_and_without(
     rows: &dyn Read,
     class: &ClassRow,
@@ -112,46 +110,43 @@ pub(crate) fn free_with_and_without(
 ) -> Result<(u64, u64), StoreError> {
     let mut taken = Vec::new();
     for row in held {
-        for room in row.rooms.iter().cloned().chain(leased(rows, row)?.0) {
-            add(&mut taken, room);
+        for space in row.rooms.iter().cloned().chain(leased(rows, row)?.0) {
+            add(&mut taken, space);
         }
     }
     let leased = leased_of_all(rows)?;
-    let mut spaces = Vec::new();
-    for (vendor, rooms) in query::vendors(rows)? {
+    let mut by_vendor = Vec::new();
+    for (vendor, space_rows) in query::vendors(rows)? {
         let (mut free, mut free_without) = (0u64, 0u64);
-        for (device_class, room) in rooms {
-            let bytes_in = |all: &[ReservedRoom]| {
+        for (device_class, space) in space_rows {
+            let bytes_in = |all: &[VendorReservation]| {
                 let is_here =
-                    |it: &&ReservedRoom| it.vendor == vendor.vendor && it.device_class == device_class;
+                    |it: &&VendorReservation| it.vendor == vendor.vendor && it.device_class == device_class;
                 all.iter().find(is_here).map_or(0, |it| it.bytes)
             };
-            let unavailable = [room.used, room.erasing, room.reserved, bytes_in(&leased)];
-            let available = unavailable.into_iter().fold(room.capacity, u64::saturating_sub);
+            let unavailable = [space.used, space.erasing, space.reserved, bytes_in(&leased)];
+            let available = unavailable.into_iter().fold(space.capacity, u64::saturating_sub);
             let usable = |bytes| {
-                let room = ReservedRoom {
+                let space = VendorReservation {
                     vendor: vendor.vendor,
                     device_class: device_class.clone(),
                     bytes,
                 };
-                is_kept_at(rows, class, &room)
+                usable_bytes(rows, class, &space)
             };
             free = free.saturating_add(usable(available)?);
             free_without = free_without.saturating_add(usable(available.saturating_add(bytes_in(&taken)))?);
         }
-        spaces.push((vendor, free, free_without));
+        by_vendor.push((vendor, free, free_without));
     }
     let trust = query::trust_rules(rows)?;
     Ok((
-        fits::room_per_copy(class, spaces.iter().map(|it| (trust.site(&it.0), it.1))),
-        fits::room_per_copy(class, spaces.iter().map(|it| (trust.site(&it.0), it.2))),
+        capacity::space_per_copy(class, by_vendor.iter().map(|it| (trust.site(&it.0), it.1))),
+        capacity::space_per_copy(class, by_vendor.iter().map(|it| (trust.site(&it.0), it.2))),
     ))
 }
 
-/// How reservations stand: all, or those of one user, or one of them.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the status of all reservations, of one user's, or of a single one.
 pub fn states(
     rows: &dyn Read,
     owner: Option<UserId>,
@@ -168,86 +163,85 @@ pub fn states(
 }
 
 impl ReservationState {
-    /// What vendors keep for it or for leases of it, as far as it can be counted on: each vendor once.
-    ///
-    /// # Errors
-    /// When the store fails.
-    pub fn kept_rooms(&self, rows: &dyn Read, class: &ClassRow) -> Result<Vec<ReservedRoom>, StoreError> {
+    /// Returns the usable space that vendors hold for the reservation or its leases, with one entry per
+    /// vendor.
+    pub fn usable_spaces(
+        &self,
+        rows: &dyn Read,
+        class: &ClassRow,
+    ) -> Result<Vec<VendorReservation>, StoreError> {
         let mut all = self.row.rooms.clone();
-        for room in &self.leased {
-            add(&mut all, room.clone());
+        for space in &self.leased {
+            add(&mut all, space.clone());
         }
-        let mut kept: Vec<ReservedRoom> = Vec::with_capacity(all.len());
-        for room in all {
-            let bytes = is_kept_at(rows, class, &room)?;
-            match kept.iter_mut().find(|known| known.vendor == room.vendor) {
-                // What is leased may be on other devices than what is kept by now.
+        let mut usable: Vec<VendorReservation> = Vec::with_capacity(all.len());
+        for space in all {
+            let bytes = usable_bytes(rows, class, &space)?;
+            match usable.iter_mut().find(|known| known.vendor == space.vendor) {
+                // The leased space may be on a different device class than the space that is now reserved.
                 Some(known) => known.bytes = known.bytes.saturating_add(bytes),
-                None if bytes > 0 => kept.push(ReservedRoom { bytes, ..room }),
+                None if bytes > 0 => usable.push(VendorReservation { bytes, ..space }),
                 None => {}
             }
         }
-        Ok(kept)
+        Ok(usable)
     }
 
-    /// Room that fits into it, in bytes for each copy.
+    /// Returns the bytes per copy that fit into the reservation.
     fn fits(&self, rows: &dyn Read, class: &ClassRow) -> Result<u64, StoreError> {
         let mut vendors = Vec::new();
-        for room in self.kept_rooms(rows, class)? {
-            if let Some(vendor) = query::vendor(rows, room.vendor)? {
-                vendors.push((vendor, room.bytes));
+        for space in self.usable_spaces(rows, class)? {
+            if let Some(vendor) = query::vendor(rows, space.vendor)? {
+                vendors.push((vendor, space.bytes));
             }
         }
         let sites = query::sites(rows, vendors.iter().map(|(vendor, _)| vendor))?;
         let spaces = sites.into_iter().zip(vendors.iter().map(|(_, bytes)| *bytes));
-        Ok(fits::room_per_copy(class, spaces))
+        Ok(capacity::space_per_copy(class, spaces))
     }
 }
 
-/// Room that a reservation must have yet when its copies have taken `used_room`, in bytes for each copy.
+/// Returns the bytes per copy that a reservation must still hold after its copies have used `used_space`.
 #[must_use]
-pub fn need(class: &ClassRow, row: &ReservationRow, used_room: u64) -> u64 {
-    let used = used_room / u64::from(class.copies.max(1));
-    fits::room_for(class, row.bytes).saturating_sub(used)
+pub fn required_space(class: &ClassRow, row: &ReservationRow, used_space: u64) -> u64 {
+    let used = used_space / u64::from(class.copies.max(1));
+    capacity::space_for(class, row.bytes).saturating_sub(used)
 }
 
-/// The class of a reservation, whose vendors cost no more than the reservation says either; `None` if there is no such class.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the reservation's class, with its maximum price capped at the reservation's. Returns `None` if the
+/// class does not exist.
 pub fn effective_class(rows: &dyn Read, row: &ReservationRow) -> Result<Option<ClassRow>, StoreError> {
     let class = query::class(rows, &row.class)?;
-    Ok(class.map(|class| bounded(class, row.max_price)))
+    Ok(class.map(|class| with_max_price(class, row.max_price)))
 }
 
-/// How much of `room` can be counted on: nothing at a vendor that is stale, dead, revoked, in maintenance or being
-/// drained, costs too much by now, or whose devices the class does not allow any more; and not what its devices do not have any
-/// more.
-///
-/// # Errors
-/// When the store fails.
-pub fn is_kept_at(rows: &dyn Read, class: &ClassRow, room: &ReservedRoom) -> Result<u64, StoreError> {
-    let Some(vendor) = query::vendor(rows, room.vendor)? else {
+/// Returns how much of `space` is usable. None of it is if the vendor is stale, dead, revoked, in maintenance
+/// or draining, has become too expensive, or has devices that the class does not allow. Capacity that its
+/// devices have lost is subtracted.
+pub fn usable_bytes(rows: &dyn Read, class: &ClassRow, space: &VendorReservation) -> Result<u64, StoreError> {
+    let Some(vendor) = query::vendor(rows, space.vendor)? else {
         return Ok(0);
     };
-    let plan = query::vendor_plan(rows, room.vendor)?;
-    // The same condition under which space is leased: what cannot be leased must not be counted.
-    let takes_copies = vendor.state == VendorState::Healthy && plan.takes_copies(query::cluster_time(rows)?);
-    let is_allowed = placement::check_terms(class, &vendor)
-        .and_then(|()| placement::check_devices(class, &vendor, &room.device_class))
+    let plan = query::vendor_plan(rows, space.vendor)?;
+    // This must match the condition for leasing space, because space that cannot be leased must not be
+    // counted.
+    let takes_copies =
+        vendor.state == VendorState::Healthy && plan.accepts_copies(query::cluster_time(rows)?);
+    let is_allowed = placement::check_price_and_region(class, &vendor)
+        .and_then(|()| placement::check_devices(class, &vendor, &space.device_class))
         .is_ok();
     if !takes_copies || !is_allowed {
         return Ok(0);
     }
-    Ok(room
+    Ok(space
         .bytes
-        .saturating_sub(overcommitted(rows, room.vendor, &room.device_class)?))
+        .saturating_sub(overcommitted(rows, space.vendor, &space.device_class)?))
 }
 
-/// Bytes of a vendor that are promised, and that its devices of this class do not have any more.
+/// Returns the bytes that a vendor has promised in excess of the capacity of this device class.
 fn overcommitted(rows: &dyn Read, vendor: VendorId, device_class: &str) -> Result<u64, StoreError> {
-    let room = query::room(rows, vendor, device_class)?.unwrap_or_default();
-    let parts = [room.reserved, room.leased, room.used, room.erasing];
+    let space = query::space(rows, vendor, device_class)?.unwrap_or_default();
+    let parts = [space.reserved, space.leased, space.used, space.erasing];
     let promised = parts.into_iter().fold(0u64, u64::saturating_add);
-    Ok(promised.saturating_sub(room.capacity))
+    Ok(promised.saturating_sub(space.capacity))
 }

@@ -1,4 +1,4 @@
-//! How a vendor stands in the audits of its copies.
+//! The rows that record vendors' storage audits.
 
 use super::{AuditOutcome, Audits};
 use crate::cluster_time::ClusterTime;
@@ -6,40 +6,42 @@ use crate::codec::versioned;
 use crate::ids::CopyId;
 use serde::{Deserialize, Serialize};
 
-/// How a vendor stands in audits. Without such a row: it was never audited.
+/// A vendor's audit record. A vendor without this row has never been audited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StandingRow {
-    /// All audits since it joined, by their outcome.
+    /// All audits since it joined, by outcome.
     pub audits: Audits,
-    /// Rises with each that failed, and sinks with each that was passed: see `fat::audit`.
+    /// Penalty points, which increase with each failed audit and decrease with each passed one: see
+    /// `fat::audit`.
     pub points: u32,
-    /// The last one.
+    /// The time of the last audit.
     pub last: ClusterTime,
-    /// The last one that was wrong.
+    /// The time of the last failed proof.
     pub last_wrong: Option<ClusterTime>,
-    /// It has failed so often that it is no accident, since then: it is to end up empty.
+    /// The time since which it has been distrusted, because it failed too often to be explained by chance. It
+    /// is then to be drained.
     pub distrusted: Option<ClusterTime>,
-    /// A copy that it was to show and did not: it is asked for no other until it has.
-    pub owed: Option<Owed>,
-    /// It takes no part in audits, since then.
+    /// A copy that it was challenged for and has not proved. It is not audited for any other copy until it
+    /// does.
+    pub owed: Option<OutstandingChallenge>,
+    /// The time since which it has not been auditable.
     pub no_part: Option<ClusterTime>,
 }
 
-/// A copy that a vendor has yet to show.
+/// An audit challenge that a vendor has not met yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Owed {
-    /// The copy.
+pub struct OutstandingChallenge {
     pub copy: CopyId,
-    /// When it was asked for in vain the first time …
+    /// The time of the first unsuccessful attempt.
     pub since: ClusterTime,
-    /// … and how often by now.
+    /// The number of unsuccessful attempts so far.
     pub times: u32,
 }
 
 versioned!(StandingRow);
 
 impl Audits {
-    /// Counts one more.
+    /// Increments the counter for `outcome`.
     pub fn count(&mut self, outcome: AuditOutcome) {
         let counted = match outcome {
             AuditOutcome::Passed => &mut self.passed,

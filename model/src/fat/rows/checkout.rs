@@ -1,5 +1,5 @@
-//! Rows of objects that their users took back: what was released, which vendors held copies of it, and what these signed
-//! when they had erased them.
+//! Rows that record checkouts: which object a user checked out, which vendors stored copies of it, and the
+//! deletion receipts that those vendors signed.
 
 use crate::checksum::Etag;
 use crate::cluster_time::{ClusterTime, WallTime};
@@ -9,7 +9,7 @@ use crate::signature::Signature;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Names one release of an object by its user: 128 random bits, minted when it was offered.
+/// Identifies one checkout of an object by its user: 128 random bits, generated when the checkout is offered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct CheckoutId(pub u128);
@@ -21,7 +21,7 @@ impl fmt::Display for CheckoutId {
 }
 
 impl CheckoutId {
-    /// The inverse of its `Display`; nothing else is one.
+    /// Parses the `Display` format, and rejects any other spelling.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let is_digit = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
@@ -30,110 +30,107 @@ impl CheckoutId {
     }
 }
 
-/// Where the bytes of a released object were.
+/// Where the data of a checked-out object was stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum CheckoutPlace {
-    /// Nowhere: it had none.
+pub enum CheckoutLocation {
+    /// The object was empty.
     Nowhere,
-    /// In the FAT itself.
+    /// Inline in the FAT.
     Table,
-    /// At vendors.
+    /// In chunks on vendors.
     Vendors,
 }
 
-/// An object that its user took back.
+/// The record of an object that its user has checked out.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckoutRow {
-    /// Who released it.
+    /// The user who checked it out.
     pub user: UserId,
-    /// Name of its bucket, which may be gone by now.
+    /// The name of its bucket, which may have been deleted since.
     pub bucket: String,
-    /// Its key.
     pub key: String,
-    /// The version that was removed.
+    /// The version that was deleted.
     pub version: VersionId,
-    /// How answers name it; not at all if the bucket never kept old versions.
+    /// The version's name in responses. `None` if the bucket never had versioning enabled.
     pub name: Option<VersionName>,
-    /// Its entity tag.
     pub etag: Etag,
-    /// Its plaintext bytes.
+    /// The plaintext size in bytes.
     pub bytes: u64,
-    /// When it was released.
+    /// The wall-clock time of the checkout.
     pub released: WallTime,
-    /// The same in cluster time: it is forgotten `limits::CHECKOUT_KEPT_MS` later.
+    /// The cluster time of the checkout. The record expires `limits::CHECKOUT_KEPT_MS` later.
     pub since: ClusterTime,
-    /// Where its bytes were.
-    pub place: CheckoutPlace,
-    /// Plaintext bytes of it that stay, because copies of the object refer to them.
+    pub place: CheckoutLocation,
+    /// Plaintext bytes that remain stored because copies of the object still refer to them.
     pub shared_bytes: u64,
-    /// Blobs and manifests of it that are not gone yet.
+    /// The number of its blobs and manifests that have not been deleted yet.
     pub open: u64,
-    /// Vendors that held copies of it, by id.
+    /// The vendors that stored copies of it, sorted by id.
     pub vendors: Vec<CheckoutVendor>,
 }
 
-/// What became of a released object's copies at one vendor.
+/// The progress of deleting a checked-out object's copies from one vendor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckoutVendor {
-    /// The vendor.
     pub vendor: VendorId,
-    /// Copies that it held.
+    /// The number of copies that the vendor stored.
     pub copies: u64,
-    /// Of these, copies whose erasure it has signed.
+    /// How many of those copies the vendor has signed a deletion receipt for.
     pub signed: u64,
-    /// Of these, copies that nobody signs for any more: the vendor was removed for good.
+    /// How many of those copies will never get a receipt, because the vendor was permanently removed.
     pub forgotten: u64,
 }
 
-/// A vendor's signature over a list of copies that it has erased.
+/// A vendor's signature over a list of copies that it has deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ErasureReceipt {
-    /// All copies of the list, in its order; at most `limits::COPIES_PER_BATCH`. Others' may be among them.
+pub struct DeletionReceipt {
+    /// All copies in the signed list, in order; at most `limits::COPIES_PER_BATCH`. The list may include
+    /// other users' copies.
     pub copies: Vec<CopyId>,
     /// See `ullage_protocol::agent::CommandOutcome::Erased`.
     pub signature: Signature,
 }
 
-/// A receipt that is kept for the users whose copies it names.
+/// A deletion receipt that is retained for the users whose copies it lists.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ErasureReceiptRow {
-    /// Who signed.
+pub struct DeletionReceiptRow {
+    /// The vendor that signed it.
     pub vendor: VendorId,
-    /// When it came.
+    /// When it was received.
     pub since: ClusterTime,
-    /// What was signed.
-    pub receipt: ErasureReceipt,
+    pub receipt: DeletionReceipt,
 }
 
-/// Which copies of a receipt were those of one released object.
+/// Identifies the copies in a receipt that belonged to one checked-out object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckoutReceiptRow {
-    /// Their places in the receipt's list, rising.
+    /// Their indexes in the receipt's list, in ascending order.
     pub places: Vec<u16>,
 }
 
-/// Bytes of an object that stay, of one blob, while other parts of the object may still let go of the same blob.
+/// The bytes of a checked-out object that remain stored because their blob is still referenced. They are
+/// tracked per blob, because other parts of the same object may yet drop the remaining references.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedBytesRow {
-    /// Plaintext bytes.
+    /// In plaintext bytes.
     pub bytes: u64,
 }
 
-/// How much is kept of released objects.
+/// Counts of the stored checkout records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckoutCounts {
-    /// Blobs and manifests that are on their way out and that somebody wants receipts for. While there are none, deleting
-    /// costs nothing more.
+    /// Blobs and manifests that are being deleted and need deletion receipts. While this is 0, checkouts add
+    /// no cost to ordinary deletions.
     pub leaving: u64,
-    /// Released objects.
+    /// Checkout records.
     pub kept: u64,
-    /// Copies named in receipts.
+    /// Copies listed in stored receipts.
     pub receipt_copies: u64,
 }
 
 versioned!(
     CheckoutRow,
-    ErasureReceiptRow,
+    DeletionReceiptRow as "ErasureReceiptRow",
     CheckoutReceiptRow,
     SharedBytesRow,
     CheckoutCounts,

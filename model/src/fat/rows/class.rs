@@ -1,102 +1,75 @@
-//! What a class asks of vendors beside their price and devices. From format level 5 on. And what classes were before.
+//! The constraints that a class places on vendors in addition to price and devices (from format level 5 on),
+//! and the older layouts of class rows.
 
 use super::{ClassRow, majority};
 use crate::codec::extends;
 use serde::{Deserialize, Serialize};
 
-/// Where vendors must be, and how good. Nothing is asked by default.
+/// Constraints on the location and quality of vendors. The default has no constraints.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Bounds {
-    /// Regions that copies may lie in, at most `limits::REGIONS_PER_CLASS`; none = any. One that ends in `*` stands for all
-    /// that begin so. A jurisdiction is such a list: vendors name their region only.
+pub struct PlacementConstraints {
+    /// The regions in which copies may be stored, at most `limits::REGIONS_PER_CLASS`. An empty list allows
+    /// any region, and an entry that ends in `*` matches by prefix. A jurisdiction is expressed as such a
+    /// list, because vendors report only their region.
     pub regions: Vec<String>,
-    /// Greatest round trip between the gateway that writes and a vendor, in ms. It bounds where new copies go; those that are
-    /// there stay.
+    /// The maximum round-trip time between the writing gateway and a vendor, in ms. It applies only to new
+    /// copies; existing copies are not moved.
     pub max_latency_ms: Option<u32>,
-    /// Of a million parts of the last days, for how many a vendor must have been there. As the latency, it bounds where new
-    /// copies go.
+    /// The minimum availability of a vendor over the last few days, in parts per million. Like the latency
+    /// limit, it applies only to new copies.
     pub min_availability: Option<u32>,
-    /// The most copies of a chunk at vendors of one owner: see [`crate::fat::trust`]. From format level 7 on.
+    /// The maximum number of copies of a chunk on vendors of one owner: see [`crate::fat::trust`]. From
+    /// format level 7 on.
     pub max_copies_per_owner: Option<u32>,
 }
 
-/// [`Bounds`] at format levels 5 and 6.
+/// [`PlacementConstraints`] at format levels 5 and 6.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Bounds1 {
-    /// See [`Bounds::regions`].
+pub struct PlacementConstraints1 {
     pub regions: Vec<String>,
-    /// See [`Bounds::max_latency_ms`].
     pub max_latency_ms: Option<u32>,
-    /// See [`Bounds::min_availability`].
     pub min_availability: Option<u32>,
 }
 
 /// [`ClassRow`] at format levels 5 and 6.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClassRow3 {
-    /// See [`ClassRow::name`].
     pub name: String,
-    /// See [`ClassRow::copies`].
     pub copies: u32,
-    /// See [`ClassRow::least`].
     pub least: u32,
-    /// See [`ClassRow::zones`].
     pub zones: u32,
-    /// See [`ClassRow::device_class`].
     pub device_class: Option<String>,
-    /// See [`ClassRow::max_price`].
     pub max_price: Option<u64>,
-    /// See [`ClassRow::chunk_bytes`].
     pub chunk_bytes: u64,
-    /// See [`ClassRow::pieces`].
     pub pieces: u32,
-    /// See [`ClassRow::settings_version`].
     pub settings_version: u64,
-    /// See [`ClassRow::bounds`].
-    pub bounds: Bounds1,
+    pub bounds: PlacementConstraints1,
 }
 
 /// [`ClassRow`] at format level 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClassRow2 {
-    /// See [`ClassRow::name`].
     pub name: String,
-    /// See [`ClassRow::copies`].
     pub copies: u32,
-    /// See [`ClassRow::least`].
     pub least: u32,
-    /// See [`ClassRow::zones`].
     pub zones: u32,
-    /// See [`ClassRow::device_class`].
     pub device_class: Option<String>,
-    /// See [`ClassRow::max_price`].
     pub max_price: Option<u64>,
-    /// See [`ClassRow::chunk_bytes`].
     pub chunk_bytes: u64,
-    /// See [`ClassRow::pieces`].
     pub pieces: u32,
-    /// See [`ClassRow::settings_version`].
     pub settings_version: u64,
 }
 
 /// [`ClassRow`] at format level 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClassRow1 {
-    /// See [`ClassRow::name`].
     pub name: String,
-    /// See [`ClassRow::copies`].
     pub copies: u32,
-    /// See [`ClassRow::zones`].
     pub zones: u32,
-    /// See [`ClassRow::device_class`].
     pub device_class: Option<String>,
-    /// See [`ClassRow::max_price`].
     pub max_price: Option<u64>,
-    /// See [`ClassRow::chunk_bytes`].
     pub chunk_bytes: u64,
-    /// See [`ClassRow::pieces`].
     pub pieces: u32,
-    /// See [`ClassRow::settings_version`].
     pub settings_version: u64,
 }
 
@@ -105,8 +78,8 @@ extends!(ClassRow1 {
 } by ClassRow2 { least: majority(copies) });
 extends!(ClassRow2 {
     name, copies, least, zones, device_class, max_price, chunk_bytes, pieces, settings_version
-} by ClassRow3 { bounds: Bounds1::default() });
-extends!(Bounds1 { regions, max_latency_ms, min_availability } by Bounds { max_copies_per_owner: None });
+} by ClassRow3 { bounds: PlacementConstraints1::default() });
+extends!(PlacementConstraints1 { regions, max_latency_ms, min_availability } by PlacementConstraints { max_copies_per_owner: None });
 
 impl From<ClassRow3> for ClassRow {
     fn from(old: ClassRow3) -> Self {
@@ -137,7 +110,7 @@ impl From<&ClassRow> for ClassRow3 {
             chunk_bytes: new.chunk_bytes,
             pieces: new.pieces,
             settings_version: new.settings_version,
-            bounds: Bounds1::from(&new.bounds),
+            bounds: PlacementConstraints1::from(&new.bounds),
         }
     }
 }

@@ -1,26 +1,29 @@
-//! What a vendor reports about itself and its devices. Its row stores these values unchanged.
+//! The information that a vendor reports about itself and its devices. The vendor's row stores these values
+//! unchanged.
 
 use crate::ids::DeviceId;
 use serde::{Deserialize, Serialize};
 
-/// What an outbound-only vendor registers instead of an address. It has no port, so nothing can connect to it.
+/// The placeholder that an outbound-only vendor registers instead of an address. It has no port, so nothing
+/// can connect to it.
 pub const OUTBOUND_ONLY_ADDRESS: &str = "outbound-only";
 
-/// What the FAT knows of a vendor's room, as its operator configured it.
+/// The attributes of a vendor's storage, as configured by its operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Characteristics {
-    /// Who offers the room.
+    /// The owner who offers the storage.
     pub owner: String,
     /// Region, e.g. `eu-central`.
     pub region: String,
-    /// Failure zone within the region; copies of a chunk may be asked to lie in distinct zones. Empty: in no
-    /// zone that could count as one.
+    /// The failure zone within the region. A class may require the copies of a chunk to be in distinct zones.
+    /// A vendor with an empty zone does not count toward that requirement.
     pub zone: String,
     /// Rack within the zone.
     pub rack: String,
-    /// Price in micro-units of the cluster's currency per GiB and month.
+    /// The price in micro-units of the cluster's currency per GiB per month.
     pub price: u64,
-    /// `host:port` where gateways and other vendors reach the agent; empty in one process.
+    /// The `host:port` at which gateways and other vendors reach the agent. Empty if all services run in one
+    /// process.
     pub address: String,
 }
 
@@ -32,30 +35,28 @@ impl Characteristics {
     }
 }
 
-/// Whether a device takes and gives bytes.
+/// Whether a device can be read and written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum DeviceState {
-    /// Reads and writes.
+    /// Serves reads and writes.
     #[default]
     Healthy,
-    /// Reads only: it failed a write, or its file system is full beyond what was promised.
+    /// Serves only reads, because a write failed or its file system has less space than was offered.
     ReadOnly,
-    /// Not reachable: its copies cannot be read.
+    /// Unreachable, so its copies cannot be read.
     Gone,
 }
 
-/// One device as its agent sees it now.
+/// The current state of one device, as reported by its agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceReport {
-    /// The device.
     pub device: DeviceId,
     /// Device class, e.g. `hdd`, `ssd`.
     pub class: String,
-    /// Bytes offered in all for records (already less what the agent keeps for itself).
+    /// The total bytes offered for records, excluding the space that the agent reserves for itself.
     pub capacity: u64,
-    /// Bytes that records may still take, bounded by what the file system has free (devices of one file
-    /// system share its free bytes; the agent divides them).
+    /// The bytes still available for records, limited by the file system's free space. The agent divides that
+    /// free space among devices that share a file system.
     pub free: u64,
-    /// Whether it works.
     pub state: DeviceState,
 }

@@ -1,56 +1,55 @@
-//! Rows of room that is kept for users.
+//! Rows that record the space reserved for users.
 
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::codec::versioned;
 use crate::ids::{LeaseId, ReservationId, UserId, VendorId};
 use serde::{Deserialize, Serialize};
 
-/// Room kept for one user until a time. From format level 5 on.
+/// Space that is reserved for one user until a deadline. From format level 5 on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReservationRow {
-    /// Its id.
     pub reservation: ReservationId,
-    /// Who may store under it.
+    /// The user who may write to it.
     pub owner: UserId,
-    /// Name of the class it is for.
+    /// The name of its class.
     pub class: String,
-    /// Plaintext bytes asked for.
+    /// The requested size in plaintext bytes.
     pub bytes: u64,
-    /// Greatest price of a vendor, beside what the class says.
+    /// The maximum vendor price, in addition to the class's own limit.
     pub max_price: Option<u64>,
-    /// When it ends unless it is extended.
+    /// When it expires, unless it is extended.
     pub until: ClusterTime,
-    /// When it was made, by the gateway's clock: for people.
+    /// The creation time by the gateway's clock, for display.
     pub made: WallTime,
-    /// The same by the gateway's clock: for people. Cluster time stands still while there is no leader.
+    /// The expiry time by the gateway's clock, for display. It can differ from `until`, because cluster time
+    /// stops while there is no leader.
     pub ends: WallTime,
-    /// When it ended: before `until` if it was returned.
+    /// When it ended. This is before `until` if it was returned early.
     pub ended: Option<ClusterTime>,
-    /// Room that copies stored under it have taken, as far as their leases are closed: bytes at all vendors together.
+    /// The space used by copies stored under it, in bytes summed over all vendors. Only closed leases are
+    /// counted.
     pub used: u64,
-    /// Open and closing leases that take their room from it, the oldest first.
+    /// The open and closing leases that take their space from it, oldest first.
     pub leases: Vec<LeaseId>,
-    /// What is still kept, at most `limits::VENDORS_PER_RESERVATION`, each vendor once, none of them empty.
-    pub rooms: Vec<ReservedRoom>,
+    /// The space that is still reserved. There are at most `limits::VENDORS_PER_RESERVATION` entries, one per
+    /// vendor, and none is empty.
+    pub rooms: Vec<VendorReservation>,
     /// See `NewReservation::avoid`.
     pub avoid: Vec<VendorId>,
 }
 
-/// What one vendor keeps for a reservation.
+/// One vendor's share of a reservation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReservedRoom {
-    /// The vendor.
+pub struct VendorReservation {
     pub vendor: VendorId,
-    /// Device class whose room it is.
     pub device_class: String,
-    /// Neither leased nor used, in bytes.
+    /// The bytes that are neither leased nor used.
     pub bytes: u64,
 }
 
-/// Names the reservation that a lease takes its room from.
+/// Links a lease to the reservation that it takes its space from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseOriginRow {
-    /// The reservation.
     pub reservation: ReservationId,
 }
 

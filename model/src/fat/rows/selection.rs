@@ -1,76 +1,78 @@
-//! What the row of a chunk remembers of how the vendors of its copies were selected. From format level 5 on.
+//! The record, stored in a chunk's row, of how the vendors for its copies were selected. From format level 5
+//! on.
 
 use crate::ids::VendorId;
-use crate::limits::WEIGHED_KEPT;
+use crate::limits::EVALUATED_VENDORS_KEPT;
 use crate::rejection::Rejection;
 use serde::{Deserialize, Serialize};
 
-/// Vendors that were weighed when copies of a chunk were placed, and what was found of each.
+/// The vendors that were evaluated when copies of a chunk were placed, with the verdict for each.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Selection {
-    /// The vendor whose copy came later, by a move. `None`: the write, for all its copies.
+    /// The target vendor, if this selection was for a move. `None` for the original write, which covers all
+    /// of its copies.
     pub moved_to: Option<VendorId>,
-    /// Those selected, then the others that came into question, at most [`WEIGHED_KEPT`].
-    pub weighed: Vec<Weighed>,
-    /// How many more there were, by what was found of them: each verdict once.
+    /// The selected vendors, followed by the other candidates; at most [`EVALUATED_VENDORS_KEPT`].
+    pub weighed: Vec<EvaluatedVendor>,
+    /// The number of remaining vendors for each verdict. Each verdict appears at most once.
     pub others: Vec<(Verdict, u32)>,
 }
 
-/// What was found of a vendor.
+/// The result of evaluating one vendor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Weighed {
-    /// The vendor.
+pub struct EvaluatedVendor {
     pub vendor: VendorId,
-    /// Whether it was selected, or else why not.
+    /// Whether the vendor was selected and, if not, why.
     pub verdict: Verdict,
-    /// The gateway's score of it, 0 to 1000; 0 where no gateway selected.
+    /// The gateway's score for the vendor, from 0 to 1000. It is 0 if no gateway made the selection.
     pub score: u16,
-    /// By what it was judged: see each [`Verdict`]. 0 if it is not known.
+    /// The measurement behind the verdict; each [`Verdict`] gives its meaning. It is 0 if unknown.
     pub figure: u64,
 }
 
-/// What became of a vendor in a [`Selection`].
+/// The outcome for a vendor in a [`Selection`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Verdict {
-    /// It got a copy. Figure: as of [`Verdict::Spare`].
+    /// The vendor received a copy. The figure is as for [`Verdict::Spare`].
     Selected,
-    /// It would have done; others were drawn, or had more room. Figure: ms that a chunk takes to be stored there; of a move:
-    /// its free bytes.
+    /// The vendor was eligible, but others were picked at random or had more space. The figure is the time to
+    /// store a chunk there in ms or, for a move, the vendor's free bytes.
     Spare,
-    /// It was to have a copy, and did not sign for it.
+    /// The vendor was chosen, but did not return a signed receipt.
     Failed,
-    /// It was silent, or failed a moment ago.
+    /// The vendor was unresponsive or had just failed.
     Away,
-    /// It was too busy.
+    /// The vendor was too busy.
     Busy,
-    /// It was much slower than the others. Figure: ms that a chunk takes to be stored there.
+    /// The vendor was much slower than the others. The figure is the time to store a chunk there in ms.
     Slow,
-    /// It is farther away than the class allows. Figure: ms of a round trip.
+    /// The vendor exceeded the class's latency limit. The figure is the round-trip time in ms.
     Far,
-    /// Another copy lies in its zone.
+    /// Another copy is stored in the vendor's zone.
     Zone,
-    /// No room was locked there for this gateway, or it had too little.
+    /// This gateway had no space leased on the vendor, or the vendor had too little space.
     NoRoom,
-    /// It costs more than the class pays. Figure: its price.
+    /// The vendor exceeded the class's price limit. The figure is its price.
     Dear,
-    /// It is in no region that the class allows.
+    /// The vendor is not in a region that the class allows.
     Region,
-    /// It has no devices of the class that is wanted.
+    /// The vendor has no devices of the required device class.
     DeviceClass,
-    /// Too few of its devices worked for the pieces of a chunk. Figure: how many did.
+    /// The vendor had too few working devices for the pieces of a chunk. The figure is the number of working
+    /// devices.
     Devices,
-    /// It was there for too little of the last days. Figure: of a million parts, how many it was there.
+    /// The vendor's recent availability was too low. The figure is its availability in parts per million.
     Unreliable,
-    /// It was being drained, or in maintenance.
+    /// The vendor was being drained or was in maintenance.
     Leaving,
-    /// Its owner already had as many copies as the class allows. From format level 7 on.
+    /// The vendor's owner already had as many copies as the class allows. From format level 7 on.
     Owner,
-    /// It was on probation, and another such vendor had a copy or the class has only one. From format level 7 on.
+    /// The vendor was on probation, and either another such vendor had a copy or the class has only one copy.
+    /// From format level 7 on.
     Probation,
 }
 
 impl Verdict {
-    /// All of them.
     pub const ALL: [Self; 17] = [
         Self::Selected,
         Self::Spare,
@@ -91,7 +93,7 @@ impl Verdict {
         Self::Probation,
     ];
 
-    /// The closest verdict that releases before format level 7 can decode.
+    /// Returns the closest verdict that releases before format level 7 can decode.
     #[must_use]
     pub fn before_level_7(self) -> Self {
         match self {
@@ -100,7 +102,7 @@ impl Verdict {
         }
     }
 
-    /// Its name in outputs.
+    /// Returns the name used in output.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -125,20 +127,17 @@ impl Verdict {
     }
 }
 
-/// What a gateway tells of a chunk beside its row, to be remembered.
+/// Additional information that a gateway submits with a chunk's row, to be stored with it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChunkNote {
-    /// How its vendors were selected.
+    /// How the chunk's vendors were selected.
     pub selection: Selection,
 }
 
 impl Selection {
-    /// Refuses one that is longer than may be stored.
-    ///
-    /// # Errors
-    /// `Rejection::Invalid`.
+    /// Rejects a selection that has more entries than may be stored.
     pub fn check(&self) -> Result<(), Rejection> {
-        if self.weighed.len() > WEIGHED_KEPT || self.others.len() > Verdict::ALL.len() {
+        if self.weighed.len() > EVALUATED_VENDORS_KEPT || self.others.len() > Verdict::ALL.len() {
             let (weighed, others) = (self.weighed.len(), self.others.len());
             let what = format!("{weighed} vendors weighed and {others} notes of others, more than are kept");
             return Err(Rejection::Invalid(what));
@@ -148,15 +147,15 @@ impl Selection {
 
     /// Replaces the verdicts that releases before format level 7 cannot decode.
     pub fn downgrade(&mut self) {
-        for weighed in &mut self.weighed {
-            weighed.verdict = weighed.verdict.before_level_7();
+        for evaluated in &mut self.weighed {
+            evaluated.verdict = evaluated.verdict.before_level_7();
         }
         for (verdict, vendors) in std::mem::take(&mut self.others) {
             self.count(verdict.before_level_7(), vendors);
         }
     }
 
-    /// Counts another vendor that is not named.
+    /// Adds `vendors` to the count of unlisted vendors with this verdict.
     pub fn count(&mut self, verdict: Verdict, vendors: u32) {
         match self.others.iter_mut().find(|(known, _)| *known == verdict) {
             Some((_, number)) => *number = number.saturating_add(vendors),
@@ -165,12 +164,12 @@ impl Selection {
         }
     }
 
-    /// Names a vendor, or counts it if enough are named.
-    pub fn add(&mut self, weighed: Weighed) {
-        if self.weighed.len() < WEIGHED_KEPT {
-            self.weighed.push(weighed);
+    /// Lists a vendor, or only counts it if the list is full.
+    pub fn add(&mut self, evaluated: EvaluatedVendor) {
+        if self.weighed.len() < EVALUATED_VENDORS_KEPT {
+            self.weighed.push(evaluated);
         } else {
-            self.count(weighed.verdict, 1);
+            self.count(evaluated.verdict, 1);
         }
     }
 }

@@ -23,7 +23,7 @@ pub struct TrustRow {
 
 versioned!(TrustRow);
 
-/// What an invitation imposes on the vendor that uses it.
+/// The conditions that an invitation imposes on the vendor that uses it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
     /// The assigned owner.

@@ -15,11 +15,11 @@ mod limits;
 pub use limits::{Limit, Limits};
 
 use crate::fat::rows::{AuditOutcome, InviteRow, Probation, Terms, TrustRow, VendorRow};
-use crate::fat::{account, cluster, keys, plan, query, vendor};
+use crate::fat::{cluster, keys, ledger, plan, query, vendor};
 use crate::ids::{Digest, VendorId};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use serde::{Deserialize, Serialize};
 
@@ -49,7 +49,7 @@ pub enum TrustCommand {
     SetProbation(VendorId, Option<u32>),
 }
 
-pub(crate) fn decide(step: &mut Step<'_>, command: &TrustCommand) -> Result<Reply, Stop> {
+pub(crate) fn decide(step: &mut Step<'_>, command: &TrustCommand) -> Result<Reply, TransitionError> {
     match command {
         TrustCommand::SetTerms(secret, terms) => {
             terms.check()?;
@@ -69,7 +69,11 @@ pub(crate) fn decide(step: &mut Step<'_>, command: &TrustCommand) -> Result<Repl
 }
 
 /// Records the terms of the invitation with which `vendor` has just joined. Its row already has the assigned owner.
-pub(crate) fn accept_terms(step: &mut Step<'_>, vendor: VendorId, terms: &Terms) -> Result<(), Stop> {
+pub(crate) fn accept_terms(
+    step: &mut Step<'_>,
+    vendor: VendorId,
+    terms: &Terms,
+) -> Result<(), TransitionError> {
     if *terms != Terms::default() {
         let row = TrustRow {
             owner_assigned: terms.owner.is_some(),
@@ -98,7 +102,7 @@ pub(crate) fn count_audit(
     set_probation(step, vendor, remaining)
 }
 
-fn set_owner(step: &mut Step<'_>, vendor: VendorId, owner: Option<&str>) -> Result<(), Stop> {
+fn set_owner(step: &mut Step<'_>, vendor: VendorId, owner: Option<&str>) -> Result<(), TransitionError> {
     let before = vendor::require_admitted(step, vendor)?;
     let trust = query::vendor_trust(step, vendor)?;
     let mut row: VendorRow = before.clone();
@@ -108,7 +112,7 @@ fn set_owner(step: &mut Step<'_>, vendor: VendorId, owner: Option<&str>) -> Resu
     }
     if row != before {
         step.put(Column::Vendors, keys::vendor(vendor), &row);
-        account::follow(step, Some(&before), &row)?;
+        ledger::on_vendor_change(step, Some(&before), &row)?;
     }
     let owner_assigned = owner.is_some();
     if row != before || owner_assigned != trust.owner_assigned {

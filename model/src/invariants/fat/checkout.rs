@@ -1,25 +1,25 @@
-//! What is kept of objects that their users took back: counted exactly, and nothing of it without its object.
+//! Invariants of checkout records: the counts are exact, and no related row outlives its checkout.
 
-use super::{Checked, each, ensure};
-use crate::fat::rows::{CheckoutId, CheckoutReceiptRow, CheckoutRow, ErasureReceiptRow};
+use super::{CheckResult, each, ensure};
+use crate::fat::rows::{CheckoutId, CheckoutReceiptRow, CheckoutRow, DeletionReceiptRow};
 use crate::fat::{checkout, keys};
 use crate::ids::BlobId;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-/// Checks all of it; `blobs` are those that have chunks.
-pub(super) fn check(rows: &dyn Read, blobs: &BTreeSet<BlobId>) -> Checked {
+/// Checks all checkout rows. `blobs` contains the blobs that have chunks.
+pub(super) fn check(rows: &dyn Read, blobs: &BTreeSet<BlobId>) -> CheckResult {
     let mut leaving: BTreeMap<CheckoutId, u64> = BTreeMap::new();
     let mut all = 0;
     for prefix in [b"tb".as_slice(), b"tm"] {
-        for (key, id) in plain(rows, prefix)? {
+        for (key, id) in raw_rows(rows, prefix)? {
             all += 1;
             *leaving.entry(checkout::parse_id(&id)?).or_default() += 1;
             if prefix == b"tb" {
                 let is_there = blobs.iter().any(|blob| keys::checkout_blob(*blob) == key);
                 ensure(is_there, || {
-                    "receipts are waited for, but their blob is gone".to_owned()
+                    "a checkout is waiting for receipts for a blob that no longer exists".to_owned()
                 })?;
             }
         }
@@ -34,60 +34,68 @@ pub(super) fn check(rows: &dyn Read, blobs: &BTreeSet<BlobId>) -> Checked {
             kept += 1;
             let open = leaving.get(&id).copied().unwrap_or_default();
             ensure(row.open == open, || {
-                format!("checkout {id} waits for {} things, {open} are leaving", row.open)
+                format!(
+                    "checkout {id} is waiting for {} blobs and manifests, but {open} are being deleted",
+                    row.open
+                )
             })?;
             ensure(row.shared_bytes <= row.bytes, || {
-                format!("checkout {id} leaves more bytes than it had")
+                format!("checkout {id} has more shared bytes than total bytes")
             })?;
             for vendor in &row.vendors {
-                let told = vendor.signed + vendor.forgotten;
+                let accounted = vendor.signed + vendor.forgotten;
                 ensure(
-                    told <= vendor.copies && (row.open > 0 || told == vendor.copies),
-                    || format!("checkout {id} with {vendor:?}"),
+                    accounted <= vendor.copies && (row.open > 0 || accounted == vendor.copies),
+                    || format!("checkout {id} has inconsistent copy counts: {vendor:?}"),
                 )?;
             }
             let since = keys::checkout_since(row.since, id);
             ensure(rows.get(Column::Blobs, &since)?.is_some(), || {
-                format!("checkout {id} is never forgotten")
+                format!("checkout {id} is missing from the expiry index")
             })
         },
     )?;
-    let by_age = plain(rows, keys::CHECKOUTS_SINCE)?.len() as u64;
+    let by_age = raw_rows(rows, keys::CHECKOUTS_SINCE)?.len() as u64;
     let mut copies = 0;
     each(
         rows,
         Column::Blobs,
-        &KeyRange::prefix(keys::ERASURE_RECEIPTS),
-        |_, row: ErasureReceiptRow| {
+        &KeyRange::prefix(keys::DELETION_RECEIPTS),
+        |_, row: DeletionReceiptRow| {
             copies += row.receipt.copies.len() as u64;
             Ok(())
         },
     )?;
-    for (key, id) in plain(rows, b"tx")? {
+    for (key, id) in raw_rows(rows, b"tx")? {
         let owner = key.get(2..18).map(checkout::parse_id).transpose()?;
         let is_there = owner.is_some_and(|id| matches!(checkout::get(rows, id), Ok(Some(_))));
         ensure(is_there && !id.is_empty(), || {
-            "something is kept of a checkout that was forgotten".to_owned()
+            "a row belongs to a checkout that no longer exists".to_owned()
         })?;
         if key.get(18) == Some(&b'r') {
             let row: CheckoutReceiptRow = crate::step::decode_row(Column::Blobs, &id)?;
             ensure(row.places.is_sorted() && !row.places.is_empty(), || {
-                "a receipt names no copy of its object".to_owned()
+                "a receipt's list of a checkout's copies is empty or unsorted".to_owned()
             })?;
         }
     }
     let counts = checkout::counts(rows)?;
     ensure(
         (counts.leaving, counts.kept, counts.receipt_copies) == (all, kept, copies) && by_age == kept,
-        || format!("{counts:?}, but there are {all}, {kept} ({by_age} by age), {copies}"),
+        || {
+            format!(
+                "the stored counts are {counts:?}, but there are {all} pending deletions, {kept} checkouts \
+         ({by_age} in the expiry index) and {copies} copies in receipts"
+            )
+        },
     )
 }
 
 /// A key and its value.
-type PlainRow = (Vec<u8>, Vec<u8>);
+type RawRow = (Vec<u8>, Vec<u8>);
 
-/// Rows as they are.
-fn plain(rows: &dyn Read, prefix: &[u8]) -> Result<Vec<PlainRow>, StoreError> {
+/// Returns the rows with this prefix, without decoding them.
+fn raw_rows(rows: &dyn Read, prefix: &[u8]) -> Result<Vec<RawRow>, StoreError> {
     let mut found = Vec::new();
     let range = KeyRange::prefix(prefix);
     rows.scan(Column::Blobs, &range, Direction::Forward, &mut |key, value| {

@@ -1,7 +1,8 @@
-//! Appending: the new bytes become one more part of the object's manifest.
+//! Appending to an object: the new bytes become an additional part of its manifest.
 //!
-//! A manifest that is the object's alone grows in place. What it had stays as it is, so reads that have begun go on. Manifests hold
-//! no inlined bytes: an object that is so small is sent again whole, with the new bytes behind it.
+//! A manifest that the object owns exclusively grows in place. Its existing extents do not change, so reads
+//! in progress are unaffected. A shared manifest is copied first. Manifests cannot contain inline data, so
+//! for an inline object the gateway sends the whole object again, followed by the new bytes.
 
 use super::{clear_keeping_content, unversioned};
 use crate::checksum::Checksum;
@@ -14,46 +15,52 @@ use crate::namespace::outbox::{self, Event};
 use crate::namespace::request::FinalizeObject;
 use crate::namespace::rows::{Content, ManifestRow, ObjectPart, VersionRow};
 use crate::namespace::successor::Target;
-use crate::namespace::{bounds, finalize, keys, locate, parts, release, version};
+use crate::namespace::{bounds, finalize, keys, locate, parts, refcount, version};
 use crate::rejection::{EditProblem, Rejection};
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::Column;
 use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
 
-/// Most extents, and parts, of a manifest that is copied because other objects have it too: a row changes for each extent.
+/// The maximum number of extents, and of parts, in a shared manifest that an append copies. Copying changes
+/// one row per extent.
 const COPIED_MAX: usize = LIST_PAGE_KEYS_MAX;
 
 /// See [`super::EditCommand::Append`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Append {
-    /// The version that grows.
+    /// The version to append to.
     pub to: VersionId,
-    /// The new bytes, behind the old ones if [`Append::rewrites`] says so, with entity tag and checksum of the whole. Its metadata
-    /// and conditions are not looked at: the object keeps its own, and is the one named.
+    /// The new bytes, preceded by the old ones if [`Append::rewrites`] is true, with the ETag and checksum of
+    /// the whole object. Its metadata and conditions are ignored: the object keeps its own metadata, and `to`
+    /// identifies the expected version.
     pub finalize: FinalizeObject,
-    /// Checksum of the new bytes.
+    /// The checksum of the new bytes only.
     pub checksum: Option<Checksum>,
 }
 
 impl Append {
-    /// Whether the body of an append to this version must begin with the version's own bytes.
+    /// Returns whether the body of an append to this version must begin with the version's existing bytes.
     #[must_use]
     pub fn rewrites(version: &VersionRow) -> bool {
         version.content == Content::Empty || version.content.is_inlined()
     }
 }
 
-pub(super) fn append(step: &mut Step<'_>, session: SessionId, asked: &Append) -> Result<Reply, Stop> {
-    let new = &asked.finalize;
+pub(super) fn append(
+    step: &mut Step<'_>,
+    session: SessionId,
+    request: &Append,
+) -> Result<Reply, TransitionError> {
+    let new = &request.finalize;
     bounds::check_key(&new.key)?;
     bounds::check_checksum(step.level, new.checksum.as_ref())?;
-    bounds::check_checksum(step.level, asked.checksum.as_ref())?;
+    bounds::check_checksum(step.level, request.checksum.as_ref())?;
     let bucket = unversioned(step, new.actor, new.bucket)?;
     let found = version::only(step, bucket.bucket, &new.key)?;
     let old = *found
-        .filter(|row| row.version == asked.to)
+        .filter(|row| row.version == request.to)
         .ok_or(EditProblem::WrongOffset)?;
     if old.class != new.class {
         return Err(Rejection::Placement("the object has changed its class".to_owned()).into());
@@ -68,8 +75,8 @@ pub(super) fn append(step: &mut Step<'_>, session: SessionId, asked: &Append) ->
     let (bytes, content) = if Append::rewrites(&old) {
         (body.extent().map_or(0, |extent| extent.bytes), body)
     } else {
-        let mut manifest = Growing::of(step, &old)?;
-        manifest.add(step, &body, asked.checksum.clone())?;
+        let mut manifest = AppendManifest::of(step, &old)?;
+        manifest.add(step, &body, request.checksum.clone())?;
         step.put(Column::Manifests, keys::manifest(manifest.id), &manifest.row);
         (manifest.row.bytes, Content::Manifest(manifest.id))
     };
@@ -104,21 +111,21 @@ pub(super) fn append(step: &mut Step<'_>, session: SessionId, asked: &Append) ->
     })
 }
 
-/// A manifest that one version has alone.
-struct Growing {
+/// A manifest that a single version owns, so that it can grow in place.
+struct AppendManifest {
     id: ManifestId,
     row: ManifestRow,
 }
 
-impl Growing {
-    /// One with the bytes of `version`, whose reference to them it takes over.
-    fn of(step: &mut Step<'_>, version: &VersionRow) -> Result<Self, Stop> {
+impl AppendManifest {
+    /// Returns a manifest with the data of `version`, and takes over the version's reference to that data.
+    fn of(step: &mut Step<'_>, version: &VersionRow) -> Result<Self, TransitionError> {
         let Content::Manifest(id) = version.content else {
             let mut new = Self::empty(step)?;
             new.add(step, &version.content, version.checksum.clone())?;
             return Ok(new);
         };
-        let row = release::referred_manifest(step, id)?;
+        let row = refcount::referenced_manifest(step, id)?;
         if row.references == 1 {
             return Ok(Self { id, row });
         }
@@ -131,19 +138,19 @@ impl Growing {
             Ok(ControlFlow::Continue(()))
         })?;
         for extent in &extents {
-            release::refer(step, extent.blob)?;
+            refcount::add_blob_reference(step, extent.blob)?;
         }
         let mut new = Self::empty(step)?;
         new.row.bytes = row.bytes;
         add_pages(step, new.id, &mut new.row, 0, &extents)?;
-        for some in parts::page(step, id, 0, COPIED_MAX)?.0.chunks(EXTENTS_PER_PAGE) {
-            add_parts(step, new.id, &mut new.row, some.to_vec())?;
+        for page_parts in parts::page(step, id, 0, COPIED_MAX)?.0.chunks(EXTENTS_PER_PAGE) {
+            add_parts(step, new.id, &mut new.row, page_parts.to_vec())?;
         }
-        release::content(step, &version.content)?;
+        refcount::removed_content(step, &version.content)?;
         Ok(new)
     }
 
-    fn empty(step: &mut Step<'_>) -> Result<Self, Stop> {
+    fn empty(step: &mut Step<'_>) -> Result<Self, TransitionError> {
         Ok(Self {
             id: ManifestId(cluster::mint(step, |counters| &mut counters.manifest)?),
             row: ManifestRow {
@@ -156,13 +163,13 @@ impl Growing {
         })
     }
 
-    /// Takes over content of one extent as its next part.
+    /// Takes ownership of single-extent content and adds it as the next part.
     fn add(
         &mut self,
         step: &mut Step<'_>,
         content: &Content,
         checksum: Option<Checksum>,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), TransitionError> {
         let Some(extent) = content.extent().filter(|_| !content.is_inlined()) else {
             return Err(Rejection::Invalid("appended bytes must lie at vendors".to_owned()).into());
         };
@@ -170,7 +177,7 @@ impl Growing {
             return Err(EditProblem::TooManyParts.into());
         }
         if matches!(content, Content::Single(_)) {
-            release::share(step, extent)?;
+            refcount::share(step, extent)?;
         }
         let offset = self.row.bytes;
         self.row.bytes = offset.saturating_add(extent.bytes);

@@ -1,53 +1,58 @@
-//! Renaming objects and appending to them, in buckets that never kept old versions: where versions are kept, they do not change.
+//! Renaming objects and appending to them. Both require a bucket that has never had versioning enabled,
+//! because versions in a versioned bucket are immutable.
 
 mod append;
 mod rename;
 
 pub use append::Append;
-pub use rename::{RENAMES_MAX, Rename, Renamed, fingerprint};
+pub use rename::{RENAMES_MAX, Rename, RenameEntry, fingerprint};
 
 use crate::ids::SessionId;
-use crate::namespace::authority;
 use crate::namespace::request::{Actor, BucketRef};
+use crate::namespace::revalidate;
 use crate::namespace::rows::{BucketRow, Content, VersionEntry, VersionRow, Versioning};
-use crate::namespace::successor::{Cleared, Target};
+use crate::namespace::successor::{ClearedKey, Target};
 use crate::rejection::EditProblem;
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Read, StoreError};
 use serde::{Deserialize, Serialize};
 
-/// Changes of objects that are there.
+/// Commands that modify existing objects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EditCommand {
-    /// Gives objects other keys. Answers `Reply::Done`.
+    /// Moves objects to new keys. Returns `Reply::Done`.
     Rename(Box<Rename>),
-    /// Adds bytes at the end of an object. Answers `Reply::Stored`.
+    /// Appends bytes to an object. Returns `Reply::Stored`.
     Append(Box<Append>),
 }
 
-pub(crate) fn decide(step: &mut Step<'_>, session: SessionId, command: &EditCommand) -> Result<Reply, Stop> {
+pub(crate) fn decide(
+    step: &mut Step<'_>,
+    session: SessionId,
+    command: &EditCommand,
+) -> Result<Reply, TransitionError> {
     match command {
-        EditCommand::Rename(asked) => rename::rename(step, asked),
-        EditCommand::Append(asked) => append::append(step, session, asked),
+        EditCommand::Rename(request) => rename::rename(step, request),
+        EditCommand::Append(request) => append::append(step, session, request),
     }
 }
 
-fn unversioned(rows: &dyn Read, actor: Actor, bucket: BucketRef) -> Result<BucketRow, Stop> {
-    let row = authority::check_bucket(rows, bucket)?;
-    authority::check_actor(rows, actor)?;
+fn unversioned(rows: &dyn Read, actor: Actor, bucket: BucketRef) -> Result<BucketRow, TransitionError> {
+    let row = revalidate::check_bucket(rows, bucket)?;
+    revalidate::check_actor(rows, actor)?;
     if row.versioning != Versioning::Off {
         return Err(EditProblem::Versioned.into());
     }
     Ok(row)
 }
 
-/// Takes the key's version away without releasing its content, which another version takes over.
+/// Removes the key's version without dropping the reference to its content, which another version takes over.
 fn clear_keeping_content<'a>(
     step: &mut Step<'_>,
     target: Target<'a>,
     row: &VersionRow,
-) -> Result<Cleared<'a>, StoreError> {
+) -> Result<ClearedKey<'a>, StoreError> {
     let without_content = VersionRow {
         content: Content::Empty,
         ..row.clone()

@@ -1,4 +1,4 @@
-//! Renaming one object, or all under a prefix: one command, all or nothing. No byte moves.
+//! Atomically renames one object, or all objects under a prefix, in a single command. No data is moved.
 
 use super::{clear_keeping_content, unversioned};
 use crate::cluster_time::WallTime;
@@ -12,69 +12,69 @@ use crate::namespace::successor::Target;
 use crate::namespace::{FEATURES_LEVEL, bounds, keys, version};
 use crate::rejection::{EditProblem, Rejection};
 use crate::reply::Reply;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange};
 use serde::{Deserialize, Serialize};
 
-/// Most objects of one rename: with lifecycle rules and events each changes up to 15 of `limits::ROWS_PER_COMMAND` rows.
+/// The maximum number of objects in one rename. With lifecycle rules and events, each object changes up to 15
+/// of the `limits::ROWS_PER_COMMAND` rows.
 pub const RENAMES_MAX: usize = 200;
 
 /// See [`super::EditCommand::Rename`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rename {
-    /// Who.
     pub actor: Actor,
-    /// The bucket as decided under.
+    /// The bucket, with the settings version under which the gateway authorized the command.
     pub bucket: BucketRef,
     /// At most [`RENAMES_MAX`].
-    pub objects: Vec<Renamed>,
-    /// A prefix under which no object may be left.
+    pub objects: Vec<RenameEntry>,
+    /// A prefix that must contain no objects after the rename.
     pub emptied: Option<String>,
-    /// Names the request. It stays with the objects, so that a repetition is known as one.
+    /// An idempotency token. It is stored with the objects so that a retry can be recognized.
     pub request: Option<[u8; 16]>,
-    /// Random part of the new versions' ids.
+    /// The random part of the new version IDs.
     pub random: u64,
-    /// When.
     pub now: WallTime,
 }
 
-/// One object of a rename, as the gateway judged it.
+/// One object of a rename, in the state in which the gateway authorized it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Renamed {
-    /// Its key.
+pub struct RenameEntry {
+    /// The old key.
     pub from: String,
-    /// Its [`fingerprint`].
+    /// The object's [`fingerprint`] when the gateway read it.
     pub seen: [u8; 32],
-    /// Its key from now on.
+    /// The new key.
     pub to: String,
-    /// The version that is there, and is replaced.
+    /// The existing version at the new key, which is replaced.
     pub replaces: Option<VersionId>,
 }
 
-/// A digest of all that conditions and policies may ask of a version. The tags of many objects would not fit a command.
+/// Returns a digest of everything about a version that conditions and policies can depend on. The tags of
+/// many objects would not fit in a command.
 #[must_use]
 pub fn fingerprint(version: &VersionRow) -> [u8; 32] {
-    let asked_of = VersionRow {
+    let without_content = VersionRow {
         content: Content::Empty,
         ..version.clone()
     };
-    // In the layout of one level, so that every release makes the same of it.
+    // Encode at a fixed format level, so that every software release computes the same digest.
     blake3::hash(&encode_at(
-        &VersionEntry::Object(Box::new(asked_of)),
+        &VersionEntry::Object(Box::new(without_content)),
         FEATURES_LEVEL,
     ))
     .into()
 }
 
-pub(super) fn rename(step: &mut Step<'_>, asked: &Rename) -> Result<Reply, Stop> {
-    let bucket = unversioned(step, asked.actor, asked.bucket)?;
-    for (done, object) in asked.objects.iter().enumerate() {
-        if done == RENAMES_MAX || step.changed_rows() > ROWS_PER_COMMAND - ROWS_PER_COMMAND / 8 {
+pub(super) fn rename(step: &mut Step<'_>, request: &Rename) -> Result<Reply, TransitionError> {
+    let bucket = unversioned(step, request.actor, request.bucket)?;
+    for (index, object) in request.objects.iter().enumerate() {
+        if index == RENAMES_MAX || step.changed_rows() > ROWS_PER_COMMAND - ROWS_PER_COMMAND / 8 {
             return Err(EditProblem::TooManyObjects.into());
         }
-        rename_one(step, &bucket, asked, object)?;
+        rename_one(step, &bucket, request, object)?;
     }
-    if let Some(prefix) = &asked.emptied {
+    if let Some(prefix) = &request.emptied {
         let under = KeyRange::prefix(&keys::live(bucket.bucket, prefix));
         if !step.rows::<LiveRow>(Column::Live, &under, 1)?.is_empty() {
             return Err(Rejection::SourceChanged.into());
@@ -83,7 +83,12 @@ pub(super) fn rename(step: &mut Step<'_>, asked: &Rename) -> Result<Reply, Stop>
     Ok(Reply::Done)
 }
 
-fn rename_one(step: &mut Step<'_>, bucket: &BucketRow, asked: &Rename, object: &Renamed) -> Result<(), Stop> {
+fn rename_one(
+    step: &mut Step<'_>,
+    bucket: &BucketRow,
+    request: &Rename,
+    object: &RenameEntry,
+) -> Result<(), TransitionError> {
     bounds::check_key(&object.from)?;
     bounds::check_key(&object.to)?;
     let found = version::only(step, bucket.bucket, &object.from)?;
@@ -91,7 +96,7 @@ fn rename_one(step: &mut Step<'_>, bucket: &BucketRow, asked: &Rename, object: &
         .filter(|row| fingerprint(row) == object.seen)
         .ok_or(Rejection::SourceChanged)?;
     let source = Target::find(step, bucket, &object.from)?;
-    clear_keeping_content(step, source, &row)?.put_nothing(step)?;
+    clear_keeping_content(step, source, &row)?.leave_empty(step)?;
 
     let target = Target::find(step, bucket, &object.to)?.without_quotas();
     if target.live().map(|live| live.version) != object.replaces {
@@ -99,10 +104,10 @@ fn rename_one(step: &mut Step<'_>, bucket: &BucketRow, asked: &Rename, object: &
     }
     row.version = VersionId {
         order: step.at.index,
-        random: asked.random ^ row.version.random,
+        random: request.random ^ row.version.random,
     };
     row.metadata
-        .change_extras(|it| (it.renamed_by, it.replication) = (asked.request, None));
+        .change_extras(|it| (it.renamed_by, it.replication) = (request.request, None));
     target.clear_all(step)?.put(step, row)?;
 
     for (key, event) in [(&object.from, Event::Delete), (&object.to, Event::Copy)] {
@@ -110,8 +115,8 @@ fn rename_one(step: &mut Step<'_>, bucket: &BucketRow, asked: &Rename, object: &
             key,
             version: None,
             event,
-            user: Some(asked.actor.user),
-            now: Some(asked.now),
+            user: Some(request.actor.user),
+            now: Some(request.now),
         };
         outbox::record(step, bucket, &change)?;
     }

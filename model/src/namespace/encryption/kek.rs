@@ -1,8 +1,9 @@
-//! Changing the cluster's key-encryption key.
+//! Rotation of the cluster's key-encryption key (KEK).
 //!
-//! Two rules keep data readable whatever happens when. The KEK changes only while every gateway with a live session holds
-//! the new one, and no other is let in afterwards. And each earlier KEK is kept, wrapped by the one that followed it: who
-//! holds the cluster's KEK opens all that was ever wrapped, however far [`super::rewrap`] has come.
+//! Two rules keep data readable regardless of timing or failures. First, the KEK changes only while every
+//! gateway with a live session holds the new one, and gateways without it are rejected afterwards. Second,
+//! each earlier KEK is kept, wrapped by its successor. The current KEK can therefore unwrap every key that
+//! was ever wrapped, however far [`super::rewrap`] has progressed.
 
 use super::rewrap::{self, RewrapProgress};
 use crate::codec::versioned;
@@ -12,64 +13,66 @@ use crate::limits::MOVER_INSTANCE;
 use crate::namespace::bounds;
 use crate::namespace::rows::WrappedKey;
 use crate::rejection::{EncryptionProblem, Rejection};
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// Rotations in a cluster's life: one a month for over 80 years.
+/// The maximum number of rotations in a cluster's lifetime: one a month for over 80 years.
 const ROTATIONS_MAX: usize = 1000;
-/// Announcements that each new one looks at, oldest first, to forget those of sessions that have ended.
-const ANNOUNCEMENTS_SWEPT: usize = 1024;
+/// Each new announcement checks this many stored ones, oldest first, and deletes those of ended sessions.
+const ANNOUNCEMENT_CLEANUP_LIMIT: usize = 1024;
 
-/// `Column::System`: the [`KekHistory`].
+/// The key of the [`KekHistory`] in `Column::System`.
 const HISTORY: &[u8] = b"Eh";
-/// `Column::System`, then the session: a [`KekAnnouncement`].
+/// A key prefix in `Column::System`, followed by the session ID. The value is a [`KekAnnouncement`].
 const ANNOUNCEMENTS: &[u8] = b"Es";
 
-/// The KEKs of a cluster that has had more than one.
+/// The KEKs of a cluster that has rotated its KEK at least once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KekHistory {
-    /// The one that gateways must hold, and wrap with.
+    /// The KEK that gateways must hold and wrap with.
     pub current: KekId,
-    /// Those before, oldest first, each with its wrapping key wrapped by the next.
+    /// The earlier KEKs, oldest first, each with its wrapping key wrapped by its successor.
     pub earlier: Vec<(KekId, WrappedKey)>,
 }
 
-/// A gateway holds a KEK that it does not wrap with yet.
+/// Records that a gateway has loaded a KEK that it does not yet wrap with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KekAnnouncement {
-    /// Its session.
     pub session: SessionId,
-    /// The KEK.
     pub kek: KekId,
 }
 
 versioned!(KekHistory, KekAnnouncement);
 
-/// Makes another KEK the cluster's.
+/// Switches the cluster to a new KEK.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SwitchKek {
-    /// The one so far.
+    /// The outgoing KEK.
     pub from: KekId,
-    /// Its wrapping key, wrapped by the new one.
+    /// The outgoing KEK's wrapping key, wrapped by the new KEK.
     pub wrapped: WrappedKey,
-    /// The new one's check value.
+    /// The new KEK's check value.
     pub check_value: Bytes,
 }
 
-/// How a rotation stands.
+/// The state of a KEK rotation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KekStatus {
-    /// Gateways with live sessions by name, and the KEK that each has announced.
+    /// The names of the gateways with live sessions, and the KEK that each has announced.
     pub gateways: Vec<(String, Option<KekId>)>,
-    /// Of the last rotation, if there was one.
+    /// The progress of the last rotation, if there was one.
     pub progress: Option<RewrapProgress>,
 }
 
-pub(super) fn announce(step: &mut Step<'_>, session: SessionId, next: Option<KekId>) -> Result<(), Stop> {
+pub(super) fn announce(
+    step: &mut Step<'_>,
+    session: SessionId,
+    next: Option<KekId>,
+) -> Result<(), TransitionError> {
     let range = KeyRange::prefix(ANNOUNCEMENTS);
-    for (key, row) in step.rows::<KekAnnouncement>(Column::System, &range, ANNOUNCEMENTS_SWEPT)? {
+    for (key, row) in step.rows::<KekAnnouncement>(Column::System, &range, ANNOUNCEMENT_CLEANUP_LIMIT)? {
         if !fat::session::is_live(step, row.session)? {
             step.delete(Column::System, key);
         }
@@ -85,7 +88,7 @@ pub(super) fn announce(step: &mut Step<'_>, session: SessionId, next: Option<Kek
     Ok(())
 }
 
-pub(super) fn switch(step: &mut Step<'_>, switch: &SwitchKek) -> Result<(), Stop> {
+pub(super) fn switch(step: &mut Step<'_>, switch: &SwitchKek) -> Result<(), TransitionError> {
     bounds::check_wrapped_key(&switch.wrapped)?;
     let current = switch.wrapped.kek;
     if fat::query::keks(step)? != [switch.from] {
@@ -101,7 +104,7 @@ pub(super) fn switch(step: &mut Step<'_>, switch: &SwitchKek) -> Result<(), Stop
     }
     if let Some((gateway, _)) = gateways(step)?
         .into_iter()
-        .find(|(_, held)| *held != Some(current))
+        .find(|(_, announced_kek)| *announced_kek != Some(current))
     {
         return Err(EncryptionProblem::GatewayLacksKek(gateway).into());
     }

@@ -1,4 +1,5 @@
-//! The ring of KMS keys, in `Column::System`. Keys and their versions are never deleted: objects may need them.
+//! The KMS key ring, stored in `Column::System`. Keys and their versions are never deleted, because objects
+//! may still need them.
 
 use crate::cluster_time::WallTime;
 use crate::codec::versioned;
@@ -6,63 +7,62 @@ use crate::ids::{AccountId, KmsKeyId};
 use crate::namespace::bounds;
 use crate::namespace::rows::WrappedKey;
 use crate::rejection::{EncryptionProblem, Rejection};
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// Alias of the key that an account's objects get if they name none.
+/// The alias of the key that is used for an account's objects when the request specifies none.
 pub const DEFAULT_ALIAS: &str = "aws/s3";
-/// With so many keys in the ring, only default keys are still made. All are held in memory, and listed at once.
+/// Once the ring holds this many keys, only default keys can be created. All keys are loaded into memory and
+/// listed in one response.
 const KEYS_MAX: usize = 4096;
-/// Versions of one key: one a month for over 80 years.
+/// The maximum number of versions of one key: one a month for over 80 years.
 const VERSIONS_MAX: u32 = 1000;
 
-/// Then the id: a [`KmsKey`].
+/// A key prefix, followed by the key ID. The value is a [`KmsKey`].
 const KEYS: &[u8] = b"Ek";
-/// Then the account and the alias: a [`KmsKeyId`].
+/// A key prefix, followed by the account and the alias. The value is a [`KmsKeyId`].
 const ALIASES: &[u8] = b"Ea";
-/// Then the id and the version: a [`KmsMaterial`].
+/// A key prefix, followed by the key ID and the version. The value is a [`KmsMaterial`].
 pub(super) const MATERIALS: &[u8] = b"Em";
 
-/// What a KMS key is looked up by.
+/// Identifies a KMS key in a lookup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KmsKeyName {
-    /// Its id.
     Id(KmsKeyId),
-    /// Its account and its alias.
     Alias(AccountId, String),
 }
 
 /// A KMS key without its material.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KmsKey {
-    /// Its id.
     pub id: KmsKeyId,
-    /// Whose it is.
     pub account: AccountId,
-    /// Without `alias/`; unique in the account, 1 to `limits::NAME_BYTES_MAX` bytes.
+    /// Without the `alias/` prefix. Unique within the account, and 1 to `limits::NAME_BYTES_MAX` bytes long.
     pub alias: String,
-    /// Whether objects may be stored and read with it.
+    /// Whether objects may be written and read with this key.
     pub enabled: bool,
-    /// Its newest version; the first is 1.
+    /// The newest version. Versions start at 1.
     pub version: u32,
-    /// When it was made.
     pub created: WallTime,
 }
 
 /// One version of a KMS key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KmsMaterial {
-    /// The key.
     pub key: KmsKeyId,
-    /// 32 bytes, wrapped by the KEK and bound to the key's id.
+    /// 32 bytes, wrapped by the KEK and bound to the key's ID.
     pub material: WrappedKey,
 }
 
 versioned!(KmsKeyId, KmsKey, KmsMaterial);
 
-pub(super) fn create(step: &mut Step<'_>, key: &KmsKey, material: &WrappedKey) -> Result<(), Stop> {
+pub(super) fn create(
+    step: &mut Step<'_>,
+    key: &KmsKey,
+    material: &WrappedKey,
+) -> Result<(), TransitionError> {
     bounds::check_name("KMS alias", &key.alias)?;
     let alias = alias_row(key.account, &key.alias);
     if step.get(Column::System, &alias)?.is_some() {
@@ -78,7 +78,11 @@ pub(super) fn create(step: &mut Step<'_>, key: &KmsKey, material: &WrappedKey) -
     put_version(step, key, material)
 }
 
-pub(super) fn rotate(step: &mut Step<'_>, id: KmsKeyId, material: &WrappedKey) -> Result<(), Stop> {
+pub(super) fn rotate(
+    step: &mut Step<'_>,
+    id: KmsKeyId,
+    material: &WrappedKey,
+) -> Result<(), TransitionError> {
     let mut key = existing(step, id)?;
     if key.version >= VERSIONS_MAX {
         return Err(Rejection::Invalid(format!("more than {VERSIONS_MAX} versions of a KMS key")).into());
@@ -87,7 +91,7 @@ pub(super) fn rotate(step: &mut Step<'_>, id: KmsKeyId, material: &WrappedKey) -
     put_version(step, &key, material)
 }
 
-pub(super) fn set_enabled(step: &mut Step<'_>, id: KmsKeyId, enabled: bool) -> Result<(), Stop> {
+pub(super) fn set_enabled(step: &mut Step<'_>, id: KmsKeyId, enabled: bool) -> Result<(), TransitionError> {
     let key = KmsKey {
         enabled,
         ..existing(step, id)?
@@ -118,12 +122,12 @@ pub(super) fn all(rows: &dyn Read) -> Result<Vec<KmsKey>, StoreError> {
     Ok(found.into_iter().map(|(_, key)| key).collect())
 }
 
-fn existing(rows: &dyn Read, id: KmsKeyId) -> Result<KmsKey, Stop> {
+fn existing(rows: &dyn Read, id: KmsKeyId) -> Result<KmsKey, TransitionError> {
     rows.row(Column::System, &key_row(id))?
         .ok_or_else(|| EncryptionProblem::NoSuchKey(id.to_string()).into())
 }
 
-fn put_version(step: &mut Step<'_>, key: &KmsKey, material: &WrappedKey) -> Result<(), Stop> {
+fn put_version(step: &mut Step<'_>, key: &KmsKey, material: &WrappedKey) -> Result<(), TransitionError> {
     bounds::check_wrapped_key(material)?;
     let row = KmsMaterial {
         key: key.id,

@@ -1,4 +1,5 @@
-//! Keys, and how objects are encrypted. Every key here is wrapped: only gateways can open one.
+//! Encryption keys and the encryption settings of objects. Every key stored here is wrapped, and only
+//! gateways can unwrap it.
 
 pub mod kek;
 pub mod kms;
@@ -7,70 +8,67 @@ pub mod rewrap;
 use crate::cluster_time::WallTime;
 use crate::ids::{KekId, KmsKeyId, SessionId, VersionName};
 use crate::namespace::lock::{self, Removal};
-use crate::namespace::request::{Actor, BucketRef, Seen};
+use crate::namespace::request::{Actor, BucketRef, ObservedVersion};
 use crate::namespace::rows::{KmsEncryption, ObjectEncryption, WrappedKey};
-use crate::namespace::{authority, bounds, version};
+use crate::namespace::{bounds, revalidate, version};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Read, StoreError};
 use kek::{KekHistory, KekStatus, SwitchKek};
 use kms::{KmsKey, KmsKeyName};
-use rewrap::{Cursor, RewrapPage, Rewrapped};
+use rewrap::{Cursor, RewrapPage, RewrappedPage};
 use serde::{Deserialize, Serialize};
 
-/// Changes. They answer `Reply::Done` unless they say otherwise.
+/// Commands that change keys or object encryption. They return `Reply::Done` unless noted otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EncryptionCommand {
-    /// Makes a KMS key with its first version.
+    /// Creates a KMS key with its first version.
     CreateKey(KmsKey, WrappedKey),
-    /// Gives a KMS key another version, which new objects use from now on.
+    /// Adds a version to a KMS key. New objects use it from then on.
     RotateKey(KmsKeyId, WrappedKey),
     /// Enables or disables a KMS key.
     SetKeyEnabled(KmsKeyId, bool),
-    /// Puts a version under another KMS key. Answers `Reply::Changed`.
+    /// Switches an object version to another KMS key. Returns `Reply::Changed`.
     UpdateObject(Box<UpdateEncryption>),
-    /// Says which KEK the session's gateway holds and does not wrap with yet, if any.
+    /// Announces the KEK, if any, that the session's gateway has loaded but does not yet wrap with.
     AnnounceKek(Option<KekId>),
-    /// Makes another KEK the cluster's.
+    /// Switches the cluster to a new KEK.
     SwitchKek(SwitchKek),
-    /// Replaces what earlier KEKs wrapped in a page of rows.
-    Rewrap(Box<Rewrapped>),
+    /// Replaces the keys wrapped by earlier KEKs in one page of rows.
+    Rewrap(Box<RewrappedPage>),
 }
 
 /// See [`EncryptionCommand::UpdateObject`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateEncryption {
-    /// Who.
     pub actor: Actor,
-    /// The bucket as decided under.
+    /// The bucket, with the settings version under which the gateway authorized the command.
     pub bucket: BucketRef,
-    /// The key.
     pub key: String,
-    /// The version; `None` for the current one.
+    /// `None` selects the current version.
     pub version: Option<VersionName>,
-    /// What the gateway saw of that version.
-    pub seen: Seen,
-    /// How it was encrypted then. If it had an object key, `to` wraps the same one.
+    /// The state of that version when the gateway read it.
+    pub seen: ObservedVersion,
+    /// The version's encryption at that time. If it had an object key, `to` wraps the same key.
     pub from: Option<KmsEncryption>,
-    /// How it is from now on.
+    /// The new encryption.
     pub to: KmsEncryption,
-    /// By the gateway's clock.
+    /// According to the gateway's clock.
     pub now: WallTime,
 }
 
-/// Questions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EncryptionQuery {
-    /// A KMS key with this version of it; `None`: the newest.
+    /// A KMS key and the given version of its material. `None` selects the newest version.
     Key(KmsKeyName, Option<u32>),
     /// All KMS keys.
     Keys,
-    /// The KEKs that the cluster has had.
+    /// The cluster's current and earlier KEKs.
     KekHistory,
-    /// How a rotation of the KEK stands.
+    /// The progress of a KEK rotation.
     KekStatus,
-    /// What other KEKs than this one wrap in the next rows.
+    /// The keys in the next page of rows that are wrapped by any KEK other than this one.
     ToRewrap(KekId, Cursor),
 }
 
@@ -80,12 +78,11 @@ impl EncryptionQuery {
     }
 }
 
-/// Their answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum EncryptionAnswer {
-    /// The key and the material of the version, if there are both.
+pub enum EncryptionResponse {
+    /// The key and the material of the requested version, if both exist.
     Key(Option<(KmsKey, WrappedKey)>),
-    /// In the order of their ids.
+    /// Ordered by ID.
     Keys(Vec<KmsKey>),
     /// `None` if the KEK was never rotated.
     KekHistory(Option<KekHistory>),
@@ -99,7 +96,7 @@ pub(crate) fn decide(
     step: &mut Step<'_>,
     session: SessionId,
     command: &EncryptionCommand,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     match command {
         EncryptionCommand::UpdateObject(update) => return update_object(step, update),
         EncryptionCommand::CreateKey(key, material) => kms::create(step, key, material)?,
@@ -112,23 +109,23 @@ pub(crate) fn decide(
     Ok(Reply::Done)
 }
 
-pub(crate) fn answer(rows: &dyn Read, query: &EncryptionQuery) -> Result<EncryptionAnswer, StoreError> {
+pub(crate) fn respond(rows: &dyn Read, query: &EncryptionQuery) -> Result<EncryptionResponse, StoreError> {
     Ok(match query {
-        EncryptionQuery::Key(name, version) => EncryptionAnswer::Key(kms::find(rows, name, *version)?),
-        EncryptionQuery::Keys => EncryptionAnswer::Keys(kms::all(rows)?),
-        EncryptionQuery::KekHistory => EncryptionAnswer::KekHistory(kek::history(rows)?),
-        EncryptionQuery::KekStatus => EncryptionAnswer::KekStatus(kek::status(rows)?),
-        EncryptionQuery::ToRewrap(kek, from) => EncryptionAnswer::ToRewrap(rewrap::page(rows, *kek, from)?),
+        EncryptionQuery::Key(name, version) => EncryptionResponse::Key(kms::find(rows, name, *version)?),
+        EncryptionQuery::Keys => EncryptionResponse::Keys(kms::all(rows)?),
+        EncryptionQuery::KekHistory => EncryptionResponse::KekHistory(kek::history(rows)?),
+        EncryptionQuery::KekStatus => EncryptionResponse::KekStatus(kek::status(rows)?),
+        EncryptionQuery::ToRewrap(kek, from) => EncryptionResponse::ToRewrap(rewrap::page(rows, *kek, from)?),
     })
 }
 
-fn update_object(step: &mut Step<'_>, update: &UpdateEncryption) -> Result<Reply, Stop> {
+fn update_object(step: &mut Step<'_>, update: &UpdateEncryption) -> Result<Reply, TransitionError> {
     let to = ObjectEncryption::Kms(update.to.clone());
     to.check_bounds()?;
     bounds::check_key(&update.key)?;
-    let bucket = authority::check_bucket(step, update.bucket)?;
-    authority::check_actor(step, update.actor)?;
-    let mut row = version::to_change(
+    let bucket = revalidate::check_bucket(step, update.bucket)?;
+    revalidate::check_actor(step, update.actor)?;
+    let mut row = version::for_update(
         step,
         bucket.bucket,
         &update.key,
@@ -138,13 +135,13 @@ fn update_object(step: &mut Step<'_>, update: &UpdateEncryption) -> Result<Reply
     if row.metadata.extras().encryption != update.from.clone().map(ObjectEncryption::Kms) {
         return Err(Rejection::StaleSettings.into());
     }
-    // A key that is disabled afterwards would take a locked version away.
+    // Object lock applies here, because disabling the new key later would make a locked version unreadable.
     lock::check_removal(&row.metadata, Removal::at(update.now), step.at.cluster_time)?;
     row.metadata.change_extras(|extras| extras.encryption = Some(to));
     let reply = Reply::Changed {
         version: row.version,
-        name: bucket.versioning.shown(row.name()),
+        name: bucket.versioning.visible_name(row.name()),
     };
-    version::put_back(step, bucket.bucket, &update.key, row)?;
+    version::overwrite(step, bucket.bucket, &update.key, row)?;
     Ok(reply)
 }

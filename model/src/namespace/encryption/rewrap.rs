@@ -1,7 +1,13 @@
-//! After a change of the KEK: finding what earlier ones wrapped, and replacing it with what a gateway has wrapped anew.
+//! Rewraps stored keys after the KEK has changed.
 //!
-//! Copies, renames and completed uploads carry wrapped keys to rows that were looked at already. So while a pass is under way,
-//! every command is watched: one that writes a key of an earlier KEK has the pass repeated.
+//! Only gateways can unwrap keys, so a gateway drives the work. It queries a page of rows for keys wrapped by
+//! earlier KEKs, wraps them with the current KEK, and submits the replacements. A pass covers every [`Table`]
+//! in order. A page is rejected if the stored progress has changed since it was read, and keys that have
+//! disappeared in the meantime are skipped.
+//!
+//! Copies, renames and completed uploads can carry wrapped keys into rows that the pass has already scanned.
+//! Every command is therefore inspected while a pass is running, and one that writes a key wrapped by an
+//! earlier KEK causes the pass to be repeated.
 
 use super::kms::{self, KmsMaterial};
 use crate::codec::{Versioned, encode_at, versioned};
@@ -13,50 +19,49 @@ use crate::namespace::rows::{
 };
 use crate::namespace::{FEATURES_LEVEL, bounds, keys};
 use crate::rejection::{EncryptionProblem, Rejection};
-use crate::step::{ReadRows, Step, Stop, decode_row};
+use crate::step::{ReadRows, Step, TransitionError, decode_row};
 use crate::store::{Change, Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::{Bound, ControlFlow};
 
-/// Rows that one page looks at.
+/// The maximum number of rows scanned for one page.
 const PAGE_ROWS: u64 = 2048;
-/// A page ends with the row that brings it to so many keys. With the longest row keys (2 KiB) and the greatest part at its end
-/// (260 KiB), its command stays below 1 MiB.
+/// A page ends with the row that brings it to this many keys. Even with the longest row keys (2 KiB) and the
+/// largest part as its last row (260 KiB), its command stays below 1 MiB.
 const PAGE_KEYS: usize = 256;
-/// Bytes of the longest row key: of a version whose object key is escaped throughout.
+/// The length of the longest row key, which belongs to a version whose object key has every byte escaped.
 const ROW_KEY_BYTES_MAX: usize = 2 * KEY_BYTES_MAX + 32;
-/// `Column::System`: the [`RewrapProgress`].
+/// The key of the [`RewrapProgress`] in `Column::System`.
 const PROGRESS: &[u8] = b"Er";
 
-/// Rows that hold wrapped keys, in the order of a pass.
+/// The kinds of rows that hold wrapped keys, in the order in which a pass scans them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Table {
     /// Versions of KMS keys.
     #[default]
     KmsKeys,
-    /// Access keys.
     AccessKeys,
     /// Targets of notifications and replication.
     Targets,
-    /// Versions of objects.
+    /// Object versions.
     Versions,
-    /// Parts of uploads.
+    /// Parts of multipart uploads.
     Parts,
-    /// Pages of manifests.
+    /// Manifest pages.
     Manifests,
 }
 
 impl Table {
     fn of_row(column: Column, key: &[u8]) -> Option<Self> {
-        std::iter::successors(Some(Self::default()), |table| table.place().2).find(|table| {
-            let (its_column, prefix, _) = table.place();
-            its_column == column && key.starts_with(prefix)
+        std::iter::successors(Some(Self::default()), |table| table.layout().2).find(|table| {
+            let (table_column, prefix, _) = table.layout();
+            table_column == column && key.starts_with(prefix)
         })
     }
 
-    /// Its column, what its keys begin with, and the table after it.
-    fn place(self) -> (Column, &'static [u8], Option<Self>) {
+    /// Returns the table's column, its key prefix, and the next table.
+    fn layout(self) -> (Column, &'static [u8], Option<Self>) {
         match self {
             Self::KmsKeys => (Column::System, kms::MATERIALS, Some(Self::AccessKeys)),
             Self::AccessKeys => (Column::Users, b"k", Some(Self::Targets)),
@@ -68,70 +73,70 @@ impl Table {
     }
 }
 
-/// A place in a pass; by default its beginning.
+/// A position in a pass. The default is the start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
-    /// In which table.
     pub table: Table,
-    /// Behind which row key; `None`: before the first.
+    /// The row key after which to continue, or `None` to start at the first row.
     pub after: Option<Bytes>,
 }
 
-/// What a wrapped key is, and so what it is bound to.
+/// The purpose of a wrapped key, which determines the context that it is bound to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Subject {
     /// The data key of a blob.
     Blob(BlobId),
-    /// The secret of this name.
+    /// The secret with this name.
     Secret(String),
     /// A version of a KMS key.
     KmsKey(KmsKeyId),
 }
 
-/// How far rewrapping has come since the KEK last changed.
+/// The progress of rewrapping since the KEK last changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RewrapProgress {
-    /// The KEK that everything is to be wrapped by.
+    /// The KEK with which all keys are to be wrapped.
     pub kek: KekId,
-    /// Where it goes on; `None` when it is over.
+    /// Where to continue, or `None` if rewrapping has finished.
     pub cursor: Option<Cursor>,
-    /// Number of the present pass, or of the last, from 1.
+    /// The number of the current or last pass, starting at 1.
     pub pass: u64,
-    /// Whether a key of an earlier KEK was written during this pass.
+    /// Whether a key wrapped by an earlier KEK was written during this pass.
     pub repeat: bool,
-    /// Rows that this pass has looked at.
+    /// Rows scanned in this pass.
     pub rows: u64,
-    /// Keys that this pass could not open.
+    /// Keys that could not be unwrapped in this pass.
     pub damaged: u64,
-    /// Keys that all passes have replaced.
+    /// Keys replaced in all passes.
     pub rewrapped: u64,
 }
 
 versioned!(RewrapProgress);
 
-/// What earlier KEKs wrap in some rows of one table.
+/// The keys wrapped by earlier KEKs in a range of rows of one table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RewrapPage {
-    /// By row key.
+    /// The wrapped keys, grouped by row key.
     pub rows: Vec<(Bytes, Vec<(Subject, WrappedKey)>)>,
-    /// Rows looked at.
+    /// The number of rows scanned.
     pub scanned: u64,
-    /// Where the next page begins; `None` at the end of the pass.
+    /// The start of the next page, or `None` at the end of the pass.
     pub next: Option<Cursor>,
 }
 
-/// A [`RewrapPage`] that a gateway has worked on.
+/// A [`RewrapPage`] whose keys a gateway has rewrapped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rewrapped {
-    /// How things stood when the page was asked for.
+pub struct RewrappedPage {
+    /// The progress at the time the page was requested.
     pub before: RewrapProgress,
-    /// By row key, what was there and what replaces it. What is not there any more is passed over.
+    /// Pairs of old and new wrapped keys, grouped by row key. Old keys that are not in the row any more are
+    /// skipped.
     pub rows: Vec<(Bytes, Vec<(WrappedKey, WrappedKey)>)>,
-    /// Keys of the page that did not open.
+    /// The number of keys in the page that could not be unwrapped.
     pub damaged: u64,
-    /// As of the page.
+    /// Copied from the page.
     pub scanned: u64,
-    /// As of the page.
+    /// Copied from the page.
     pub next: Option<Cursor>,
 }
 
@@ -148,7 +153,7 @@ pub(super) fn progress(rows: &dyn Read) -> Result<Option<RewrapProgress>, StoreE
 }
 
 pub(super) fn page(rows: &dyn Read, kek: KekId, from: &Cursor) -> Result<RewrapPage, StoreError> {
-    let (column, prefix, next) = from.table.place();
+    let (column, prefix, next) = from.table.layout();
     let mut range = KeyRange::prefix(prefix);
     if let Some(after) = from.after.as_ref().filter(|after| after.starts_with(prefix)) {
         range.start = Bound::Excluded(after.clone());
@@ -188,21 +193,21 @@ pub(super) fn page(rows: &dyn Read, kek: KekId, from: &Cursor) -> Result<RewrapP
     failed.map_or(Ok(page), Err)
 }
 
-pub(super) fn apply(step: &mut Step<'_>, page: &Rewrapped) -> Result<(), Stop> {
-    let mut now = progress(step)?
-        .filter(|now| *now == page.before)
+pub(super) fn apply(step: &mut Step<'_>, page: &RewrappedPage) -> Result<(), TransitionError> {
+    let mut state = progress(step)?
+        .filter(|state| *state == page.before)
         .ok_or(EncryptionProblem::Overtaken)?;
-    let table = now.cursor.as_ref().ok_or(EncryptionProblem::Overtaken)?.table;
-    let (column, prefix, _) = table.place();
+    let table = state.cursor.as_ref().ok_or(EncryptionProblem::Overtaken)?.table;
+    let (column, prefix, _) = table.layout();
     let after = page.next.as_ref().and_then(|next| next.after.as_ref());
-    let is_sound = page.rows.len() <= PAGE_KEYS
+    let is_valid = page.rows.len() <= PAGE_KEYS
         && after.is_none_or(|after| after.len() <= ROW_KEY_BYTES_MAX)
         && page.rows.iter().all(|(key, pairs)| {
             key.starts_with(prefix)
                 && pairs.len() <= EXTENTS_PER_PART
-                && pairs.iter().all(|(_, new)| new.kek == now.kek)
+                && pairs.iter().all(|(_, new)| new.kek == state.kek)
         });
-    if !is_sound {
+    if !is_valid {
         return Err(Rejection::Invalid("a page of rewrapped keys that was not asked for".to_owned()).into());
     }
     for (key, pairs) in &page.rows {
@@ -214,24 +219,25 @@ pub(super) fn apply(step: &mut Step<'_>, page: &Rewrapped) -> Result<(), Stop> {
             if let Some((_, new)) = pairs.iter().find(|(old, _)| *old == *wrapped) {
                 bounds::check_wrapped_key(new)?;
                 wrapped.clone_from(new);
-                now.rewrapped = now.rewrapped.saturating_add(1);
+                state.rewrapped = state.rewrapped.saturating_add(1);
             }
         }
         let value = row.encode(step.level);
         step.put_bytes(column, key.clone(), value);
     }
-    now.rows = now.rows.saturating_add(page.scanned);
-    now.damaged = now.damaged.saturating_add(page.damaged);
-    now.cursor.clone_from(&page.next);
-    if now.cursor.is_none() && now.repeat {
-        now = next_pass(&now);
+    state.rows = state.rows.saturating_add(page.scanned);
+    state.damaged = state.damaged.saturating_add(page.damaged);
+    state.cursor.clone_from(&page.next);
+    if state.cursor.is_none() && state.repeat {
+        state = next_pass(&state);
     }
-    step.put(Column::System, Bytes::from_static(PROGRESS), &now);
+    step.put(Column::System, Bytes::from_static(PROGRESS), &state);
     Ok(())
 }
 
-/// The sorted `changes` of a command; with one more if they write a key of an earlier KEK while a pass is under way.
-pub(crate) fn watched(
+/// Returns the sorted `changes` of a command. If they write a key wrapped by an earlier KEK while a pass is
+/// running, adds a change that marks the pass for repetition.
+pub(crate) fn flag_stale_key_writes(
     rows: &dyn Read,
     level: u32,
     mut changes: Vec<Change>,
@@ -239,30 +245,30 @@ pub(crate) fn watched(
     if level < FEATURES_LEVEL {
         return Ok(changes);
     }
-    let Some(mut now) = progress(rows)?.filter(|now| now.cursor.is_some() && !now.repeat) else {
+    let Some(mut state) = progress(rows)?.filter(|state| state.cursor.is_some() && !state.repeat) else {
         return Ok(changes);
     };
     // The rotation's own commands write the progress themselves.
-    let Err(place) = changes.binary_search_by(|it| (it.column, &it.key[..]).cmp(&(Column::System, PROGRESS)))
+    let Err(index) = changes.binary_search_by(|it| (it.column, &it.key[..]).cmp(&(Column::System, PROGRESS)))
     else {
         return Ok(changes);
     };
     for Change { column, key, value } in &changes {
         if let (Some(table), Some(value)) = (Table::of_row(*column, key), value) {
             let mut row = decode(table, key, value)?;
-            now.repeat |= row
+            state.repeat |= row
                 .wrapped_keys(key)
                 .iter()
-                .any(|(_, wrapped)| wrapped.kek != now.kek);
+                .any(|(_, wrapped)| wrapped.kek != state.kek);
         }
     }
-    if now.repeat {
+    if state.repeat {
         let change = Change {
             column: Column::System,
             key: Bytes::from_static(PROGRESS),
-            value: Some(encode_at(&now, level)),
+            value: Some(encode_at(&state, level)),
         };
-        changes.insert(place, change);
+        changes.insert(index, change);
     }
     Ok(changes)
 }
@@ -285,7 +291,7 @@ trait Row {
     fn encode(&self, level: u32) -> Bytes;
 }
 
-/// Finds the wrapped keys in a row of this type and key.
+/// Finds the wrapped keys in a row, given the row and its key.
 type Finder<T> = for<'a> fn(&'a mut T, &[u8]) -> WrappedKeys<'a>;
 
 impl<T: Versioned> Row for (T, Finder<T>) {
@@ -304,7 +310,7 @@ fn decode(table: Table, key: &[u8], value: &[u8]) -> Result<Box<dyn Row>, StoreE
         value: &[u8],
         finder: Finder<T>,
     ) -> Result<Box<dyn Row>, StoreError> {
-        Ok(Box::new((decode_row::<T>(table.place().0, value)?, finder)))
+        Ok(Box::new((decode_row::<T>(table.layout().0, value)?, finder)))
     }
     match table {
         Table::KmsKeys => row::<KmsMaterial>(table, value, |row, _| {

@@ -1,4 +1,4 @@
-//! Commands that change who may reach buckets and objects.
+//! Commands that change access to buckets and objects.
 
 use super::{
     AccountBlockRow, BucketGrantsRow, GRANTS_MAX, block_key, bucket_key, bucket_row, forget_account,
@@ -6,96 +6,86 @@ use super::{
 use crate::cluster_time::WallTime;
 use crate::ids::{AccountId, SessionId, VersionName};
 use crate::namespace::lock::{self, BucketLock};
-use crate::namespace::request::{Actor, BucketRef, Seen};
+use crate::namespace::request::{Actor, BucketRef, ObservedVersion};
 use crate::namespace::rows::{
     BucketAccess, BucketDocumentKind, BucketRow, Grant, PublicAccessBlock, Versioning,
 };
-use crate::namespace::{authority, bounds, bucket, document, keys, outbox, version};
+use crate::namespace::{bounds, bucket, document, keys, outbox, revalidate, version};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::Column;
 use serde::{Deserialize, Serialize};
 
-/// Most accounts that a policy names: more than fit into its 20 KiB.
+/// The maximum number of accounts that a policy may name. This is more than fit in the 20 KiB of a policy.
 const POLICY_ACCOUNTS_MAX: usize = 2048;
 
-/// Changes. They answer `Reply::Done` unless they say otherwise.
+/// These commands return `Reply::Done` unless noted otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GrantsCommand {
-    /// Makes a bucket with all its first settings, or nothing. Answers `Reply::Bucket`.
+    /// Atomically creates a bucket with its initial settings. Returns `Reply::Bucket`.
     CreateBucket(NewBucket),
-    /// Changes who may reach a bucket.
+    /// Changes a bucket's access settings.
     SetBucket {
-        /// Who.
         actor: Actor,
-        /// The bucket as decided under.
+        /// The bucket, with the settings version under which the gateway authorized the command.
         bucket: BucketRef,
-        /// What its own row says.
+        /// The access settings that are stored in the bucket's own row.
         access: BucketAccess,
-        /// The rest.
+        /// The remaining access settings.
         grants: BucketGrantsRow,
     },
     /// Sets a bucket's policy.
     SetPolicy {
-        /// Who.
         actor: Actor,
-        /// The bucket as decided under.
+        /// The bucket, with the settings version under which the gateway authorized the command.
         bucket: BucketRef,
-        /// The document.
+        /// The policy document.
         text: String,
         /// See [`BucketGrantsRow::policy_accounts`].
         accounts: Vec<AccountId>,
     },
-    /// Replaces the list of a version. Answers `Reply::Changed`.
+    /// Replaces the ACL of a version. Returns `Reply::Changed`.
     SetObject(SetObjectGrants),
     /// Sets or deletes the public access block of an account.
     SetAccountBlock {
-        /// Who.
         actor: Actor,
-        /// Whose.
         account: AccountId,
-        /// Its settings.
+        /// `None` deletes the block.
         block: Option<PublicAccessBlock>,
     },
 }
 
-/// A bucket to be made.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewBucket {
-    /// Who makes it; its account will own it.
+    /// The creator, whose account will own the bucket.
     pub actor: Actor,
-    /// Its name.
     pub name: String,
-    /// Its region.
     pub region: String,
-    /// When.
     pub now: WallTime,
-    /// Who may reach it, as its own row says.
+    /// The access settings that are stored in the bucket's own row.
     pub access: BucketAccess,
-    /// The rest of that.
+    /// The remaining access settings.
     pub grants: BucketGrantsRow,
-    /// The document of its tags.
+    /// The tagging document.
     pub tags: Option<String>,
-    /// Whether it has object lock, and so versioning.
+    /// Whether to enable object lock, which also enables versioning.
     pub object_lock: bool,
 }
 
-/// A new list for a version.
+/// A new ACL for a version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetObjectGrants {
-    /// Who.
     pub actor: Actor,
-    /// The bucket as decided under.
+    /// The bucket, with the settings version under which the gateway authorized the command.
     pub bucket: BucketRef,
-    /// The key.
     pub key: String,
-    /// The version, if not the current one.
+    /// `None` selects the current version.
     pub version: Option<VersionName>,
-    /// The other account for which it must have been stored, or none.
+    /// The account that the version is expected to be stored for, or `None` if that is the bucket's account.
     pub stored_for: Option<AccountId>,
-    /// What it must still be, and which list it must still have, where the change was allowed by them.
-    pub seen: Option<(Seen, Vec<Grant>)>,
+    /// The state and ACL that the version must still have, if the authorization depended on them.
+    pub seen: Option<(ObservedVersion, Vec<Grant>)>,
     /// At most [`GRANTS_MAX`].
     pub grants: Vec<Grant>,
 }
@@ -104,18 +94,18 @@ pub(crate) fn decide(
     step: &mut Step<'_>,
     _session: SessionId,
     command: &GrantsCommand,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     match command {
         GrantsCommand::CreateBucket(new) => return create(step, new),
-        GrantsCommand::SetObject(asked) => return set_object(step, asked),
+        GrantsCommand::SetObject(request) => return set_object(step, request),
         GrantsCommand::SetBucket {
             actor,
             bucket,
             access,
             grants,
         } => {
-            let row = authority::check_bucket(step, *bucket)?;
-            authority::check_actor(step, *actor)?;
+            let row = revalidate::check_bucket(step, *bucket)?;
+            revalidate::check_actor(step, *actor)?;
             set_bucket(step, row, *access, grants)?;
         }
         GrantsCommand::SetPolicy {
@@ -140,7 +130,7 @@ pub(crate) fn decide(
             account,
             block,
         } => {
-            authority::check_actor(step, *actor)?;
+            revalidate::check_actor(step, *actor)?;
             match *block {
                 Some(block) => step.put(Column::Buckets, block_key(*account), &AccountBlockRow { block }),
                 None => forget_account(step, *account),
@@ -150,7 +140,7 @@ pub(crate) fn decide(
     Ok(Reply::Done)
 }
 
-/// A list is bounded.
+/// Checks that an ACL has at most [`GRANTS_MAX`] grants.
 pub(crate) fn check_grants(grants: &[Grant]) -> Result<(), Rejection> {
     if grants.len() > GRANTS_MAX {
         return Err(Rejection::Invalid(format!(
@@ -161,7 +151,7 @@ pub(crate) fn check_grants(grants: &[Grant]) -> Result<(), Rejection> {
     Ok(())
 }
 
-fn create(step: &mut Step<'_>, new: &NewBucket) -> Result<Reply, Stop> {
+fn create(step: &mut Step<'_>, new: &NewBucket) -> Result<Reply, TransitionError> {
     let plain = bucket::NewBucket {
         name: &new.name,
         region: &new.region,
@@ -169,40 +159,40 @@ fn create(step: &mut Step<'_>, new: &NewBucket) -> Result<Reply, Stop> {
         now: new.now,
     };
     let reply = bucket::create(step, new.actor, &plain)?;
-    // Each setting writes the row anew.
-    let made = |step: &Step<'_>| -> Result<BucketRow, Stop> {
+    // Each setting rewrites the bucket's row, so reload it before each step.
+    let reload_row = |step: &Step<'_>| -> Result<BucketRow, TransitionError> {
         Ok(bucket::by_name(step, &new.name)?.ok_or(Rejection::NoSuchBucket)?)
     };
-    let row = made(step)?;
-    let named = BucketRef {
+    let row = reload_row(step)?;
+    let bucket_ref = BucketRef {
         bucket: row.bucket,
         settings_version: row.settings_version,
     };
     document::set(
         step,
         new.actor,
-        named,
+        bucket_ref,
         BucketDocumentKind::Tagging,
         new.tags.as_deref(),
     )?;
-    set_bucket(step, made(step)?, new.access, &new.grants)?;
+    set_bucket(step, reload_row(step)?, new.access, &new.grants)?;
     if new.object_lock {
         let row = BucketRow {
             versioning: Versioning::Enabled,
-            ..made(step)?
+            ..reload_row(step)?
         };
         lock::configure(step, row, BucketLock { default: None })?;
     }
     Ok(reply)
 }
 
-/// What holds already changes nothing.
+/// Does nothing if the settings are unchanged.
 fn set_bucket(
     step: &mut Step<'_>,
     row: BucketRow,
     access: BucketAccess,
     grants: &BucketGrantsRow,
-) -> Result<(), Stop> {
+) -> Result<(), TransitionError> {
     check_grants(grants.list.as_deref().unwrap_or_default())?;
     let accounts = grants.policy_accounts.len();
     if accounts > POLICY_ACCOUNTS_MAX {
@@ -219,33 +209,33 @@ fn set_bucket(
     bucket::settings_changed(step, BucketRow { access, ..row })
 }
 
-fn set_object(step: &mut Step<'_>, asked: &SetObjectGrants) -> Result<Reply, Stop> {
-    let key = asked.key.as_str();
+fn set_object(step: &mut Step<'_>, request: &SetObjectGrants) -> Result<Reply, TransitionError> {
+    let key = request.key.as_str();
     bounds::check_key(key)?;
-    check_grants(&asked.grants)?;
-    let bucket = authority::check_bucket(step, asked.bucket)?;
-    authority::check_actor(step, asked.actor)?;
-    let seen = asked.seen.as_ref();
-    let mut row = version::to_change(
+    check_grants(&request.grants)?;
+    let bucket = revalidate::check_bucket(step, request.bucket)?;
+    revalidate::check_actor(step, request.actor)?;
+    let seen = request.seen.as_ref();
+    let mut row = version::for_update(
         step,
         bucket.bucket,
         key,
-        asked.version,
+        request.version,
         seen.map(|(seen, _)| seen),
     )?;
-    if row.metadata.stored_for() != asked.stored_for
+    if row.metadata.stored_for() != request.stored_for
         || seen.is_some_and(|(_, list)| list != row.metadata.grants())
     {
         return Err(Rejection::StaleSettings.into());
     }
-    row.metadata.set_grants(asked.stored_for, &asked.grants);
-    let (version, name) = (row.version, bucket.versioning.shown(row.name()));
-    version::put_back(step, bucket.bucket, key, row)?;
+    row.metadata.set_grants(request.stored_for, &request.grants);
+    let (version, name) = (row.version, bucket.versioning.visible_name(row.name()));
+    version::overwrite(step, bucket.bucket, key, row)?;
     let change = outbox::Change {
         key,
         version: name,
         event: outbox::Event::AclPut,
-        user: Some(asked.actor.user),
+        user: Some(request.actor.user),
         now: None,
     };
     outbox::record(step, &bucket, &change)?;

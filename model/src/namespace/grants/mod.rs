@@ -1,10 +1,10 @@
-//! Owners and access control lists beyond the canned ones of [`super::access`]. What they grant is the gateways' judgement.
+//! Ownership and ACLs other than the canned ACLs of [`super::access`]. Gateways evaluate the grants.
 //!
 //! | key in `Column::Buckets` | value |
 //! |---|---|
 //! | `Gb` bucket | [`BucketGrantsRow`] |
 //! | `Ga` account | [`AccountBlockRow`] |
-//! | `Gn` account, name | the bucket's id; not for the first account |
+//! | `Gn` account, name | the bucket's ID; not used for the first account |
 
 mod change;
 mod query;
@@ -12,14 +12,14 @@ mod rows;
 
 pub use change::{GrantsCommand, NewBucket, SetObjectGrants};
 pub(crate) use change::{check_grants, decide};
-pub(crate) use query::answer;
-pub use query::{GrantsAnswer, GrantsQuery, OWNERS_PER_QUERY};
+pub(crate) use query::respond;
+pub use query::{GrantsQuery, GrantsResponse, OWNERS_PER_QUERY};
 pub use rows::{AccountBlockRow, BucketGrants, BucketGrantsRow, GRANTS_MAX};
 
 use crate::ids::{AccountId, BucketId};
 use crate::namespace::rows::{BucketRow, PublicAccessBlock};
 use crate::namespace::{FEATURES_LEVEL, keys};
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 
@@ -37,7 +37,7 @@ fn name_key(account: AccountId, name: &str) -> Bytes {
         .into()
 }
 
-/// Where a bucket stands in the index of its account's buckets, if that has one.
+/// Returns the bucket's key in its account's bucket index, or `None` if the account has no such index.
 pub(crate) fn index_key(level: u32, bucket: &BucketRow) -> Option<Bytes> {
     let account = bucket.account();
     (level >= FEATURES_LEVEL && account != AccountId::FIRST).then(|| name_key(account, &bucket.name))
@@ -62,19 +62,20 @@ pub(crate) fn of_bucket(rows: &dyn Read, bucket: BucketId) -> Result<Option<Buck
         row: bucket_row(rows, bucket)?,
         account_block: account_block(rows, row.account())?,
     };
-    // A gateway that knows no accounts cannot read this, and so lets nobody into another account's bucket.
+    // A gateway that does not support accounts cannot decode this, and therefore denies all access to another
+    // account's bucket.
     Ok(Some(grants).filter(|it| *it != BucketGrants::default() || row.account() != AccountId::FIRST))
 }
 
-/// A bucket goes, and its row here with it.
-pub(crate) fn forget_bucket(step: &mut Step<'_>, bucket: BucketId) -> Result<(), Stop> {
+/// Deletes the grants row of a bucket that is being deleted.
+pub(crate) fn forget_bucket(step: &mut Step<'_>, bucket: BucketId) -> Result<(), TransitionError> {
     if step.get(Column::Buckets, &bucket_key(bucket))?.is_some() {
         step.delete(Column::Buckets, bucket_key(bucket));
     }
     Ok(())
 }
 
-/// An account goes, or its public access block does.
+/// Deletes an account's public access block, either on request or because the account is being deleted.
 pub(crate) fn forget_account(step: &mut Step<'_>, account: AccountId) {
     step.delete(Column::Buckets, block_key(account));
 }

@@ -1,4 +1,4 @@
-//! Questions about what accounts own.
+//! Queries about the buckets and objects that accounts own.
 
 use super::{account_block, name_key};
 use crate::ids::{AccountId, BucketId, UserId, VersionName};
@@ -7,46 +7,44 @@ use crate::namespace::{keys, query, version};
 use crate::store::{Column, Read, StoreError};
 use serde::{Deserialize, Serialize};
 
-/// Most versions of one [`GrantsQuery::Owners`]: with the longest keys a quarter of a message.
+/// The maximum number of versions in one [`GrantsQuery::Owners`]. With the longest keys, they fill a quarter
+/// of a message.
 pub const OWNERS_PER_QUERY: usize = 250;
 
-/// Questions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GrantsQuery {
-    /// A page of the buckets of an account other than the first, by name.
+    /// A page of an account's buckets, ordered by name. Not for the first account.
     Buckets {
-        /// Whose.
         account: AccountId,
-        /// Only names that begin so.
+        /// Returns only names with this prefix.
         prefix: String,
-        /// Only names behind this one.
+        /// Returns only names that sort after this one.
         after: Option<String>,
-        /// Most buckets.
+        /// The maximum number of buckets to return.
         limit: usize,
     },
-    /// For which other account each of these versions of a bucket was stored; at most [`OWNERS_PER_QUERY`].
+    /// The account that each of these versions was stored for, if it is not the bucket's account. At most
+    /// [`OWNERS_PER_QUERY`] versions.
     Owners(BucketId, Vec<(String, VersionName)>),
-    /// Whether there is this user.
+    /// Whether this user exists.
     HasUser(UserId),
     /// The public access block of an account.
     AccountBlock(AccountId),
 }
 
-/// Their answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum GrantsAnswer {
-    /// The page, and whether there are more.
+pub enum GrantsResponse {
+    /// The page, and whether more buckets follow.
     Buckets(Vec<BucketRow>, bool),
-    /// In the order asked; `None` also for a version that has gone.
+    /// In request order. A version that has been deleted also yields `None`.
     Owners(Vec<Option<AccountId>>),
-    /// Whether there is.
     HasUser(bool),
-    /// If it is set.
+    /// `None` if no block is set.
     AccountBlock(Option<PublicAccessBlock>),
 }
 
-pub(crate) fn answer(rows: &dyn Read, asked: &GrantsQuery) -> Result<GrantsAnswer, StoreError> {
-    Ok(match asked {
+pub(crate) fn respond(rows: &dyn Read, request: &GrantsQuery) -> Result<GrantsResponse, StoreError> {
+    Ok(match request {
         GrantsQuery::Buckets {
             account,
             prefix,
@@ -55,7 +53,7 @@ pub(crate) fn answer(rows: &dyn Read, asked: &GrantsQuery) -> Result<GrantsAnswe
         } => {
             let index = |name: &str| name_key(*account, name);
             let (found, more) = query::buckets(rows, index, prefix, after.as_deref(), *limit)?;
-            GrantsAnswer::Buckets(found, more)
+            GrantsResponse::Buckets(found, more)
         }
         GrantsQuery::Owners(bucket, versions) => {
             let mut owners = Vec::new();
@@ -65,11 +63,11 @@ pub(crate) fn answer(rows: &dyn Read, asked: &GrantsQuery) -> Result<GrantsAnswe
                     _ => None,
                 });
             }
-            GrantsAnswer::Owners(owners)
+            GrantsResponse::Owners(owners)
         }
         GrantsQuery::HasUser(user) => {
-            GrantsAnswer::HasUser(rows.get(Column::Users, &keys::user(*user))?.is_some())
+            GrantsResponse::HasUser(rows.get(Column::Users, &keys::user(*user))?.is_some())
         }
-        GrantsQuery::AccountBlock(account) => GrantsAnswer::AccountBlock(account_block(rows, *account)?),
+        GrantsQuery::AccountBlock(account) => GrantsResponse::AccountBlock(account_block(rows, *account)?),
     })
 }

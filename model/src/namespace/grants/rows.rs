@@ -1,39 +1,40 @@
-//! Grants, and the rows that keep them.
+//! ACL grants and the rows that store them.
 
 use crate::codec::versioned;
 use crate::ids::AccountId;
 use crate::namespace::rows::{Grant, PublicAccessBlock};
 use serde::{Deserialize, Serialize};
 
-/// Most grants of a list (Amazon S3: 100).
+/// The maximum number of grants in an ACL, as in Amazon S3.
 pub const GRANTS_MAX: usize = 100;
 
-/// What a bucket's own row cannot say of who may reach it. Not stored while it is the default.
+/// The access settings that do not fit in a bucket's own row. Not stored while it has the default value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketGrantsRow {
-    /// Its list, which counts in place of the canned one.
+    /// The bucket's ACL, which overrides the canned ACL.
     pub list: Option<Vec<Grant>>,
-    /// Whether it has no ownership controls. It behaves as with `ObjectWriter` then.
+    /// Whether the bucket has no ownership controls. It then behaves as with `ObjectWriter`.
     pub without_ownership_controls: bool,
-    /// The other accounts that its policy names. Any other number there means the bucket's own account, as it did before there
-    /// were several: an account that is made later gains nothing by it.
+    /// The other accounts that the bucket policy names. Any other account number in the policy means the
+    /// bucket's own account, as in a single-account cluster, so an account that is created later gains no
+    /// access through it.
     pub policy_accounts: Vec<AccountId>,
 }
 
 /// The public access block of a whole account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccountBlockRow {
-    /// Its settings.
     pub block: PublicAccessBlock,
 }
 
 versioned!(BucketGrantsRow, AccountBlockRow);
 
-/// What gateways know of a bucket.
+/// The access settings that gateways receive for a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketGrants {
-    /// Its own settings.
+    /// The bucket's own settings.
     pub row: BucketGrantsRow,
-    /// The public access block of its account. A change of it raises no bucket's settings version.
+    /// The public access block of the bucket's account. Changing it does not increment any bucket's settings
+    /// version.
     pub account_block: Option<PublicAccessBlock>,
 }

@@ -1,4 +1,4 @@
-//! What operators do with accounts.
+//! Operator commands for accounts.
 
 use super::{AccountRow, Change, EntityRow, NewKey, ROOT_NAME, change, entities, keys, quota};
 use crate::ids::AccountId;
@@ -7,24 +7,23 @@ use crate::namespace::rows::{LimitScope, ROOT_USER, UserPolicy};
 use crate::namespace::{LIMITS_LEVEL, bounds, bucket, user};
 use crate::rejection::{IdentityProblem, Rejection};
 use crate::reply::IdentityReply;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// How an account is named.
+/// Identifies an account in a lookup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccountName {
-    /// By its number.
     Id(AccountId),
-    /// By its address, in any case.
+    /// Case-insensitive.
     Email(String),
-    /// By its name, in any case.
+    /// Case-insensitive.
     Name(String),
 }
 
 impl AccountName {
-    /// Whether it names the first account, which is always there.
+    /// Returns whether this identifies the first account, which always exists.
     #[must_use]
     pub fn is_first(&self) -> bool {
         match self {
@@ -35,10 +34,7 @@ impl AccountName {
     }
 }
 
-/// The account that is named so.
-///
-/// # Errors
-/// When the store fails.
+/// Looks up an account by ID, email address or name.
 pub fn account(rows: &dyn Read, name: &AccountName) -> Result<Option<AccountRow>, StoreError> {
     let root = match name {
         _ if name.is_first() => return Ok(Some(AccountRow::first())),
@@ -52,14 +48,14 @@ pub fn account(rows: &dyn Read, name: &AccountName) -> Result<Option<AccountRow>
 }
 
 /// Rejects a command that names an account that does not exist.
-pub(in crate::namespace) fn require_account(rows: &dyn Read, id: AccountId) -> Result<(), Stop> {
+pub(in crate::namespace) fn require_account(rows: &dyn Read, id: AccountId) -> Result<(), TransitionError> {
     match account(rows, &AccountName::Id(id))? {
         Some(_) => Ok(()),
         None => Err(IdentityProblem::Missing(format!("account {id}")).into()),
     }
 }
 
-/// All accounts, by number.
+/// Returns all accounts, ordered by ID.
 pub(super) fn all(rows: &dyn Read) -> Result<Vec<AccountRow>, StoreError> {
     let later = rows.rows::<AccountRow>(
         Column::Users,
@@ -76,7 +72,7 @@ pub(super) fn create(
     name: &str,
     email: Option<&str>,
     key: &NewKey,
-) -> Result<IdentityReply, Stop> {
+) -> Result<IdentityReply, TransitionError> {
     bounds::check_name("name of an account", name)?;
     if account(step, &AccountName::Name(name.to_owned()))?.is_some() {
         return Err(IdentityProblem::Exists(format!("account {name}")).into());
@@ -95,7 +91,7 @@ pub(super) fn create(
         email: email.map(str::to_owned),
         created: key.now,
     };
-    if row.account >= AccountId::NOBODY {
+    if row.account >= AccountId::ANONYMOUS {
         return Err(IdentityProblem::Quota("account numbers".to_owned(), last.0).into());
     }
     let root = EntityRow {
@@ -110,18 +106,18 @@ pub(super) fn create(
     Ok(IdentityReply::Made(root.id))
 }
 
-/// Entities go in the order of their kinds, so that none that is left names one that is gone.
-pub(super) fn delete(step: &mut Step<'_>, account: AccountId) -> Result<IdentityReply, Stop> {
-    let row = later_account(step, account)?;
-    if bucket::made_in(step, account)? > 0 {
+/// Deletes entities in the order of their kinds, so that no remaining entity references a deleted one.
+pub(super) fn delete(step: &mut Step<'_>, account: AccountId) -> Result<IdentityReply, TransitionError> {
+    let row = non_first_account(step, account)?;
+    if bucket::count_in_account(step, account)? > 0 {
         return Err(IdentityProblem::InUse("delete the account's buckets".to_owned()).into());
     }
     crate::namespace::grants::forget_account(step, account);
     let mut ids = entities::ids(step, &keys::of_account(account))?;
     ids.push(account.root());
     for id in ids.iter().take(quota::ENTITIES_PER_STEP) {
-        let entity = entities::named_by_row(step, *id)?;
-        entities::erase(step, &entity);
+        let entity = entities::referenced(step, *id)?;
+        entities::delete_entity(step, &entity);
     }
     if ids.len() > quota::ENTITIES_PER_STEP {
         return Ok(IdentityReply::More);
@@ -140,13 +136,13 @@ pub(super) fn replace_root_key(
     step: &mut Step<'_>,
     account: AccountId,
     key: &NewKey,
-) -> Result<IdentityReply, Stop> {
-    later_account(step, account)?;
-    let before = entities::named_by_row(step, account.root())?;
+) -> Result<IdentityReply, TransitionError> {
+    non_first_account(step, account)?;
+    let before = entities::referenced(step, account.root())?;
     for (access_key, _) in before.keys() {
         user::delete_access_key(step, access_key)?;
     }
-    let root = entities::named_by_row(step, account.root())?;
+    let root = entities::referenced(step, account.root())?;
     change::apply(step, &root, &Change::AddKey(key.clone()))
 }
 
@@ -156,7 +152,7 @@ pub(super) fn create_user(
     name: &str,
     policy: &UserPolicy,
     key: &NewKey,
-) -> Result<IdentityReply, Stop> {
+) -> Result<IdentityReply, TransitionError> {
     let new = EntityRow {
         created: key.now,
         ..EntityRow::bare_user(account.root(), name)
@@ -167,11 +163,11 @@ pub(super) fn create_user(
     Ok(IdentityReply::Made(row.id))
 }
 
-/// An account that is not the first.
-fn later_account(rows: &dyn Read, account: AccountId) -> Result<AccountRow, Stop> {
+/// Returns an account's row. Rejects the first account.
+fn non_first_account(rows: &dyn Read, account: AccountId) -> Result<AccountRow, TransitionError> {
     if account == AccountId::FIRST {
-        let why = "the first account stays, and its root keys are a setting of the gateways";
-        return Err(Rejection::Invalid(why.to_owned()).into());
+        let reason = "the first account stays, and its root keys are a setting of the gateways";
+        return Err(Rejection::Invalid(reason.to_owned()).into());
     }
     let row = rows.row(Column::Users, &keys::account(account))?;
     row.ok_or_else(|| IdentityProblem::Missing(format!("account {account}")).into())

@@ -1,4 +1,4 @@
-//! What can be done to an entity that is there.
+//! Changes to an existing entity.
 
 use super::{Detail, EntityRow, KeyState, Kind, NewKey, PolicyName, PolicyVersion, entities, keys};
 use crate::ids::UserId;
@@ -6,88 +6,82 @@ use crate::namespace::rows::{AccessKeyRow, UserPolicy};
 use crate::namespace::{bounds, keys as user_keys, user};
 use crate::rejection::{IdentityProblem, Rejection};
 use crate::reply::IdentityReply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use serde::{Deserialize, Serialize};
 
-/// The name under which the policy in a `UserRow` stands among that user's inline policies. IAM can read and delete it.
+/// The name under which the policy in a `UserRow` appears among that user's inline policies. It can be read
+/// and deleted through IAM.
 pub const OPERATOR_POLICY: &str = "ullage-user-policy";
 
-/// A change of one entity.
+/// A change to one entity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// Deletes it, if it holds nothing and nothing names it.
+    /// Deletes the entity, provided that it has no keys, groups, policies or non-default versions and that
+    /// nothing references it.
     Delete,
-    /// Gives a user or a group another name and path.
-    Rename {
-        /// The name.
-        name: String,
-        /// The path.
-        path: String,
-    },
-    /// Adds tags, in place of those with the same keys.
+    /// Changes the name and path of a user or group.
+    Rename { name: String, path: String },
+    /// Adds tags, replacing those with the same keys.
     Tag(Vec<(String, String)>),
     /// Removes the tags with these keys.
     Untag(Vec<String>),
     /// Sets an inline policy.
-    PutInline {
-        /// Its name.
-        name: String,
-        /// What it says.
-        document: String,
-    },
-    /// Deletes the inline policy of this name.
+    PutInline { name: String, document: String },
+    /// Deletes the inline policy with this name.
     DeleteInline(String),
     /// Attaches a managed policy.
     Attach(PolicyName),
-    /// Detaches one.
+    /// Detaches a managed policy.
     Detach(PolicyName),
     /// Sets or deletes the permissions boundary.
     SetBoundary(Option<PolicyName>),
-    /// Makes a user a member of this group.
+    /// Adds a user to this group.
     Join(UserId),
-    /// Ends that.
+    /// Removes a user from this group.
     Leave(UserId),
-    /// Gives a user an access key.
+    /// Adds an access key to a user.
     AddKey(NewKey),
-    /// Says whether an access key signs.
+    /// Activates or deactivates an access key.
     SetKeyActive(String, bool),
     /// Deletes an access key.
     DeleteKey(String),
     /// Replaces a role's trust policy.
     SetTrust(String),
-    /// Changes of a role what is given.
+    /// Updates the fields of a role that are set.
     UpdateRole {
-        /// For people.
         description: Option<String>,
-        /// Its longest session.
+        /// The maximum session duration.
         session_seconds_max: Option<u32>,
     },
     /// Adds a version to a managed policy.
     AddVersion {
-        /// The version.
         version: PolicyVersion,
-        /// Whether it counts from now on.
+        /// Whether the new version becomes the default.
         as_default: bool,
     },
-    /// Says which version counts.
+    /// Sets the default version of a managed policy.
     SetDefaultVersion(u32),
-    /// Deletes a version that does not.
+    /// Deletes a policy version other than the default.
     DeleteVersion(u32),
     /// Adds an audience to a provider.
     AddClientId(String),
-    /// Removes one.
+    /// Removes an audience from a provider.
     RemoveClientId(String),
     /// Replaces a provider's thumbprints.
     SetThumbprints(Vec<String>),
 }
 
-pub(super) fn apply(step: &mut Step<'_>, before: &EntityRow, change: &Change) -> Result<IdentityReply, Stop> {
-    let of_keys = matches!(
+pub(super) fn apply(
+    step: &mut Step<'_>,
+    before: &EntityRow,
+    change: &Change,
+) -> Result<IdentityReply, TransitionError> {
+    let is_key_change = matches!(
         change,
         Change::AddKey(_) | Change::SetKeyActive(..) | Change::DeleteKey(_)
     );
-    if before.is_root() && !of_keys {
+    if before.is_root() && !is_key_change {
         return Err(Rejection::Invalid("of a root user only the keys can change".to_owned()).into());
     }
     let mut row = before.clone();
@@ -95,7 +89,7 @@ pub(super) fn apply(step: &mut Step<'_>, before: &EntityRow, change: &Change) ->
     match change {
         Change::Delete => {
             check_unused(step, before)?;
-            entities::erase(step, before);
+            entities::delete_entity(step, before);
             return Ok(reply);
         }
         Change::Rename { name, path } if matches!(row.kind(), Kind::User | Kind::Group) => {
@@ -107,9 +101,9 @@ pub(super) fn apply(step: &mut Step<'_>, before: &EntityRow, change: &Change) ->
                 .retain(|(key, _)| !tags.iter().any(|(new, _)| new.eq_ignore_ascii_case(key)));
             row.tags.extend_from_slice(tags);
         }
-        Change::Untag(gone) => row
+        Change::Untag(removed_keys) => row
             .tags
-            .retain(|(key, _)| !gone.iter().any(|it| it.eq_ignore_ascii_case(key))),
+            .retain(|(key, _)| !removed_keys.iter().any(|it| it.eq_ignore_ascii_case(key))),
         Change::PutInline { name, .. } if name == OPERATOR_POLICY => {
             return Err(
                 Rejection::Invalid(format!("{name} is set by `ullage admin user policy` alone")).into(),
@@ -148,7 +142,11 @@ pub(super) fn apply(step: &mut Step<'_>, before: &EntityRow, change: &Change) ->
     Ok(reply)
 }
 
-fn apply_by_kind(step: &mut Step<'_>, row: &mut EntityRow, change: &Change) -> Result<IdentityReply, Stop> {
+fn apply_by_kind(
+    step: &mut Step<'_>,
+    row: &mut EntityRow,
+    change: &Change,
+) -> Result<IdentityReply, TransitionError> {
     let (account, kind) = (row.account(), row.kind());
     match (&mut row.detail, change) {
         (Detail::User(user), Change::Join(group)) => {
@@ -219,7 +217,7 @@ fn apply_by_kind(step: &mut Step<'_>, row: &mut EntityRow, change: &Change) -> R
     Ok(IdentityReply::Done)
 }
 
-fn put_key(step: &mut Step<'_>, user: UserId, new: &NewKey) -> Result<KeyState, Stop> {
+fn put_key(step: &mut Step<'_>, user: UserId, new: &NewKey) -> Result<KeyState, TransitionError> {
     bounds::check_name("access key", &new.access_key)?;
     bounds::check_wrapped_key(&new.sealed_secret)?;
     let key = user_keys::access_key(&new.access_key);
@@ -240,7 +238,7 @@ fn put_key(step: &mut Step<'_>, user: UserId, new: &NewKey) -> Result<KeyState, 
     })
 }
 
-/// What an operator has allowed it, if it is a user.
+/// Returns the policy that the operator set for a user, or `UserPolicy::None` for other kinds of entities.
 pub(super) fn operator_policy(rows: &dyn Read, row: &EntityRow) -> Result<UserPolicy, StoreError> {
     match row.kind() {
         Kind::User => Ok(user::by_id(rows, row.id)?.policy),
@@ -248,8 +246,8 @@ pub(super) fn operator_policy(rows: &dyn Read, row: &EntityRow) -> Result<UserPo
     }
 }
 
-fn check_unused(rows: &dyn Read, row: &EntityRow) -> Result<(), Stop> {
-    let is_named = match entities::link_to(row) {
+fn check_unused(rows: &dyn Read, row: &EntityRow) -> Result<(), TransitionError> {
+    let is_referenced = match entities::link_to(row) {
         Some(link) => !entities::ids(rows, &keys::linked(row.account(), &link))?.is_empty(),
         None => false,
     };
@@ -260,11 +258,11 @@ fn check_unused(rows: &dyn Read, row: &EntityRow) -> Result<(), Stop> {
         (row.groups().next().is_some(), "remove it from its groups"),
         (has_inline, "delete its inline policies"),
         (!row.attached.is_empty(), "detach its policies"),
-        (is_named && row.kind() == Kind::Group, "remove its users"),
-        (is_named, "detach it from all users, groups and roles"),
+        (is_referenced && row.kind() == Kind::Group, "remove its users"),
+        (is_referenced, "detach it from all users, groups and roles"),
         (has_versions, "delete its other versions"),
     ];
-    match obstacles.into_iter().find(|(is_there, _)| *is_there) {
+    match obstacles.into_iter().find(|(applies, _)| *applies) {
         Some((_, remedy)) => Err(IdentityProblem::InUse(remedy.to_owned()).into()),
         None => Ok(()),
     }

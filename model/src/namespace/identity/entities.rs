@@ -1,4 +1,5 @@
-//! Reading and writing entities, with their index entries, their access keys and the versions of those who act.
+//! Reads and writes entities, and maintains their index entries, their access keys, and the settings versions
+//! of users and roles.
 
 use super::{Detail, EntityRow, KeyState, Kind, Link, PolicyName, ROOT_NAME, keys, quota};
 use crate::cluster_time::WallTime;
@@ -7,16 +8,14 @@ use crate::ids::{AccountId, UserId};
 use crate::namespace::rows::{AccessKeyRow, LimitScope, UserPolicy, UserRow};
 use crate::namespace::{LIMITS_LEVEL, keys as user_keys};
 use crate::rejection::{IdentityProblem, Rejection};
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-/// The entity of this name, in any case; a user that IAM has never changed only as it is written. Never a root user.
-///
-/// # Errors
-/// When the store fails.
+/// Looks up an entity by name, ignoring case. A user that IAM has never modified is found only by its exact
+/// name. Never returns a root user.
 pub fn find(
     rows: &dyn Read,
     account: AccountId,
@@ -35,19 +34,19 @@ pub fn find(
     Ok(ids(rows, &keys::named(account, kind, name))?.first().copied())
 }
 
-/// Whether there is more to know of a user than its `UserRow` says.
+/// Returns whether a user has an `EntityRow` in addition to its `UserRow`.
 pub(in crate::namespace) fn is_managed(rows: &dyn Read, user: UserId) -> Result<bool, StoreError> {
     Ok(rows.get(Column::Users, &keys::entity(user))?.is_some())
 }
 
 /// Whether the operator created this user in the first account. Only such users have no creation time.
-pub(in crate::namespace) fn is_operator_made(rows: &dyn Read, user: UserId) -> Result<bool, StoreError> {
+pub(in crate::namespace) fn is_operator_created(rows: &dyn Read, user: UserId) -> Result<bool, StoreError> {
     Ok(AccountId::of(user) == AccountId::FIRST
         && outline(rows, user)?.is_some_and(|row| row.created == WallTime(0)))
 }
 
-/// An operator has deleted an access key.
-pub(in crate::namespace) fn forget_key(
+/// Removes an access key that the operator has deleted from the user's entity row.
+pub(in crate::namespace) fn remove_key(
     step: &mut Step<'_>,
     user: UserId,
     access_key: &str,
@@ -61,14 +60,14 @@ pub(in crate::namespace) fn forget_key(
     Ok(())
 }
 
-/// Where an index entry leads.
+/// Returns the ID that an index entry points to.
 pub(super) fn indexed(rows: &dyn Read, key: &[u8]) -> Result<Option<UserId>, StoreError> {
     rows.get(Column::Users, key)?
         .map(|value| keys::id(&value))
         .transpose()
 }
 
-/// Where the index entries with this prefix lead; bounded by the quotas of an account.
+/// Returns the IDs that the index entries with this prefix point to. Account quotas bound their number.
 pub(super) fn ids(rows: &dyn Read, prefix: &[u8]) -> Result<Vec<UserId>, StoreError> {
     let mut found = Vec::new();
     rows.scan(
@@ -83,7 +82,7 @@ pub(super) fn ids(rows: &dyn Read, prefix: &[u8]) -> Result<Vec<UserId>, StoreEr
     found.into_iter().collect()
 }
 
-/// An entity; a user that has no row of its own without its keys.
+/// Returns an entity. For a user without an `EntityRow`, the result omits the access keys.
 pub(super) fn outline(rows: &dyn Read, id: UserId) -> Result<Option<EntityRow>, StoreError> {
     if let Some(row) = rows.row(Column::Users, &keys::entity(id))? {
         return Ok(Some(row));
@@ -92,13 +91,14 @@ pub(super) fn outline(rows: &dyn Read, id: UserId) -> Result<Option<EntityRow>, 
     Ok(user.map(|user| EntityRow::bare_user(id, &user.name)))
 }
 
-/// As [`outline`], of one that another row names.
-pub(super) fn named_by_row(rows: &dyn Read, id: UserId) -> Result<EntityRow, StoreError> {
+/// Like [`outline`], for an entity that another row references and that must therefore exist.
+pub(super) fn referenced(rows: &dyn Read, id: UserId) -> Result<EntityRow, StoreError> {
     outline(rows, id)?
         .ok_or_else(|| StoreError::Inconsistent(format!("a row names {id}, which is not there")))
 }
 
-/// An entity, whole. The key of a user that has no row of its own is looked for among all keys.
+/// Returns a complete entity. For a user without an `EntityRow`, this scans all access keys to find the
+/// user's.
 pub(super) fn load(rows: &dyn Read, id: UserId) -> Result<Option<EntityRow>, StoreError> {
     let mut found = outline(rows, id)?;
     if let Some(Detail::User(user)) = found.as_mut().map(|row| &mut row.detail)
@@ -118,18 +118,18 @@ pub(super) fn load(rows: &dyn Read, id: UserId) -> Result<Option<EntityRow>, Sto
     Ok(found)
 }
 
-/// The account's own managed policy of exactly this name and path.
+/// Returns the account's own managed policy with exactly this name and path.
 pub(super) fn policy(
     rows: &dyn Read,
     account: AccountId,
     name: &PolicyName,
 ) -> Result<Option<EntityRow>, StoreError> {
     let found = find(rows, account, Kind::Policy, name.name())?;
-    let row = found.map(|id| named_by_row(rows, id)).transpose()?;
+    let row = found.map(|id| referenced(rows, id)).transpose()?;
     Ok(row.filter(|row| row.policy_name() == *name))
 }
 
-/// Key of the `UserRow` of an entity that acts.
+/// Returns the key of the `UserRow` of a user or role.
 pub(super) fn actor_key(row: &EntityRow) -> Option<Bytes> {
     match row.kind() {
         Kind::User => Some(user_keys::user(row.id)),
@@ -138,7 +138,7 @@ pub(super) fn actor_key(row: &EntityRow) -> Option<Bytes> {
     }
 }
 
-/// The link that others have to a group or a managed policy.
+/// Returns the link by which other entities reference a group or a managed policy.
 pub(super) fn link_to(row: &EntityRow) -> Option<Link> {
     match row.kind() {
         Kind::Group => Some(Link::Member(row.id)),
@@ -147,8 +147,12 @@ pub(super) fn link_to(row: &EntityRow) -> Option<Link> {
     }
 }
 
-/// Makes an entity like `new` under an id of its own.
-pub(super) fn create(step: &mut Step<'_>, account: AccountId, new: &EntityRow) -> Result<EntityRow, Stop> {
+/// Creates an entity from `new`, with a newly allocated ID.
+pub(super) fn create(
+    step: &mut Step<'_>,
+    account: AccountId,
+    new: &EntityRow,
+) -> Result<EntityRow, TransitionError> {
     super::require_account(step, account)?;
     if new.keys().next().is_some() || new.groups().next().is_some() {
         return Err(Rejection::Invalid("a new user with keys or groups".to_owned()).into());
@@ -162,8 +166,13 @@ pub(super) fn create(step: &mut Step<'_>, account: AccountId, new: &EntityRow) -
     Ok(row)
 }
 
-/// Writes an entity that was `before`, if it keeps all bounds and all that it names is there.
-pub(super) fn save(step: &mut Step<'_>, before: Option<&EntityRow>, row: &EntityRow) -> Result<(), Stop> {
+/// Writes an entity after checking that it is within all limits and that the policies it references exist.
+/// `before` is its previous row.
+pub(super) fn save(
+    step: &mut Step<'_>,
+    before: Option<&EntityRow>,
+    row: &EntityRow,
+) -> Result<(), TransitionError> {
     let (account, kind) = (row.account(), row.kind());
     quota::check(row)?;
     if !row.is_root() && before.is_none_or(|before| before.name != row.name) {
@@ -184,18 +193,18 @@ pub(super) fn save(step: &mut Step<'_>, before: Option<&EntityRow>, row: &Entity
     }
     let entries = keys::entries(row);
     if let Some(before) = before {
-        for gone in keys::entries(before).difference(&entries) {
-            step.delete(Column::Users, gone.clone());
+        for stale in keys::entries(before).difference(&entries) {
+            step.delete(Column::Users, stale.clone());
         }
     }
     for entry in entries {
         step.put_bytes(Column::Users, entry, keys::value(row.id));
     }
     step.put(Column::Users, keys::entity(row.id), row);
-    raise_versions(step, row, &mut BTreeSet::new())
+    bump_versions(step, row, &mut BTreeSet::new())
 }
 
-fn check_name_is_free(rows: &dyn Read, row: &EntityRow) -> Result<(), Stop> {
+fn check_name_is_free(rows: &dyn Read, row: &EntityRow) -> Result<(), TransitionError> {
     let (account, kind) = (row.account(), row.kind());
     let mut holders = ids(rows, &keys::named(account, kind, &row.name))?;
     if kind == Kind::User {
@@ -211,9 +220,13 @@ fn check_name_is_free(rows: &dyn Read, row: &EntityRow) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Raises the version of each user and role whose rights depend on this entity, once. At most two links deep: from a
-/// policy to a group to a user.
-fn raise_versions(step: &mut Step<'_>, row: &EntityRow, seen: &mut BTreeSet<UserId>) -> Result<(), Stop> {
+/// Increments the settings version of each user and role whose permissions depend on this entity, once each.
+/// The recursion is at most two links deep: from a policy to a group to a user.
+fn bump_versions(
+    step: &mut Step<'_>,
+    row: &EntityRow,
+    visited: &mut BTreeSet<UserId>,
+) -> Result<(), TransitionError> {
     if let Some(key) = actor_key(row) {
         let before: Option<UserRow> = step.row(Column::Users, &key)?;
         let (policy, version) = before.map_or((UserPolicy::None, 0), |it| (it.policy, it.settings_version));
@@ -227,17 +240,17 @@ fn raise_versions(step: &mut Step<'_>, row: &EntityRow, seen: &mut BTreeSet<User
     }
     if let Some(link) = link_to(row) {
         for id in ids(step, &keys::linked(row.account(), &link))? {
-            if seen.insert(id) {
-                let dependent = named_by_row(step, id)?;
-                raise_versions(step, &dependent, seen)?;
+            if visited.insert(id) {
+                let dependent = referenced(step, id)?;
+                bump_versions(step, &dependent, visited)?;
             }
         }
     }
     Ok(())
 }
 
-/// Deletes an entity that no other names, with all that is its own.
-pub(super) fn erase(step: &mut Step<'_>, row: &EntityRow) {
+/// Deletes an entity and all rows that belong to it. No other entity may reference it.
+pub(super) fn delete_entity(step: &mut Step<'_>, row: &EntityRow) {
     for (access_key, _) in row.keys() {
         super::key_use::delete_key_rows(step, access_key);
     }
@@ -253,15 +266,15 @@ pub(super) fn erase(step: &mut Step<'_>, row: &EntityRow) {
     step.delete(Column::Users, keys::entity(row.id));
 }
 
-/// Deletes a user, whatever keys, policies and groups it has.
-pub(crate) fn erase_user(step: &mut Step<'_>, user: UserId) -> Result<(), StoreError> {
+/// Deletes a user even if it has keys, policies or groups.
+pub(crate) fn delete_user(step: &mut Step<'_>, user: UserId) -> Result<(), StoreError> {
     if let Some(row) = load(step, user)? {
-        erase(step, &row);
+        delete_entity(step, &row);
     }
     Ok(())
 }
 
-/// Whether a user or another entity has this id.
+/// Returns whether a user or another entity has this ID.
 pub(crate) fn exists(rows: &dyn Read, id: UserId) -> Result<bool, StoreError> {
     Ok(outline(rows, id)?.is_some())
 }

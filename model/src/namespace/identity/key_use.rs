@@ -9,13 +9,13 @@ use crate::namespace::rows::{AccessKeyRow, ROOT_USER};
 use crate::namespace::{LIMITS_LEVEL, bounds, keys as user_keys};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
 use serde::{Deserialize, Serialize};
 
-/// Most uses in one command.
+/// The maximum number of uses in one command.
 pub const KEY_USES_PER_COMMAND: usize = 128;
-/// A stored time that is further ahead of a new report than this came from a wrong clock, and is replaced. In ms.
+/// A stored time that is more than this far ahead of a new report came from a wrong clock, and is replaced.
 const CLOCK_SKEW_MAX_MS: u64 = 24 * 3_600_000;
 
 /// One use of an access key.
@@ -23,7 +23,7 @@ const CLOCK_SKEW_MAX_MS: u64 = 24 * 3_600_000;
 pub struct KeyUseRow {
     /// The key's owner at that time: a deleted key's name can be given to another user.
     pub user: UserId,
-    /// By the gateway's clock.
+    /// According to the gateway's clock.
     pub time: WallTime,
     /// The service that the request was signed for, such as `s3`.
     pub service: String,
@@ -34,7 +34,7 @@ pub struct KeyUseRow {
 versioned!(KeyUseRow);
 
 /// Stores the uses of keys that still exist. The root keys are a setting of the gateways, and have no row to compare with.
-pub(crate) fn record(step: &mut Step<'_>, uses: &[(String, KeyUseRow)]) -> Result<Reply, Stop> {
+pub(crate) fn record(step: &mut Step<'_>, uses: &[(String, KeyUseRow)]) -> Result<Reply, TransitionError> {
     if uses.len() > KEY_USES_PER_COMMAND {
         return Err(
             Rejection::Invalid(format!("more than {KEY_USES_PER_COMMAND} uses of access keys")).into(),
@@ -77,8 +77,8 @@ pub(crate) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
     for (key, used) in rows.rows::<KeyUseRow>(Column::Users, &KeyRange::prefix(&prefix), usize::MAX)? {
         let access_key = String::from_utf8_lossy(&key[prefix.len()..]);
         if used.user != ROOT_USER && owner(rows, &access_key)? != Some(used.user) {
-            let what = format!("the last use of the deleted access key {access_key} is still stored");
-            return Err(StoreError::Inconsistent(what));
+            let message = format!("the last use of the deleted access key {access_key} is still stored");
+            return Err(StoreError::Inconsistent(message));
         }
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! Keys of the rows of accounts and entities, in `Column::Users`. Numbers are 8 bytes, big-endian. An *index entry* has
-//! the id that it leads to as its value.
+//! Row keys of accounts and entities in `Column::Users`. Numbers are 8 bytes, big-endian. The value of an
+//! *index entry* is the ID that it points to.
 
 use super::{EntityRow, Kind, Link, PolicyName};
 use crate::ids::{AccountId, UserId};
@@ -7,11 +7,11 @@ use crate::store::StoreError;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
-/// What the keys of all `AccountRow`s begin with.
+/// The key prefix of all `AccountRow`s.
 pub(super) const ACCOUNTS: &[u8] = b"Ia";
-/// The root user of the account that was made last.
+/// Holds the ID of the root user of the most recently created account.
 pub(super) const LAST_ACCOUNT: &[u8] = b"Ic";
-/// The serial number that was given last in any account but the first.
+/// Holds the last serial number that was allocated in any account except the first.
 pub(super) const LAST_SERIAL: &[u8] = b"Is";
 
 fn join(parts: &[&[u8]]) -> Bytes {
@@ -22,12 +22,12 @@ pub(super) fn account(account: AccountId) -> Bytes {
     join(&[ACCOUNTS, &account.0.to_be_bytes()])
 }
 
-/// Index entry of an account's root user.
+/// The index entry that points to an account's root user.
 pub(super) fn account_by_name(name: &str) -> Bytes {
     join(&[b"Ib", name.to_ascii_lowercase().as_bytes()])
 }
 
-/// Index entry of an account's root user.
+/// The index entry that points to an account's root user.
 pub(super) fn account_by_email(email: &str) -> Bytes {
     join(&[b"Im", email.to_ascii_lowercase().as_bytes()])
 }
@@ -36,12 +36,12 @@ pub(super) fn entity(id: UserId) -> Bytes {
     join(&[b"Ie", &id.0.to_be_bytes()])
 }
 
-/// The `UserRow` of a role, apart from those of users.
+/// The key of a role's `UserRow`, which is stored separately from those of users.
 pub(in crate::namespace) fn role(id: UserId) -> Bytes {
     join(&[b"Ir", &id.0.to_be_bytes()])
 }
 
-/// What the index entries of all of an account's entities begin with, but for its root user.
+/// The prefix of the index entries of all entities in an account, except its root user.
 pub(super) fn of_account(account: AccountId) -> Bytes {
     join(&[b"In", &account.0.to_be_bytes()])
 }
@@ -50,7 +50,8 @@ pub(super) fn of_kind(account: AccountId, kind: Kind) -> Bytes {
     join(&[&of_account(account), &[kind as u8]])
 }
 
-/// The id follows, since operators can make users whose names differ in case alone.
+/// The prefix of the index entries for a name. The ID follows it, because operators can create users whose
+/// names differ only in case.
 pub(super) fn named(account: AccountId, kind: Kind, name: &str) -> Bytes {
     join(&[
         &of_kind(account, kind),
@@ -59,11 +60,11 @@ pub(super) fn named(account: AccountId, kind: Kind, name: &str) -> Bytes {
     ])
 }
 
-/// What the index entries of those who have this link begin with.
+/// The prefix of the index entries of the entities that have this link.
 pub(super) fn linked(account: AccountId, link: &Link) -> Bytes {
     let policy = |policy: &PolicyName, usage: &[u8]| {
-        let whose = u8::from(matches!(policy, PolicyName::Builtin(_)));
-        join(&[b"p", &[whose], policy.name().as_bytes(), b"\0", usage])
+        let is_builtin = u8::from(matches!(policy, PolicyName::Builtin(_)));
+        join(&[b"p", &[is_builtin], policy.name().as_bytes(), b"\0", usage])
     };
     let target = match link {
         Link::Member(group) => join(&[b"g", &group.0.to_be_bytes()]),
@@ -84,7 +85,7 @@ pub(super) fn key_use(access_key: &str) -> Bytes {
     join(&[b"Iu", access_key.as_bytes()])
 }
 
-/// All index entries that lead to an entity.
+/// Returns all index entries that point to an entity.
 pub(super) fn entries(row: &EntityRow) -> BTreeSet<Bytes> {
     if row.is_root() {
         return BTreeSet::new();
@@ -102,7 +103,7 @@ pub(super) fn entries(row: &EntityRow) -> BTreeSet<Bytes> {
         .collect()
 }
 
-/// A user's name in its `UserRow`, by which operators know it.
+/// Returns a user's name as it is stored in its `UserRow` and shown to operators.
 pub(super) fn qualified(account: AccountId, name: &str) -> String {
     match account {
         AccountId::FIRST => name.to_owned(),

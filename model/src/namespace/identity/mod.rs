@@ -1,8 +1,9 @@
 //! Accounts and their *entities*: users, roles, groups, managed policies and OpenID Connect providers.
 //!
-//! Users and roles act, so each has a `UserRow` with the version of its settings. A command that changes what they may
-//! do, also by way of a group or a managed policy, raises the versions of all whom it concerns: writes that were allowed
-//! before are refused from then on. What a policy says, and who may change it, is the gateway's judgement.
+//! Users and roles make requests, so each has a `UserRow` with a settings version. A command that changes
+//! their permissions, directly or through a group or managed policy, increments the versions of all affected
+//! users and roles. Writes that were authorized under the old versions are then rejected. Gateways interpret
+//! policies and decide who may change them.
 
 mod accounts;
 mod change;
@@ -19,12 +20,12 @@ pub(super) use accounts::require_account;
 pub use accounts::{AccountName, account};
 pub use change::{Change, OPERATOR_POLICY};
 pub use entities::find;
-pub(crate) use entities::{erase_user, exists};
-pub(super) use entities::{forget_key, is_managed, is_operator_made};
+pub(crate) use entities::{delete_user, exists};
+pub(super) use entities::{is_managed, is_operator_created, remove_key};
 pub use key_use::{KEY_USES_PER_COMMAND, KeyUseRow};
-pub(crate) use query::answer;
+pub(crate) use query::respond;
 pub use query::{
-    Entity, IdentityAnswer, IdentityQuery, Link, Listing, PAGE_ENTITIES_MAX, PolicyText, Rights,
+    Entity, IdentityQuery, IdentityResponse, Link, Listing, PAGE_ENTITIES_MAX, PolicyText, Rights,
 };
 pub use quota::{DOCUMENT_BYTES_MAX, POLICIES_PER_ENTITY, TAGS_PER_ENTITY};
 pub use rows::{
@@ -35,69 +36,65 @@ pub use summary::AccountSummary;
 
 use crate::cluster_time::WallTime;
 use crate::ids::{AccountId, SessionId, UserId};
-use crate::namespace::authority;
 use crate::namespace::request::Actor;
+use crate::namespace::revalidate;
 use crate::namespace::rows::{UserPolicy, WrappedKey};
 use crate::rejection::Rejection;
 use crate::reply::{IdentityReply, Reply};
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use serde::{Deserialize, Serialize};
 
-/// An access key to be made.
+/// An access key to create.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewKey {
-    /// The key, unique in the cluster.
+    /// Unique in the cluster.
     pub access_key: String,
-    /// Its secret, sealed under the KEK.
+    /// The secret key, sealed under the KEK.
     pub sealed_secret: WrappedKey,
-    /// By the gateway's clock.
+    /// According to the gateway's clock.
     pub now: WallTime,
 }
 
-/// Changes. Those without an actor are an operator's.
+/// Commands that change accounts and entities. Those without an actor come from the operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IdentityCommand {
-    /// Makes an account with its root user, whose id is answered.
+    /// Creates an account with its root user, and returns the root user's ID.
     CreateAccount {
-        /// Its name.
         name: String,
-        /// Its address.
         email: Option<String>,
-        /// Of its root user.
+        /// The root user's access key.
         key: NewKey,
     },
-    /// Deletes an account that has no buckets, with all its entities. Repeat it while it answers `More`.
+    /// Deletes an account that has no buckets, with all its entities. Repeat the command while it returns
+    /// `More`.
     DeleteAccount(AccountId),
-    /// Gives an account's root user this key in place of all that it has.
+    /// Replaces all access keys of an account's root user with this one.
     ReplaceRootKey(AccountId, NewKey),
-    /// Makes a user with a policy and a key.
+    /// Creates a user with a policy and an access key.
     CreateUser {
-        /// Where.
         account: AccountId,
-        /// Its name there.
+        /// The user's name within the account.
         name: String,
-        /// What it may do in S3.
+        /// The user's S3 permissions.
         policy: UserPolicy,
-        /// Its first key.
+        /// The user's first access key.
         key: NewKey,
     },
-    /// Makes an entity in the actor's account, under a new id, without keys and groups.
+    /// Creates an entity with a new ID in the actor's account. It must have no keys or groups.
     Create(Actor, EntityRow),
     /// Changes or deletes an entity of the actor's account.
     Change {
-        /// Who.
         actor: Actor,
-        /// Which.
         entity: UserId,
-        /// Its revision under which the gateway allowed this.
+        /// The entity's revision under which the gateway authorized the change.
         revision: u64,
-        /// How.
         change: Change,
     },
 }
 
 impl IdentityCommand {
-    /// Whether it can wait while disks are nearly full. Changes cannot: nearly each may take a right away.
+    /// Returns whether the command can be deferred while disks are nearly full. Changes cannot, because
+    /// almost any of them may revoke a permission.
     #[must_use]
     pub fn adds_data(&self) -> bool {
         matches!(
@@ -111,7 +108,7 @@ pub(crate) fn decide(
     step: &mut Step<'_>,
     _session: SessionId,
     command: &IdentityCommand,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     let reply = match command {
         IdentityCommand::CreateAccount { name, email, key } => {
             numbers::skip_lost_accounts(step)?;
@@ -126,7 +123,7 @@ pub(crate) fn decide(
             key,
         } => accounts::create_user(step, *account, name, policy, key),
         IdentityCommand::Create(actor, row) => {
-            authority::check_actor(step, *actor)?;
+            revalidate::check_actor(step, *actor)?;
             entities::create(step, AccountId::of(actor.user), row).map(|row| IdentityReply::Made(row.id))
         }
         IdentityCommand::Change {
@@ -135,10 +132,10 @@ pub(crate) fn decide(
             revision,
             change,
         } => {
-            authority::check_actor(step, *actor)?;
-            let is_meant =
+            revalidate::check_actor(step, *actor)?;
+            let is_expected =
                 |row: &EntityRow| row.revision == *revision && row.account() == AccountId::of(actor.user);
-            let row = entities::load(step, *entity)?.filter(is_meant);
+            let row = entities::load(step, *entity)?.filter(is_expected);
             change::apply(step, &row.ok_or(Rejection::StaleSettings)?, change)
         }
     }?;

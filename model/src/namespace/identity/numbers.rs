@@ -1,5 +1,8 @@
-//! Numbers of accounts and ids of their entities. They have no room for an epoch, so after a restore they go on from the seconds
-//! since 2020: none comes back, unless the life that was lost made more than one a second on average.
+//! Allocation of account numbers and entity IDs.
+//!
+//! These IDs have no spare bits for an epoch, so after a restore allocation continues from the number of
+//! seconds since 2020. No ID is reused unless the lost incarnation of the cluster allocated more than one per
+//! second on average.
 
 use super::{entities, keys};
 use crate::fat::epoch::FIRST_SECOND;
@@ -7,20 +10,21 @@ use crate::fat::query;
 use crate::ids::{AccountId, UserId};
 use crate::namespace::user;
 use crate::rejection::IdentityProblem;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 
-/// A restore under a clock that is far ahead leaves an eighth of the numbers. A right clock gets there in 2079.
-const SKIPPED_MAX: u64 = AccountId::NOBODY.0 / 8 * 7;
+/// Caps the skip, so that a restore under a clock that is far ahead still leaves an eighth of the numbers. A
+/// correct clock reaches the cap in 2079.
+const SKIPPED_MAX: u64 = AccountId::ANONYMOUS.0 / 8 * 7;
 
-/// The numbers up to this one are left to earlier lives of the cluster.
+/// Returns the highest number that is reserved for earlier incarnations of the cluster.
 fn skipped(rows: &dyn Read) -> Result<u64, StoreError> {
-    let seconds = (query::life(rows)?.founded / 1000).saturating_sub(FIRST_SECOND);
+    let seconds = (query::incarnation(rows)?.founded / 1000).saturating_sub(FIRST_SECOND);
     Ok(seconds.min(SKIPPED_MAX))
 }
 
-/// Counts the numbers that earlier lives may have given to accounts as given.
+/// Marks the account numbers that earlier incarnations may have allocated as used.
 pub(super) fn skip_lost_accounts(step: &mut Step<'_>) -> Result<(), StoreError> {
     let last = entities::indexed(step, keys::LAST_ACCOUNT)?.unwrap_or_default();
     let last = AccountId::of(last).max(AccountId(skipped(step)?));
@@ -32,8 +36,8 @@ pub(super) fn skip_lost_accounts(step: &mut Step<'_>) -> Result<(), StoreError> 
     Ok(())
 }
 
-/// A new id in `account`.
-pub(super) fn mint(step: &mut Step<'_>, account: AccountId) -> Result<UserId, Stop> {
+/// Allocates a new ID in `account`.
+pub(super) fn mint(step: &mut Step<'_>, account: AccountId) -> Result<UserId, TransitionError> {
     if account == AccountId::FIRST {
         return user::mint(step);
     }

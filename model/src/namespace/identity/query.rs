@@ -1,4 +1,4 @@
-//! Questions about accounts and entities.
+//! Queries about accounts and entities.
 
 use super::{
     AccountName, AccountRow, AccountSummary, Detail, EntityRow, KeyUseRow, Kind, POLICIES_PER_ENTITY,
@@ -14,69 +14,68 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::ops::{Bound, ControlFlow};
 
-/// Most entities of a page.
+/// The maximum number of entities in a page.
 pub const PAGE_ENTITIES_MAX: usize = 100;
-/// Most index entries that are looked at for a page: more than an account has of a kind.
+/// The maximum number of index entries scanned for a page. This is more than an account can have of any one
+/// kind.
 const PAGE_ENTRIES_MAX: usize = 4096;
 
-/// How an entity names another.
+/// How an entity references another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Link {
-    /// It is a member of this group.
+    /// The entity is a member of this group.
     Member(UserId),
-    /// This policy is attached to it.
+    /// This policy is attached to the entity.
     Attached(PolicyName),
-    /// This policy is its boundary.
+    /// This policy is the entity's permissions boundary.
     Bounded(PolicyName),
-    /// Either of these two.
+    /// Matches both `Attached` and `Bounded`.
     Uses(PolicyName),
 }
 
-/// Which entities are listed.
+/// Selects the entities to list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Listing {
-    /// All of a kind, by name.
+    /// All entities of a kind, ordered by name.
     Kind(Kind),
-    /// Those that have a link, oldest first.
+    /// The entities that have this link, oldest first.
     Linked(Link),
 }
 
-/// Questions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IdentityQuery {
-    /// Answers `Accounts`: the one that is named, if it is there, or all.
+    /// Returns `Accounts`: the specified account if it exists, or all accounts for `None`.
     Accounts(Option<AccountName>),
-    /// Answers `Signer`: who holds this access key, if it is active.
+    /// Returns `Signer`: the owner of this access key, if the key is active.
     Signer(String),
-    /// Answers `Rights`: of a user or a role, in a session that these managed policies bound.
+    /// Returns `Rights` for a user or role, in a session that these managed policies restrict.
     Rights(UserId, Vec<PolicyName>),
-    /// Answers `Entity`.
+    /// Returns `Entity`.
     Named(AccountId, Kind, String),
-    /// Answers `Entity`.
+    /// Returns `Entity`.
     ById(UserId),
-    /// Answers `Page`.
+    /// Returns `Page`.
     List {
-        /// Whose.
         account: AccountId,
-        /// Which.
         listing: Listing,
-        /// What their paths begin with.
+        /// Returns only entities whose path has this prefix.
         path_prefix: String,
-        /// Where the page before said to go on; empty for the first.
+        /// The cursor from the previous page, or empty for the first page.
         from: Bytes,
-        /// At most so many, and [`PAGE_ENTITIES_MAX`].
+        /// The maximum number of entities to return, capped at [`PAGE_ENTITIES_MAX`].
         limit: usize,
     },
-    /// Answers `Count`: how many have this link.
+    /// Returns `Count`: the number of entities that have this link.
     Count(AccountId, Link),
-    /// Returns `AccessKey`, for active and inactive keys. From format level 7 on, as all that follow.
+    /// Returns `AccessKey`, for active and inactive keys. This and the following variants require format
+    /// level 7.
     AccessKey(String),
     /// Returns `Summary`.
     Summary(AccountId),
 }
 
 impl IdentityQuery {
-    /// Whether it may wait behind listings. Those on which S3's requests wait do not.
+    /// Returns whether the query may be queued behind listings. Queries that S3 requests wait for may not.
     pub(crate) fn reads_many_rows(&self) -> bool {
         !matches!(
             self,
@@ -85,16 +84,16 @@ impl IdentityQuery {
     }
 }
 
-/// An entity, and what other rows say of it.
+/// An entity, with related data from other rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entity {
-    /// Its row; on a page without tags and documents, but for a role's trust policy.
+    /// In a listing, the row omits tags and all documents except a role's trust policy.
     pub row: EntityRow,
-    /// What an operator has allowed a user; not on a page.
+    /// The policy that the operator set for a user. Not filled in for a listing.
     pub operator_policy: UserPolicy,
-    /// To how many a managed policy is attached.
+    /// The number of entities that a managed policy is attached to.
     pub attached_to: u64,
-    /// Of how many it is the boundary.
+    /// The number of entities that use a managed policy as their permissions boundary.
     pub boundary_of: u64,
 }
 
@@ -109,34 +108,34 @@ impl From<EntityRow> for Entity {
     }
 }
 
-/// What a policy says.
+/// The content of a policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PolicyText {
-    /// This.
+    /// The policy document.
     Document(String),
-    /// What gateways know under this name.
+    /// The name of a policy that is built into the gateways.
     Builtin(String),
-    /// It has been deleted, which can happen to that of a session.
+    /// The policy has been deleted, which can happen to a session policy.
     Gone,
 }
 
-/// All by which a user or a role is judged, as of the version in `user`.
+/// Everything that is needed to authorize a user or role, as of the settings version in `user`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rights {
-    /// What commands name, and the operator's policy.
+    /// The ID and settings version that commands carry, and the policy that the operator set.
     pub user: UserRow,
-    /// Its row, without inline policies.
+    /// The entity's row, without inline policies.
     pub entity: EntityRow,
-    /// Inline and attached, its own and those of its groups.
+    /// The inline and attached policies of the entity and of its groups.
     pub policies: Vec<PolicyText>,
-    /// Its permissions boundary.
+    /// The permissions boundary.
     pub boundary: Option<PolicyText>,
-    /// Those that the question named.
+    /// The session policies that the query specified.
     pub session: Vec<PolicyText>,
 }
 
 impl Rights {
-    /// Of the first account's root, which has no rows.
+    /// Returns the rights of the first account's root user, which has no rows.
     #[must_use]
     pub fn of_first_root() -> Self {
         Self::of_row(UserRow {
@@ -147,7 +146,7 @@ impl Rights {
         })
     }
 
-    /// Of a user of the first account that has nothing but this row.
+    /// Returns the rights of a user in the first account that has only this row.
     #[must_use]
     pub fn of_row(user: UserRow) -> Self {
         Self {
@@ -160,40 +159,38 @@ impl Rights {
     }
 }
 
-/// Their answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum IdentityAnswer {
-    /// By number.
+pub enum IdentityResponse {
+    /// Ordered by ID.
     Accounts(Vec<AccountRow>),
-    /// The key's sealed secret, and its holder.
+    /// The key's sealed secret, and the rights of its owner.
     Signer(Option<(WrappedKey, Box<Rights>)>),
-    /// If there is such a user or role.
+    /// `None` if there is no such user or role.
     Rights(Option<Box<Rights>>),
-    /// If there is one.
+    /// `None` if there is no such entity.
     Entity(Option<Box<Entity>>),
-    /// A page, and where to go on if there may be more.
+    /// A page, and the cursor of the next page if there may be one.
     Page(Vec<Entity>, Option<Bytes>),
-    /// So many.
     Count(u64),
     /// The key's owner if the key is stored, and its last use, which is also known for the gateways' root keys.
     AccessKey(Option<UserId>, Option<KeyUseRow>),
-    /// The numbers of an account's entities.
+    /// The entity counts of an account.
     Summary(AccountSummary),
 }
 
-pub(crate) fn answer(rows: &dyn Read, query: &IdentityQuery) -> Result<IdentityAnswer, StoreError> {
+pub(crate) fn respond(rows: &dyn Read, query: &IdentityQuery) -> Result<IdentityResponse, StoreError> {
     Ok(match query {
-        IdentityQuery::Accounts(None) => IdentityAnswer::Accounts(accounts::all(rows)?),
+        IdentityQuery::Accounts(None) => IdentityResponse::Accounts(accounts::all(rows)?),
         IdentityQuery::Accounts(Some(name)) => {
-            IdentityAnswer::Accounts(Vec::from_iter(accounts::account(rows, name)?))
+            IdentityResponse::Accounts(Vec::from_iter(accounts::account(rows, name)?))
         }
-        IdentityQuery::Signer(access_key) => IdentityAnswer::Signer(signer(rows, access_key)?),
-        IdentityQuery::Rights(id, session) => IdentityAnswer::Rights(rights(rows, *id, session)?),
+        IdentityQuery::Signer(access_key) => IdentityResponse::Signer(signer(rows, access_key)?),
+        IdentityQuery::Rights(id, session) => IdentityResponse::Rights(rights(rows, *id, session)?),
         IdentityQuery::Named(account, kind, name) => match entities::find(rows, *account, *kind, name)? {
-            Some(id) => IdentityAnswer::Entity(entity(rows, id)?),
-            None => IdentityAnswer::Entity(None),
+            Some(id) => IdentityResponse::Entity(entity(rows, id)?),
+            None => IdentityResponse::Entity(None),
         },
-        IdentityQuery::ById(id) => IdentityAnswer::Entity(entity(rows, *id)?),
+        IdentityQuery::ById(id) => IdentityResponse::Entity(entity(rows, *id)?),
         IdentityQuery::List {
             account,
             listing,
@@ -201,11 +198,11 @@ pub(crate) fn answer(rows: &dyn Read, query: &IdentityQuery) -> Result<IdentityA
             from,
             limit,
         } => page(rows, *account, listing, path_prefix, from, *limit)?,
-        IdentityQuery::Count(account, link) => IdentityAnswer::Count(count(rows, *account, link)?),
+        IdentityQuery::Count(account, link) => IdentityResponse::Count(count(rows, *account, link)?),
         IdentityQuery::AccessKey(key) => {
-            IdentityAnswer::AccessKey(key_use::owner(rows, key)?, key_use::last(rows, key)?)
+            IdentityResponse::AccessKey(key_use::owner(rows, key)?, key_use::last(rows, key)?)
         }
-        IdentityQuery::Summary(account) => IdentityAnswer::Summary(summary::summary(rows, *account)?),
+        IdentityQuery::Summary(account) => IdentityResponse::Summary(summary::summary(rows, *account)?),
     })
 }
 
@@ -213,11 +210,11 @@ fn signer(rows: &dyn Read, access_key: &str) -> Result<Option<(WrappedKey, Box<R
     let Some(key) = rows.row::<AccessKeyRow>(Column::Users, &user_keys::access_key(access_key))? else {
         return Ok(None);
     };
-    let is_off = |row: &EntityRow| {
+    let is_inactive = |row: &EntityRow| {
         row.keys()
             .any(|(name, state)| name == access_key && !state.is_active)
     };
-    let found = rights(rows, key.user, &[])?.filter(|rights| !is_off(&rights.entity));
+    let found = rights(rows, key.user, &[])?.filter(|rights| !is_inactive(&rights.entity));
     Ok(found.map(|rights| (key.sealed_secret, rights)))
 }
 
@@ -246,7 +243,7 @@ fn rights(rows: &dyn Read, id: UserId, session: &[PolicyName]) -> Result<Option<
     let mut inline: Vec<String> = std::mem::take(&mut entity.inline).into_values().collect();
     let mut attached: BTreeSet<PolicyName> = entity.attached.clone();
     for group in entity.groups() {
-        let group = entities::named_by_row(rows, group)?;
+        let group = entities::referenced(rows, group)?;
         inline.extend(group.inline.into_values());
         attached.extend(group.attached);
     }
@@ -280,11 +277,11 @@ fn entity(rows: &dyn Read, id: UserId) -> Result<Option<Box<Entity>>, StoreError
     let operator_policy = change::operator_policy(rows, &row)?;
     Ok(Some(Box::new(Entity {
         operator_policy,
-        ..counted(rows, row)?
+        ..with_usage_counts(rows, row)?
     })))
 }
 
-fn counted(rows: &dyn Read, row: EntityRow) -> Result<Entity, StoreError> {
+fn with_usage_counts(rows: &dyn Read, row: EntityRow) -> Result<Entity, StoreError> {
     let users = |link: fn(PolicyName) -> Link| match row.kind() {
         Kind::Policy => count(rows, row.account(), &link(row.policy_name())),
         _ => Ok(0),
@@ -308,10 +305,10 @@ fn page(
     path_prefix: &str,
     from: &[u8],
     limit: usize,
-) -> Result<IdentityAnswer, StoreError> {
+) -> Result<IdentityResponse, StoreError> {
     let prefix = match listing {
-        // Only this index has the first account's users without a row of their own. It has those of all other accounts too, and
-        // sorts capitals first.
+        // Only this index includes the first account's users that have no `EntityRow`. It also includes the
+        // users of all other accounts, and sorts uppercase names first.
         Listing::Kind(Kind::User) if account == AccountId::FIRST => user_keys::user_by_name(""),
         Listing::Kind(kind) => keys::of_kind(account, *kind),
         Listing::Linked(link) => keys::linked(account, link),
@@ -330,17 +327,18 @@ fn page(
         }
     })?;
     let mut found = Vec::new();
-    for (number, (place, id)) in entries.into_iter().enumerate() {
-        let row = entities::named_by_row(rows, id?)?;
-        let is_wanted = row.path.starts_with(path_prefix);
-        if number == PAGE_ENTRIES_MAX || (is_wanted && found.len() == limit.clamp(1, PAGE_ENTITIES_MAX)) {
-            return Ok(IdentityAnswer::Page(found, Some(place)));
+    for (number, (cursor, id)) in entries.into_iter().enumerate() {
+        let row = entities::referenced(rows, id?)?;
+        let matches_prefix = row.path.starts_with(path_prefix);
+        if number == PAGE_ENTRIES_MAX || (matches_prefix && found.len() == limit.clamp(1, PAGE_ENTITIES_MAX))
+        {
+            return Ok(IdentityResponse::Page(found, Some(cursor)));
         }
-        if is_wanted {
-            found.push(counted(rows, abridged(row))?);
+        if matches_prefix {
+            found.push(with_usage_counts(rows, abridged(row))?);
         }
     }
-    Ok(IdentityAnswer::Page(found, None))
+    Ok(IdentityResponse::Page(found, None))
 }
 
 fn abridged(mut row: EntityRow) -> EntityRow {

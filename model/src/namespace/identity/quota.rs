@@ -1,46 +1,44 @@
-//! How much an account and an entity may hold. The numbers are the default quotas of Amazon's IAM, unless said otherwise.
+//! Limits on accounts and entities. The values are the default quotas of AWS IAM unless noted otherwise.
 
 use super::{Detail, EntityRow, Kind};
 use crate::limits::ROWS_PER_COMMAND;
 use crate::namespace::bounds;
 use crate::rejection::{IdentityProblem, Rejection};
-use crate::step::Stop;
+use crate::step::TransitionError;
 
-/// Most bytes of a policy with its white space, and of an entity's inline policies together. Amazon counts none, but all
-/// of a user's policies travel in one answer.
+/// The maximum size, including whitespace, of a policy and of an entity's inline policies combined. AWS does
+/// not count whitespace, but here all of a user's policies must fit in one response.
 pub const DOCUMENT_BYTES_MAX: usize = 24 * 1024;
-/// Most managed policies of a user, role, group or session.
+/// The maximum number of managed policies of a user, role, group or session.
 pub const POLICIES_PER_ENTITY: usize = 10;
-/// Most tags of an entity or a session.
+/// The maximum number of tags of an entity or a session.
 pub const TAGS_PER_ENTITY: usize = 50;
-/// Most accounts at a time: they are listed in one answer.
+/// The maximum number of existing accounts. They are all listed in one response.
 pub(super) const ACCOUNTS_MAX: usize = 10_000;
-/// Entities that one command deletes with their account.
+/// The number of entities that one command deletes when an account is deleted.
 pub(super) const ENTITIES_PER_STEP: usize = 128;
-/// Most groups of a user.
 pub const GROUPS_PER_USER: usize = 10;
-/// Most access keys of a user.
 pub const KEYS_PER_USER: usize = 2;
-/// Most versions of a managed policy.
 pub const VERSIONS_PER_POLICY: usize = 5;
 const CLIENT_IDS_PER_PROVIDER: usize = 100;
 const THUMBPRINTS_PER_PROVIDER: usize = 5;
 const PATH_BYTES_MAX: usize = 512;
 const DESCRIPTION_CHARACTERS_MAX: usize = 1000;
 const TAG_CHARACTERS_MAX: usize = 128 + 256;
-/// Most characters of a managed policy, without white space.
+/// The maximum length of a managed policy, excluding whitespace.
 pub const MANAGED_CHARACTERS_MAX: usize = 6144;
-/// Most characters of a trust policy: as far as Amazon raises it on request.
+/// The maximum length of a trust policy. This is the highest quota that AWS allows on request.
 pub const TRUST_CHARACTERS_MAX: usize = 4096;
 
-// One command raises the versions of all users and roles of an account; hence fewer users than Amazon's 5,000.
+// A single command may increment the versions of all users and roles in an account, so the user limit is
+// lower than the 5,000 of AWS.
 const _: () = assert!(per_account(Kind::User) + per_account(Kind::Role) + 64 <= ROWS_PER_COMMAND);
 const _: () = assert!(
     (ENTITIES_PER_STEP + 2) * (POLICIES_PER_ENTITY + GROUPS_PER_USER + 2 * KEYS_PER_USER + 6)
         <= ROWS_PER_COMMAND
 );
 
-/// Most entities of a kind in an account.
+/// Returns the maximum number of entities of a kind in an account.
 #[must_use]
 pub const fn per_account(kind: Kind) -> usize {
     match kind {
@@ -52,7 +50,7 @@ pub const fn per_account(kind: Kind) -> usize {
     }
 }
 
-/// Most characters of an entity's inline policies together, without white space.
+/// Returns the maximum combined length of an entity's inline policies, excluding whitespace.
 #[must_use]
 pub const fn inline_characters_max(kind: Kind) -> usize {
     match kind {
@@ -63,15 +61,15 @@ pub const fn inline_characters_max(kind: Kind) -> usize {
     }
 }
 
-pub(super) fn at_most(count: usize, most: usize, what: &str) -> Result<(), IdentityProblem> {
-    if count > most {
-        return Err(IdentityProblem::Quota(what.to_owned(), most as u64));
+pub(super) fn at_most(count: usize, max: usize, what: &str) -> Result<(), IdentityProblem> {
+    if count > max {
+        return Err(IdentityProblem::Quota(what.to_owned(), max as u64));
     }
     Ok(())
 }
 
-/// Bounds all of a row.
-pub(super) fn check(row: &EntityRow) -> Result<(), Stop> {
+/// Checks a row against all limits.
+pub(super) fn check(row: &EntityRow) -> Result<(), TransitionError> {
     let policies = row
         .attached
         .iter()
@@ -101,8 +99,8 @@ pub(super) fn check(row: &EntityRow) -> Result<(), Stop> {
         )?;
     }
     let kind = row.kind();
-    let acts = matches!(kind, Kind::User | Kind::Role);
-    let attached_max = if acts || kind == Kind::Group {
+    let is_principal = matches!(kind, Kind::User | Kind::Role);
+    let attached_max = if is_principal || kind == Kind::Group {
         POLICIES_PER_ENTITY
     } else {
         0
@@ -110,7 +108,7 @@ pub(super) fn check(row: &EntityRow) -> Result<(), Stop> {
     at_most(row.attached.len(), attached_max, "attached policies")?;
     at_most(
         usize::from(row.boundary.is_some()),
-        usize::from(acts),
+        usize::from(is_principal),
         "permissions boundaries",
     )?;
     check_documents(

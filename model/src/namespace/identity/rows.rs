@@ -1,4 +1,4 @@
-//! What is kept of accounts and of what is in them. All of it lies in `Column::Users`.
+//! The rows of accounts and their entities, all stored in `Column::Users`.
 
 use crate::cluster_time::WallTime;
 use crate::codec::versioned;
@@ -7,24 +7,22 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// Name of every account's root user, and of the first account.
+/// The name of every account's root user, and of the first account.
 pub const ROOT_NAME: &str = "root";
 
 /// An account. The first one has no row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccountRow {
-    /// Its number.
     pub account: AccountId,
-    /// Its name, unique in any case: the display name of S3.
+    /// Unique, ignoring case. S3 uses it as the display name.
     pub name: String,
-    /// By which access control lists may name it; unique in any case.
+    /// ACLs can identify the account by this address. Unique, ignoring case.
     pub email: Option<String>,
-    /// When it was made; 0 of the first.
+    /// 0 for the first account.
     pub created: WallTime,
 }
 
 impl AccountRow {
-    /// The first account.
     #[must_use]
     pub fn first() -> Self {
         Self {
@@ -36,14 +34,15 @@ impl AccountRow {
     }
 }
 
-/// Kinds of entities; one refers only to later ones. The numbers stand in keys.
+/// The kinds of entities. An entity references only entities of later kinds. The numbers are stored in row
+/// keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
     /// Holds access keys.
     User = 0,
-    /// Is assumed for a while.
+    /// Can be assumed temporarily.
     Role = 1,
-    /// Gives its policies to its users.
+    /// Applies its policies to its members.
     Group = 2,
     /// A managed policy.
     Policy = 3,
@@ -51,7 +50,7 @@ pub enum Kind {
     Provider = 4,
 }
 
-/// As in ARNs.
+/// Formats the kind as it appears in ARNs.
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -64,22 +63,18 @@ impl fmt::Display for Kind {
     }
 }
 
-/// Names a managed policy. Such a policy is never renamed, and not deleted while an entity names it.
+/// Identifies a managed policy. A managed policy is never renamed, and cannot be deleted while an entity
+/// references it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum PolicyName {
-    /// One of the same account.
-    Own {
-        /// Its name.
-        name: String,
-        /// Its path.
-        path: String,
-    },
-    /// One that gateways bring: `arn:aws:iam::aws:policy/NAME`.
+    /// A policy in the same account.
+    Own { name: String, path: String },
+    /// A policy that is built into the gateways: `arn:aws:iam::aws:policy/NAME`.
     Builtin(String),
 }
 
 impl PolicyName {
-    /// Without its path.
+    /// Returns the name without the path.
     #[must_use]
     pub fn name(&self) -> &str {
         let (Self::Own { name, .. } | Self::Builtin(name)) = self;
@@ -87,55 +82,52 @@ impl PolicyName {
     }
 }
 
-/// An access key, but for its secret, which is in its `AccessKeyRow`.
+/// The state of an access key. Its secret is stored in its `AccessKeyRow`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyState {
-    /// Whether it signs.
+    /// Whether the key can be used to sign requests.
     pub is_active: bool,
-    /// When it was made; 0 if that is not known.
+    /// 0 if unknown.
     pub created: WallTime,
 }
 
-/// What only users have.
+/// The fields that are specific to users.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserDetail {
-    /// Its access keys.
     pub keys: BTreeMap<String, KeyState>,
-    /// Its groups.
     pub groups: BTreeSet<UserId>,
 }
 
-/// What only roles have.
+/// The fields that are specific to roles.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RoleDetail {
-    /// The policy that says who may assume it.
+    /// The trust policy, which defines who may assume the role.
     pub trust: String,
-    /// Its longest session.
+    /// The maximum session duration.
     pub session_seconds_max: u32,
 }
 
 /// A version of a managed policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PolicyVersion {
-    /// As it was written.
+    /// The document exactly as it was submitted.
     pub document: String,
-    /// When.
     pub created: WallTime,
 }
 
-/// What only managed policies have.
+/// The fields that are specific to managed policies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PolicyDetail {
-    /// By number, from 1.
+    /// Keyed by version number, starting at 1.
     pub versions: BTreeMap<u32, PolicyVersion>,
-    /// The one that counts.
+    /// The number of the version that is in effect.
     pub default: u32,
-    /// The greatest number that a version ever had.
+    /// The highest version number ever assigned.
     pub last: u32,
 }
 
 impl PolicyDetail {
-    /// With its first version.
+    /// Creates a policy with `document` as its first version.
     #[must_use]
     pub fn new(document: String, created: WallTime) -> Self {
         Self {
@@ -146,60 +138,53 @@ impl PolicyDetail {
     }
 }
 
-/// What only OpenID Connect providers have.
+/// The fields that are specific to OpenID Connect providers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProviderDetail {
-    /// The audiences whose tokens are taken.
+    /// The audiences whose tokens are accepted.
     pub client_ids: BTreeSet<String>,
-    /// Kept for clients that read them back; certificates are verified by their authorities.
+    /// Stored only for clients that read them back. Certificates are verified against their CAs.
     pub thumbprints: Vec<String>,
 }
 
-/// What an entity has by its kind.
+/// The fields that are specific to an entity's kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Detail {
-    /// Of a user.
     User(UserDetail),
-    /// Of a role.
     Role(RoleDetail),
-    /// Of a group.
     Group,
-    /// Of a managed policy.
     Policy(PolicyDetail),
-    /// Of a provider.
     Provider(ProviderDetail),
 }
 
-/// A user, role, group, managed policy or provider. A user that an operator made in the first account gets this row
-/// when IAM first changes it.
+/// A user, role, group, managed policy or provider. A user that the operator created in the first account
+/// gets this row when IAM first modifies it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntityRow {
-    /// Its id, which says its account and never comes back.
+    /// Encodes the entity's account, and is never reused.
     pub id: UserId,
-    /// Unique in any case among those of its kind and account. Of a provider, its URL without the scheme.
+    /// Unique within the kind and account, ignoring case. For a provider, this is its URL without the scheme.
     pub name: String,
     /// Begins and ends with `/`.
     pub path: String,
-    /// When it was made; 0 if that is not known.
+    /// 0 if unknown.
     pub created: WallTime,
-    /// Raised when something changes that policies can ask of it: name, path, tags, boundary.
+    /// Incremented whenever something changes that policies can depend on: the name, path, tags or boundary.
     pub revision: u64,
-    /// For people.
     pub description: String,
-    /// Keys and values; keys are unique in any case.
+    /// Key-value pairs. Keys are unique, ignoring case.
     pub tags: Vec<(String, String)>,
-    /// Its inline policies by name.
+    /// Inline policies by name.
     pub inline: BTreeMap<String, String>,
-    /// Its managed policies.
+    /// Attached managed policies.
     pub attached: BTreeSet<PolicyName>,
-    /// The policy that bounds what all others allow it.
+    /// The permissions boundary, which limits what all other policies can allow.
     pub boundary: Option<PolicyName>,
-    /// The rest.
     pub detail: Detail,
 }
 
 impl EntityRow {
-    /// One at the path `/`, without tags and policies.
+    /// Creates an entity with the path `/` and no tags or policies.
     #[must_use]
     pub fn new(id: UserId, name: &str, created: WallTime, detail: Detail) -> Self {
         Self {
@@ -217,25 +202,23 @@ impl EntityRow {
         }
     }
 
-    /// A user of whom only the name is known.
+    /// Creates a row for a user of which only the ID and name are known.
     #[must_use]
     pub fn bare_user(id: UserId, name: &str) -> Self {
         Self::new(id, name, WallTime(0), Detail::User(UserDetail::default()))
     }
 
-    /// Its account.
     #[must_use]
     pub fn account(&self) -> AccountId {
         AccountId::of(self.id)
     }
 
-    /// Whether it is its account's root user.
+    /// Returns whether this is the root user of its account.
     #[must_use]
     pub fn is_root(&self) -> bool {
         self.id == self.account().root() && self.kind() == Kind::User
     }
 
-    /// Its kind.
     #[must_use]
     pub fn kind(&self) -> Kind {
         match self.detail {
@@ -247,7 +230,7 @@ impl EntityRow {
         }
     }
 
-    /// What others call it if it is a managed policy.
+    /// Returns the name by which other entities reference this one, if it is a managed policy.
     #[must_use]
     pub fn policy_name(&self) -> PolicyName {
         PolicyName::Own {
@@ -256,12 +239,12 @@ impl EntityRow {
         }
     }
 
-    /// Its access keys; only users have any.
+    /// Returns the access keys. Only users have any.
     pub fn keys(&self) -> impl Iterator<Item = (&String, &KeyState)> {
         self.user().into_iter().flat_map(|user| &user.keys)
     }
 
-    /// Its groups; only users have any.
+    /// Returns the groups that the entity belongs to. Only users have any.
     pub fn groups(&self) -> impl Iterator<Item = UserId> {
         self.user().into_iter().flat_map(|user| &user.groups).copied()
     }

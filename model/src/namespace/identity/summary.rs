@@ -1,4 +1,4 @@
-//! The numbers of an account's entities, for GetAccountSummary. Only index entries are read.
+//! Entity counts of an account, for GetAccountSummary. Only index entries are read.
 
 use super::{Kind, entities, keys};
 use crate::ids::AccountId;
@@ -11,11 +11,9 @@ use std::ops::ControlFlow;
 /// How many entities of each kind an account has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccountSummary {
-    /// Without the root user.
+    /// Excludes the root user.
     pub users: usize,
-    /// Roles.
     pub roles: usize,
-    /// Groups.
     pub groups: usize,
     /// The account's own managed policies.
     pub policies: usize,
@@ -30,7 +28,7 @@ pub struct AccountSummary {
 pub(super) fn summary(rows: &dyn Read, account: AccountId) -> Result<AccountSummary, StoreError> {
     let count = |kind| entities::ids(rows, &keys::of_kind(account, kind)).map(|ids| ids.len());
     let (users, root_has_keys) = if account == AccountId::FIRST {
-        // Users that IAM has never changed are only in the index of all accounts' names.
+        // Users that IAM has never modified appear only in the name index that all accounts share.
         let all = entities::ids(rows, &user_keys::user_by_name(""))?;
         (
             all.into_iter().filter(|id| AccountId::of(*id) == account).count(),
@@ -46,7 +44,7 @@ pub(super) fn summary(rows: &dyn Read, account: AccountId) -> Result<AccountSumm
     let mut in_use = BTreeSet::new();
     let links = KeyRange::prefix(&keys::policy_links(account));
     rows.scan(Column::Users, &links, Direction::Forward, &mut |key, id| {
-        // The policy's name is followed by one byte for the kind of link, and the entity's id.
+        // The policy's name is followed by one byte for the kind of link, and by the entity's ID.
         in_use.insert(key[..key.len().saturating_sub(1 + id.len())].to_vec());
         ControlFlow::Continue(())
     })?;

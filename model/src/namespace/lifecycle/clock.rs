@@ -1,26 +1,31 @@
-//! What time it is for lifecycle rules: the leader's wall clock as replicated, but never later than a [`Ceiling`] that goes on with
-//! cluster time. A clock that jumps ahead looks just like a store that was switched off, so both are followed slowly.
+//! The clock that lifecycle rules use.
+//!
+//! It is the leader's replicated wall clock, capped by a [`Ceiling`] that advances with cluster time. The cap
+//! prevents a wrong clock from expiring objects all at once. A clock that jumps ahead is indistinguishable
+//! from a cluster that was switched off for a while, so in both cases the ceiling catches up gradually.
 
 use super::state::{self, LifecycleState};
 use crate::cluster_time::{ClusterTime, WallTime};
-use crate::fat::account::{self, DAY_MS};
+use crate::fat::ledger::{self, DAY_MS};
 use crate::ids::BucketId;
 use crate::rejection::Rejection;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Read, StoreError};
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 
-/// The ceiling is kept about so many ms above the leader's clock: restarts and elections delay nothing.
+/// The ceiling is kept about this far ahead of the leader's clock, so that restarts and elections cause no
+/// delay.
 const HEADROOM_MS: u64 = 3_600_000;
-/// It is moved at most once in so many ms of cluster time …
-const FOLLOW_EVERY_MS: u64 = 60_000;
-/// … by so many ms: with the minute itself, time passes ten times as fast at most.
-const FOLLOW_BY_MS: u64 = 9 * FOLLOW_EVERY_MS;
+/// The minimum cluster time between adjustments of the ceiling.
+const ADJUST_INTERVAL_MS: u64 = 60_000;
+/// The maximum size of one adjustment. Including the interval itself, lifecycle time passes at most ten times
+/// as fast as real time.
+const ADJUST_MAX_MS: u64 = 9 * ADJUST_INTERVAL_MS;
 
-const _: () = assert!(FOLLOW_BY_MS < HEADROOM_MS / 2);
+const _: () = assert!(ADJUST_MAX_MS < HEADROOM_MS / 2);
 
-/// The length of a day, in ms. Shorter than a real one only for trials.
+/// The length of a day in milliseconds. It is shorter than a real day only for testing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Day(pub u64);
 
@@ -33,10 +38,11 @@ impl Default for Day {
 impl Day {
     /// 24 hours.
     pub const REAL: Self = Self(DAY_MS);
-    /// Lengths that can be set, in ms.
+    /// The allowed lengths.
     pub const LENGTHS_MS: RangeInclusive<u64> = 100..=DAY_MS;
 
-    /// So many days after `since`; of real days the next midnight (UTC) after that, as in S3.
+    /// Returns the time `days` days after `since`. With real days, the result is rounded up to the next
+    /// midnight UTC, as in S3.
     pub(super) fn after(self, since: WallTime, days: u32) -> WallTime {
         let exact = since.0.saturating_add(self.0.saturating_mul(days.into()));
         WallTime(if self == Self::REAL {
@@ -47,27 +53,27 @@ impl Day {
     }
 }
 
-/// The latest time that the leader's clock is believed.
+/// The latest time up to which the leader's clock is trusted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ceiling {
-    /// What it was …
+    /// The value of the ceiling at cluster time `at`.
     pub wall: WallTime,
-    /// … when it was last moved.
+    /// When the ceiling was last adjusted.
     pub at: ClusterTime,
 }
 
 impl Ceiling {
-    fn then(self, time: ClusterTime) -> WallTime {
+    fn at_time(self, time: ClusterTime) -> WallTime {
         WallTime(self.wall.0.saturating_add(time.since(self.at)))
     }
 }
 
-/// One moment.
+/// A reading of the lifecycle clock.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock {
-    /// What rules go by.
+    /// The time that rules are evaluated against.
     pub now: WallTime,
-    /// What the leader's clock says.
+    /// The leader's wall clock, without the cap.
     pub leader: WallTime,
     pub cluster_time: ClusterTime,
     pub day: Day,
@@ -77,9 +83,9 @@ pub(super) struct Clock {
 impl Clock {
     pub(super) fn read(rows: &dyn Read, cluster_time: ClusterTime) -> Result<Self, StoreError> {
         let LifecycleState { day, ceiling, .. } = state::read(rows)?.unwrap_or_default();
-        let leader = account::now(rows, cluster_time)?.unwrap_or_default();
+        let leader = ledger::now(rows, cluster_time)?.unwrap_or_default();
         Ok(Self {
-            now: leader.min(ceiling.then(cluster_time)),
+            now: leader.min(ceiling.at_time(cluster_time)),
             leader,
             cluster_time,
             day,
@@ -95,12 +101,19 @@ impl Clock {
         WallTime(self.now.0.saturating_add(ms))
     }
 
-    /// Where the ceiling goes, if it is to be moved now.
+    /// Returns the new ceiling if an adjustment is due.
     pub(super) fn next_ceiling(&self) -> Option<Ceiling> {
         let at = self.cluster_time;
-        let (is, wanted) = (self.ceiling.then(at).0, self.leader.0.saturating_add(HEADROOM_MS));
-        let is_due = is.abs_diff(wanted) > HEADROOM_MS / 2 && at.since(self.ceiling.at) >= FOLLOW_EVERY_MS;
-        let wall = WallTime(wanted.clamp(is.saturating_sub(FOLLOW_BY_MS), is.saturating_add(FOLLOW_BY_MS)));
+        let (current, target) = (
+            self.ceiling.at_time(at).0,
+            self.leader.0.saturating_add(HEADROOM_MS),
+        );
+        let is_due =
+            current.abs_diff(target) > HEADROOM_MS / 2 && at.since(self.ceiling.at) >= ADJUST_INTERVAL_MS;
+        let wall = WallTime(target.clamp(
+            current.saturating_sub(ADJUST_MAX_MS),
+            current.saturating_add(ADJUST_MAX_MS),
+        ));
         is_due.then_some(Ceiling { wall, at })
     }
 }
@@ -112,8 +125,10 @@ pub(super) fn follow(step: &mut Step<'_>) -> Result<(), StoreError> {
     }
 }
 
-/// Rules are set through a gateway whose clock says `now`, as the signature of its client did. If the leader's agrees too, that is the
-/// time. The first rules of a store have nothing else to go by.
+/// Resets the ceiling from `now`, the time of a gateway that is setting rules.
+///
+/// That time agreed with the client's request signature, so it is trusted if the leader's clock also agrees.
+/// For the first rules in a cluster it is always trusted, because there is no other reference.
 pub(super) fn confirm(step: &mut Step<'_>, now: WallTime) -> Result<(), StoreError> {
     let at = step.at.cluster_time;
     let agrees = Clock::of(step)?.leader.0.abs_diff(now.0) < HEADROOM_MS / 2;
@@ -124,7 +139,7 @@ pub(super) fn confirm(step: &mut Step<'_>, now: WallTime) -> Result<(), StoreErr
     Ok(())
 }
 
-pub(super) fn set_day(step: &mut Step<'_>, day: Day) -> Result<(), Stop> {
+pub(super) fn set_day(step: &mut Step<'_>, day: Day) -> Result<(), TransitionError> {
     if !Day::LENGTHS_MS.contains(&day.0) {
         return Err(Rejection::Invalid(format!("a day of {} ms", day.0)).into());
     }

@@ -1,7 +1,8 @@
-//! What must hold of the queue after every command. Reads everything: for tests and the simulator.
+//! Invariants of the lifecycle queue, which must hold after every command. The checks read every row, so they
+//! are only for tests and the simulator.
 
 use super::clock::Clock;
-use super::judge::Judge;
+use super::evaluate::RuleEvaluator;
 use super::queue::{self, Task, VersionRef};
 use super::{RULES, has_rules, state, walk};
 use crate::fat;
@@ -12,15 +13,16 @@ use crate::step::ReadRows;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use std::ops::ControlFlow;
 
-/// Each task has both its rows and something to look at; whatever the rules will act on has a task. A walk excuses its bucket.
+/// Checks that each task has both of its rows and an existing target, and that everything the rules will act
+/// on has a task. Buckets with a walk in progress are exempt.
 pub(crate) fn check(rows: &dyn Read) -> Result<(), StoreError> {
     let Some(state) = state::read(rows)? else {
         return Ok(());
     };
     let tasks = rows.rows::<Task>(Column::Uploads, &KeyRange::prefix(queue::BY_DUE), usize::MAX)?;
     ensure(
-        under(rows, queue::BY_NAME)?.len() == tasks.len(),
-        "names and tasks differ in number",
+        keys_with_prefix(rows, queue::BY_NAME)?.len() == tasks.len(),
+        "the name index and the queue have different numbers of tasks",
     )?;
     let mut moves = 0;
     for (row_key, task) in &tasks {
@@ -28,9 +30,9 @@ pub(crate) fn check(rows: &dyn Read) -> Result<(), StoreError> {
         let due = queue::due_of(rows, &name)?;
         ensure(
             due.is_some_and(|due| queue::due_key(due, &name) == *row_key),
-            "a task is not found by its name",
+            "a task has no matching entry in the name index",
         )?;
-        let (bucket, is_there) = match task {
+        let (bucket, exists) = match task {
             Task::Version(it) => (
                 it.bucket,
                 version::of_id(rows, it.bucket, &it.key, it.version)?.is_some(),
@@ -44,49 +46,52 @@ pub(crate) fn check(rows: &dyn Read) -> Result<(), StoreError> {
                 continue;
             }
         };
-        let is_wanted = is_there && has_rules(rows, bucket)?;
+        let is_needed = exists && has_rules(rows, bucket)?;
         ensure(
-            is_wanted || walk::of_bucket(rows, bucket)?.is_some(),
-            "a task was left behind",
+            is_needed || walk::of_bucket(rows, bucket)?.is_some(),
+            "a task remains after its target or its bucket's rules were deleted",
         )?;
     }
-    ensure(moves == state.moves, "moves are miscounted")?;
+    ensure(
+        moves == state.moves,
+        "the stored move count differs from the number of move tasks",
+    )?;
     let clock = Clock::read(rows, fat::query::cluster_time(rows)?)?;
     for bucket in walk::buckets(rows, RULES, BucketId(0), usize::MAX)? {
         ensure(
             rows.get(Column::Buckets, &keys::bucket(bucket))?.is_some(),
-            "rules have no bucket",
+            "rules exist for a deleted bucket",
         )?;
         if let (Some(rules), None) = (super::of_bucket(rows, bucket)?, walk::of_bucket(rows, bucket)?) {
-            check_queued(rows, &Judge { bucket, rules, clock })?;
+            check_queued(rows, &RuleEvaluator { bucket, rules, clock })?;
         }
     }
     Ok(())
 }
 
-fn check_queued(rows: &dyn Read, judge: &Judge) -> Result<(), StoreError> {
-    let bucket = judge.bucket;
+fn check_queued(rows: &dyn Read, evaluator: &RuleEvaluator) -> Result<(), StoreError> {
+    let bucket = evaluator.bucket;
     let is_queued = |task: Task| {
         ensure(
             queue::due_of(rows, &task.name())?.is_some(),
-            &format!("{task:?} is missing"),
+            &format!("{task:?} is missing from the queue"),
         )
     };
-    for row_key in under(rows, &keys::uploads_in_bucket(bucket))? {
+    for row_key in keys_with_prefix(rows, &keys::uploads_in_bucket(bucket))? {
         let upload = UploadId(queue::last_number(&row_key)?);
         let row: Option<UploadRow> = rows.row(Column::Uploads, &keys::upload(upload))?;
-        if row.is_some_and(|row| judge.upload(&row).is_some()) {
+        if row.is_some_and(|row| evaluator.upload(&row).is_some()) {
             is_queued(Task::Upload(bucket, upload))?;
         }
     }
     version::scan(
         rows,
         &KeyRange::prefix(&keys::versions_with_prefix(bucket, "")),
-        |named, entry| {
-            if judge.entry(rows, &named.key, &entry)?.due().is_some() {
+        |version_key, entry| {
+            if evaluator.entry(rows, &version_key.key, &entry)?.due().is_some() {
                 is_queued(Task::Version(VersionRef::new(
                     bucket,
-                    &named.key,
+                    &version_key.key,
                     entry.version(),
                 )))?;
             }
@@ -95,7 +100,7 @@ fn check_queued(rows: &dyn Read, judge: &Judge) -> Result<(), StoreError> {
     )
 }
 
-fn under(rows: &dyn Read, prefix: &[u8]) -> Result<Vec<bytes::Bytes>, StoreError> {
+fn keys_with_prefix(rows: &dyn Read, prefix: &[u8]) -> Result<Vec<bytes::Bytes>, StoreError> {
     queue::row_keys(
         rows,
         Column::Uploads,
@@ -105,10 +110,10 @@ fn under(rows: &dyn Read, prefix: &[u8]) -> Result<Vec<bytes::Bytes>, StoreError
     )
 }
 
-fn ensure(holds: bool, what: &str) -> Result<(), StoreError> {
-    if holds {
+fn ensure(condition: bool, message: &str) -> Result<(), StoreError> {
+    if condition {
         Ok(())
     } else {
-        Err(StoreError::Inconsistent(format!("lifecycle: {what}")))
+        Err(StoreError::Inconsistent(format!("lifecycle: {message}")))
     }
 }

@@ -1,19 +1,25 @@
-//! Lifecycle rules: versions expire or change their class, and uploads are aborted, when their time has come.
+//! Lifecycle rules, which expire versions, transition them to other classes and abort uploads when they
+//! become due.
+//!
+//! Commands that change a version or an upload maintain a queue of tasks ordered by due time, so finding due
+//! work needs no scan. When a bucket's rules change, a *walk* scans the bucket in bounded steps and schedules
+//! its versions and uploads.
 //!
 //! ```text
-//!   a version or an upload changes ──schedule──▶ queue, by due time ──perform──▶ removed, hidden, aborted, or
-//!   rules change ──walk, in steps──▶──┘                  ▲                       of another class: its chunks follow
-//!                                                        └── not due after all, or more to come ──┘   (transition)
+//!   a version or an upload changes ──schedule──▶ queue, by due time ──perform──▶ removed, given a delete marker, aborted,
+//!   rules change ──walk, in steps──▶──┘                  ▲                       or transitioned (its chunks follow)
+//!                                                        └── not due after all, or more to do ──┘
 //! ```
 //!
-//! A task in the queue only says when to look: what is done is judged then, by the rules and rows as they are. So a task may be
-//! early or needless, but never late or missing. [`Agenda`] tells the leader which step is next.
+//! A queued task only records when to check. The action is decided at that time, from the current rules and
+//! rows. A task may therefore be early or unnecessary, but must never be late or missing. [`StepPlanner`]
+//! chooses the leader's next step.
 
-mod agenda;
 mod clock;
+mod evaluate;
 pub(crate) mod invariants;
-mod judge;
 mod perform;
+mod planner;
 mod queue;
 mod rules;
 pub(crate) mod schedule;
@@ -24,67 +30,63 @@ mod walk;
 use crate::cluster_time::WallTime;
 use crate::ids::{BucketId, SessionId};
 use crate::namespace::request::{Actor, BucketRef};
-use crate::namespace::{FEATURES_LEVEL, authority, bucket};
+use crate::namespace::{FEATURES_LEVEL, bucket, revalidate};
 use crate::rejection;
 use crate::reply::Reply;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use agenda::Agenda;
 pub use clock::{Ceiling, Day};
+pub use planner::StepPlanner;
 pub use queue::{Move, SharedContent, Task, VersionRef};
 pub use rules::{
-    BucketLifecycle, Expiration, Filter, FilterForm, Noncurrent, Rule, SmallObjects, Subject, When,
+    ActionTime, BucketLifecycle, Expiration, Filter, FilterForm, Noncurrent, Rule, SmallObjects, Subject,
 };
-pub use state::{Done, LifecycleState, LifecycleStatus, status};
+pub use state::{LifecycleCounters, LifecycleState, LifecycleStatus, status};
 pub use walk::{Phase, Walk};
 
-/// Changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LifecycleCommand {
-    /// Replaces or deletes the rules of a bucket. Answers `Reply::Done`.
+    /// Replaces or deletes the rules of a bucket. Returns `Reply::Done`.
     Configure {
-        /// Who.
         actor: Actor,
-        /// The bucket as decided under.
+        /// The bucket, with the settings version under which the gateway authorized the command.
         bucket: BucketRef,
-        /// What holds from now on.
+        /// The new rules, or `None` to delete them.
         rules: Option<BucketLifecycle>,
-        /// What the gateway's clock says.
+        /// According to the gateway's clock.
         now: WallTime,
     },
 }
 
-/// Questions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LifecycleQuery {
-    /// How the work gets on.
+    /// The progress of lifecycle processing.
     Status,
 }
 
-/// Their answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum LifecycleAnswer {
+pub enum LifecycleResponse {
     /// `None` if no bucket ever had rules.
     Status(Option<LifecycleStatus>),
 }
 
-/// What the leader proposes. Each answers `Reply::Done`.
+/// The steps that the leader proposes. Each returns `Reply::Done`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LifecycleStep {
-    /// Changes the length of a day: all buckets with rules are walked again.
+    /// Changes the length of a day. All buckets with rules are then walked again.
     SetDay(Day),
-    /// Begins the walks of the next buckets after such a change.
+    /// Starts the walks of the next buckets after the length of a day has changed.
     BeginWalks,
-    /// Takes the [`Ceiling`] a bounded step towards the leader's clock.
+    /// Moves the [`Ceiling`] toward the leader's clock by a bounded amount.
     FollowClock,
-    /// Goes on with the walk over a bucket.
+    /// Continues the walk of a bucket.
     Walk(BucketId),
     /// Performs the next tasks that are due.
     Perform {
-        /// Row key of the first. Before it lies only what deleted rows leave in a store, which a scan would have to pass.
+        /// The row key of the first task. Only tombstones precede it, and starting here avoids scanning them.
         from: Bytes,
     },
 }
@@ -93,15 +95,15 @@ pub(crate) fn decide(
     step: &mut Step<'_>,
     _session: SessionId,
     command: &LifecycleCommand,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     let LifecycleCommand::Configure {
         actor,
         bucket,
         rules,
         now,
     } = command;
-    let row = authority::check_bucket(step, *bucket)?;
-    authority::check_actor(step, *actor)?;
+    let row = revalidate::check_bucket(step, *bucket)?;
+    revalidate::check_actor(step, *actor)?;
     if let Some(rules) = rules {
         rules.check(step)?;
         clock::confirm(step, *now)?;
@@ -120,34 +122,34 @@ pub(crate) fn decide(
     Ok(Reply::Done)
 }
 
-pub(crate) fn take_step(step: &mut Step<'_>, due: &LifecycleStep) -> Result<Reply, Stop> {
+pub(crate) fn apply_step(step: &mut Step<'_>, due: &LifecycleStep) -> Result<Reply, TransitionError> {
     rejection::check_level(step.level, FEATURES_LEVEL)?;
     match due {
         LifecycleStep::SetDay(day) => clock::set_day(step, *day)?,
         LifecycleStep::BeginWalks => walk::begin_next(step)?,
         LifecycleStep::FollowClock => clock::follow(step)?,
-        LifecycleStep::Walk(bucket) => walk::go_on(step, *bucket)?,
+        LifecycleStep::Walk(bucket) => walk::resume(step, *bucket)?,
         LifecycleStep::Perform { from } => perform::due_tasks(step, from)?,
     }
     Ok(Reply::Done)
 }
 
-pub(crate) fn answer(rows: &dyn Read, query: &LifecycleQuery) -> Result<LifecycleAnswer, StoreError> {
+pub(crate) fn respond(rows: &dyn Read, query: &LifecycleQuery) -> Result<LifecycleResponse, StoreError> {
     match query {
-        LifecycleQuery::Status => status(rows).map(LifecycleAnswer::Status),
+        LifecycleQuery::Status => status(rows).map(LifecycleResponse::Status),
     }
 }
 
-/// A bucket's rules go at once, its tasks in the steps that follow.
-pub(crate) fn forget_bucket(step: &mut Step<'_>, bucket: BucketId) -> Result<(), Stop> {
+/// Deletes a bucket's rules immediately. Its tasks are removed in later steps.
+pub(crate) fn forget_bucket(step: &mut Step<'_>, bucket: BucketId) -> Result<(), TransitionError> {
     if has_rules(step, bucket)? {
         step.delete(Column::Buckets, bucket_key(RULES, bucket));
-        walk::begin_forgetting(step, bucket);
+        walk::begin_task_cleanup(step, bucket);
     }
     Ok(())
 }
 
-/// `Column::Buckets`: this, then the bucket: its rules.
+/// A key prefix in `Column::Buckets`, followed by the bucket ID. The value is the bucket's rules.
 pub(crate) const RULES: &[u8] = b"Lr";
 
 pub(crate) fn of_bucket(rows: &dyn Read, bucket: BucketId) -> Result<Option<BucketLifecycle>, StoreError> {

@@ -1,7 +1,7 @@
-//! Performs tasks that are due. Each is judged again here, in the command that acts on it.
+//! Performs lifecycle tasks that are due. Each task is re-evaluated in the command that acts on it.
 
 use super::clock::Clock;
-use super::judge::Judge;
+use super::evaluate::RuleEvaluator;
 use super::queue::{self, Task, VersionRef};
 use super::{schedule, state, transition};
 use crate::ids::{UploadId, VersionId, VersionName};
@@ -13,48 +13,56 @@ use crate::namespace::rows::{
 };
 use crate::namespace::successor::Target;
 use crate::namespace::{delete, keys, upload, version};
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, StoreError};
 use bytes::Bytes;
 
-/// The work that is left to one command, for which clients' commands wait. A task, a row of a walk and a chunk are one unit each.
+/// The remaining work that one command may do. It is limited because client commands wait behind it. A task,
+/// a row of a walk and a chunk each cost one unit.
 #[derive(Debug)]
 pub(super) struct Budget(usize);
 
 impl Budget {
-    pub(super) const WHOLE: usize = 128;
-    /// So many rules, or rows of a scan, count as one more unit.
+    pub(super) const UNITS_PER_COMMAND: usize = 128;
+    /// This many rules, or scanned rows, cost one additional unit.
     pub(super) const READS_PER_UNIT: usize = 32;
 
     pub(super) fn new() -> Self {
-        Self(Self::WHOLE)
+        Self(Self::UNITS_PER_COMMAND)
     }
 
     pub(super) fn spend(&mut self, units: usize) {
         self.0 = self.0.saturating_sub(units);
     }
 
-    /// Counts what judging a version of `key` reads.
-    pub(super) fn spend_on(&mut self, judge: &Judge, key: &str) {
-        self.spend((judge.rules.rules.len() + judge.kept(key).max().unwrap_or(0)) / Self::READS_PER_UNIT);
+    /// Charges for the reads that are needed to evaluate a version of `key`.
+    pub(super) fn spend_on(&mut self, evaluator: &RuleEvaluator, key: &str) {
+        self.spend(
+            (evaluator.rules.rules.len() + evaluator.retained_counts(key).max().unwrap_or(0))
+                / Self::READS_PER_UNIT,
+        );
     }
 
-    /// No unit changes as much as half of the rows that a command may.
+    /// Stopping at half of the row limit is safe, because a single unit always changes fewer rows than that.
     pub(super) fn is_spent(&self, step: &Step<'_>) -> bool {
         self.0 == 0 || step.changed_rows() >= ROWS_PER_COMMAND / 2
     }
 }
 
-/// `LifecycleStep::Perform`.
-pub(super) fn due_tasks(step: &mut Step<'_>, from: &Bytes) -> Result<(), Stop> {
+/// Applies `LifecycleStep::Perform`.
+pub(super) fn due_tasks(step: &mut Step<'_>, from: &Bytes) -> Result<(), TransitionError> {
     let clock = Clock::of(step)?;
     let mut budget = Budget::new();
-    for (row_key, task) in step.rows::<Task>(Column::Uploads, &queue::due(from, &clock), Budget::WHOLE)? {
+    for (row_key, task) in step.rows::<Task>(
+        Column::Uploads,
+        &queue::due(from, &clock),
+        Budget::UNITS_PER_COMMAND,
+    )? {
         queue::remove(step, &task.name())?;
         match task {
-            Task::Version(named) => see_to_version(step, &named, &mut budget)?,
-            Task::Upload(_, upload) => see_to_upload(step, upload)?,
-            Task::Move(task) => transition::go_on(step, task, &mut budget)?,
+            Task::Version(version_ref) => process_version(step, &version_ref, &mut budget)?,
+            Task::Upload(_, upload) => process_upload(step, upload)?,
+            Task::Move(task) => transition::resume(step, task, &mut budget)?,
         }
         state::change(step, |state| state.performed_to = row_key)?;
         budget.spend(1);
@@ -65,46 +73,53 @@ pub(super) fn due_tasks(step: &mut Step<'_>, from: &Bytes) -> Result<(), Stop> {
     Ok(())
 }
 
-fn see_to_upload(step: &mut Step<'_>, upload: UploadId) -> Result<(), StoreError> {
+fn process_upload(step: &mut Step<'_>, upload: UploadId) -> Result<(), StoreError> {
     let row: Option<UploadRow> = step.row(Column::Uploads, &keys::upload(upload))?;
     let Some(row) = row.filter(|row| !matches!(row.state, UploadState::Completed { .. })) else {
         return Ok(());
     };
-    let Some(judge) = Judge::of(step, row.bucket)? else {
+    let Some(evaluator) = RuleEvaluator::of(step, row.bucket)? else {
         return Ok(());
     };
-    if judge.upload(&row).is_none_or(|due| due > judge.clock.now) {
-        return schedule::upload(step, &judge, &row);
+    if evaluator.upload(&row).is_none_or(|due| due > evaluator.clock.now) {
+        return schedule::upload(step, &evaluator, &row);
     }
     upload::discard(step, &row)?;
     state::change(step, |state| state.done.uploads_aborted += 1)
 }
 
-fn see_to_version(step: &mut Step<'_>, named: &VersionRef, budget: &mut Budget) -> Result<(), Stop> {
-    let key = named.key.as_str();
-    let (Some(judge), Some(bucket), Some(entry)) = (
-        Judge::of(step, named.bucket)?,
-        step.row::<BucketRow>(Column::Buckets, &keys::bucket(named.bucket))?,
-        version::of_id(step, named.bucket, key, named.version)?,
+fn process_version(
+    step: &mut Step<'_>,
+    version_ref: &VersionRef,
+    budget: &mut Budget,
+) -> Result<(), TransitionError> {
+    let key = version_ref.key.as_str();
+    let (Some(evaluator), Some(bucket), Some(entry)) = (
+        RuleEvaluator::of(step, version_ref.bucket)?,
+        step.row::<BucketRow>(Column::Buckets, &keys::bucket(version_ref.bucket))?,
+        version::of_id(step, version_ref.bucket, key, version_ref.version)?,
     ) else {
         return Ok(());
     };
-    budget.spend_on(&judge, key);
-    let now = judge.clock.now;
-    let fate = judge.entry(step, key, &entry)?;
-    let expires = fate.expires.is_some_and(|due| due <= now);
-    let class = fate
+    budget.spend_on(&evaluator, key);
+    let now = evaluator.clock.now;
+    let actions = evaluator.entry(step, key, &entry)?;
+    let expires = actions.expires.is_some_and(|due| due <= now);
+    let class = actions
         .transition
         .filter(|(due, _)| *due <= now)
         .map(|(_, class)| class);
-    let live = version::live(step, named.bucket, key)?;
-    let is_current = live.as_ref().is_some_and(|live| live.version == named.version);
+    let live = version::live(step, version_ref.bucket, key)?;
+    let is_current = live
+        .as_ref()
+        .is_some_and(|live| live.version == version_ref.version);
     let name = if entry.is_null() {
         VersionName::Null
     } else {
-        VersionName::Id(named.version)
+        VersionName::Id(version_ref.version)
     };
-    // As in S3: removal goes before a transition, and that before a delete marker.
+    // As in S3, permanent removal takes precedence over a transition, and a transition over creating a delete
+    // marker.
     let (name, event) = match (entry, class) {
         (entry, _) if expires && (!is_current || bucket.versioning == Versioning::Off) => {
             delete::one_version(step, &bucket, key, name, live.as_ref(), Removal::at(now))?;
@@ -118,22 +133,26 @@ fn see_to_version(step: &mut Step<'_>, named: &VersionRef, budget: &mut Budget) 
         (VersionEntry::Object(row), Some(class)) => {
             let row = VersionRow { class, ..*row };
             if is_current {
-                step.put(Column::Live, keys::live(named.bucket, key), &LiveRow::from(&row));
+                step.put(
+                    Column::Live,
+                    keys::live(version_ref.bucket, key),
+                    &LiveRow::from(&row),
+                );
             }
-            version::put_back(step, named.bucket, key, row.clone())?;
-            transition::begin(step, named, &row, budget)?;
+            version::overwrite(step, version_ref.bucket, key, row.clone())?;
+            transition::begin(step, version_ref, &row, budget)?;
             state::change(step, |state| state.done.transitioned += 1)?;
             (name, Event::Transition)
         }
         (VersionEntry::Object(row), None) if expires => (
-            hide(step, &bucket, key, &row, &judge.clock)?,
+            add_delete_marker(step, &bucket, key, &row, &evaluator.clock)?,
             Event::ExpiredMarkerCreated,
         ),
-        (entry, _) => return Ok(schedule::entry(step, &judge, key, &entry)?),
+        (entry, _) => return Ok(schedule::entry(step, &evaluator, key, &entry)?),
     };
     let change = outbox::Change {
         key,
-        version: bucket.versioning.shown(name),
+        version: bucket.versioning.visible_name(name),
         event,
         user: None,
         now: Some(now),
@@ -141,8 +160,8 @@ fn see_to_version(step: &mut Step<'_>, named: &VersionRef, budget: &mut Budget) 
     outbox::record(step, &bucket, &change)
 }
 
-/// Puts a delete marker on the current version, and answers its name.
-fn hide(
+/// Adds a delete marker on top of the current version, and returns the marker's version name.
+fn add_delete_marker(
     step: &mut Step<'_>,
     bucket: &BucketRow,
     key: &str,

@@ -1,4 +1,4 @@
-//! The queue of tasks, in `Column::Uploads`. Each task has a name and two rows:
+//! The lifecycle task queue, stored in `Column::Uploads`. Each task has a name and two rows:
 //!
 //! ```text
 //!   Ld due(8) name → Task        names:  b bucket(8) v order(8) digest of the key(16)            a version
@@ -6,8 +6,9 @@
 //!                                        s blob(16) | m manifest(8), class, 0, a version's name  a move
 //! ```
 //!
-//! Of a key's versions that are due together the oldest comes first: its age counts from its successor, which must still be there.
-//! No task is queued for a time that has come already, so whoever has read the queue up to now need never look back.
+//! When several versions of a key are due at the same time, the oldest comes first. Its age is measured from
+//! the creation of its successor, which must therefore still exist. Tasks are never queued for a time that
+//! has already been reached, so a reader that has scanned the queue up to the present never has to go back.
 
 use super::bucket_key;
 use super::clock::Clock;
@@ -25,58 +26,54 @@ use std::ops::{Bound, ControlFlow};
 pub(super) const BY_DUE: &[u8] = b"Ld";
 pub(super) const BY_NAME: &[u8] = b"Ln";
 
-/// Something to look at when its time has come.
+/// An item to evaluate when it becomes due.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Task {
     /// A version or a delete marker.
     Version(VersionRef),
-    /// An upload.
     Upload(BucketId, UploadId),
-    /// Chunks that are to follow their version into its class.
+    /// Chunks that must follow their version into its new class.
     Move(Move),
 }
 
 versioned!(Task as "LifecycleTask");
 
-/// Names a version or a delete marker.
+/// Identifies a version or a delete marker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionRef {
-    /// Its bucket.
     pub bucket: BucketId,
-    /// Its key.
     pub key: String,
-    /// Its id.
     pub version: VersionId,
 }
 
-/// See [`Task::Move`]. It outlasts the rules, and ends when the version is found gone or of another class.
+/// See [`Task::Move`]. A move continues even if the rules are deleted. It ends when the version is found to
+/// be deleted or in another class.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
-    /// The version.
     pub of: VersionRef,
-    /// What it consists of.
+    /// The version's content.
     pub content: SharedContent,
-    /// Name of its class.
+    /// The destination class.
     pub class: String,
-    /// The byte of the version at which this round goes on.
+    /// The byte offset in the version at which this round continues.
     pub offset: u64,
-    /// Whether this round has left out chunks, which others need as they are.
+    /// Whether this round has skipped chunks because other references need them in their current class.
     pub left_out: bool,
-    /// Rounds before this one.
+    /// The number of earlier rounds.
     pub rounds: u32,
 }
 
-/// Chunks that several versions can refer to.
+/// A set of chunks that several versions can reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SharedContent {
-    /// Those of a blob.
+    /// The chunks of a blob.
     Blob(BlobId),
-    /// Those of a manifest's extents.
+    /// The chunks of a manifest's extents.
     Manifest(ManifestId),
 }
 
 impl SharedContent {
-    /// `None` for content without chunks.
+    /// Returns `None` for content without chunks.
     pub(super) fn of(content: &Content) -> Option<Self> {
         match content {
             Content::Manifest(manifest) => Some(Self::Manifest(*manifest)),
@@ -87,7 +84,7 @@ impl SharedContent {
         }
     }
 
-    /// What the names of its moves to `class` begin with.
+    /// Returns the name prefix of the tasks that move this content to `class`.
     pub(super) fn moves_to(self, class: &str) -> Vec<u8> {
         let class = class.as_bytes();
         match self {
@@ -128,7 +125,7 @@ impl Task {
     }
 }
 
-/// What the names of a bucket's versions and uploads begin with.
+/// Returns the name prefix of a bucket's version and upload tasks.
 pub(super) fn of_bucket(bucket: BucketId) -> Bytes {
     bucket_key(b"b", bucket)
 }
@@ -146,7 +143,7 @@ pub(super) fn name_in(key: &[u8]) -> &[u8] {
     key.strip_prefix(BY_NAME).unwrap_or(key)
 }
 
-/// The tasks that are due, from the row key `from` on.
+/// Returns the key range of the tasks that are due, starting at the row key `from`.
 pub(super) fn due(from: &Bytes, clock: &Clock) -> KeyRange {
     let end = due_key(clock.after(1), &[]);
     KeyRange {
@@ -155,7 +152,7 @@ pub(super) fn due(from: &Bytes, clock: &Clock) -> KeyRange {
     }
 }
 
-/// When the task of this name is due, if it is queued.
+/// Returns the due time of the task with this name, if it is queued.
 pub(super) fn due_of(rows: &dyn Read, name: &[u8]) -> Result<Option<WallTime>, StoreError> {
     let found = rows.get(Column::Uploads, &name_key(name))?;
     found.map(|bytes| last_number(&bytes).map(WallTime)).transpose()
@@ -168,7 +165,7 @@ pub(super) fn named(rows: &dyn Read, name: &[u8]) -> Result<Option<Task>, StoreE
     }
 }
 
-/// Queues a task for `due` in place of any other time, or takes it out.
+/// Queues or reschedules a task for `due`, or removes it if `due` is `None`.
 pub(super) fn set(
     step: &mut Step<'_>,
     clock: &Clock,
@@ -202,7 +199,7 @@ pub(super) fn remove(step: &mut Step<'_>, name: &[u8]) -> Result<(), StoreError>
     Ok(())
 }
 
-/// The first keys of `range` in this direction: up to `limit`, which is at least 1.
+/// Returns the first `limit` keys of `range` in the given direction. `limit` must be at least 1.
 pub(super) fn row_keys(
     rows: &dyn Read,
     column: Column,
@@ -222,7 +219,7 @@ pub(super) fn row_keys(
     Ok(found)
 }
 
-/// The number in the last 8 bytes.
+/// Decodes the last 8 bytes as a number.
 pub(super) fn last_number(bytes: &[u8]) -> Result<u64, StoreError> {
     fat::keys::tail::<8>(bytes)
         .map(u64::from_be_bytes)

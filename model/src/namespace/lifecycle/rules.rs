@@ -1,5 +1,7 @@
-//! The rules of a bucket, and what they say of a version by itself. Their meaning is that of the S3 user guide, "Lifecycle
-//! configuration elements". Whether they make sense together is the gateway's judgement.
+//! A bucket's lifecycle rules, and the parts of their evaluation that depend on a single version.
+//!
+//! The semantics follow the S3 user guide, "Lifecycle configuration elements". Gateways check that the rules
+//! are consistent with each other.
 
 use super::Day;
 use crate::cluster_time::WallTime;
@@ -8,155 +10,149 @@ use crate::fat;
 use crate::limits::{NEWER_VERSIONS_MAX, RULES_BYTES_MAX, RULES_MAX};
 use crate::namespace::rows::VersionRow;
 use crate::rejection::LifecycleProblem;
-use crate::step::Stop;
+use crate::step::TransitionError;
 use crate::store::Read;
 use serde::{Deserialize, Serialize};
 
-/// Objects of fewer bytes change their class only if a rule asks for their size, as in S3.
+/// As in S3, smaller objects transition by default only if the rule has a size filter.
 const SMALL_BYTES: u64 = 128 * 1024;
 
 /// The rules of a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketLifecycle {
-    /// In the order they were given: 1 to [`RULES_MAX`].
+    /// 1 to [`RULES_MAX`] rules, in the order in which they were submitted.
     pub rules: Vec<Rule>,
-    /// What transitions do with objects below 128 KiB.
+    /// How transitions treat objects smaller than 128 KiB.
     pub small_objects: SmallObjects,
 }
 
 versioned!(BucketLifecycle);
 
-/// Whether objects below 128 KiB change their class under a rule that says nothing of sizes.
+/// Whether objects smaller than 128 KiB transition under a rule without a size filter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SmallObjects {
-    /// Never.
+    /// They never transition.
     #[default]
     Stay,
-    /// Yes, but not to those of Amazon's classes that have a least size.
+    /// They transition, except to Amazon classes that have a minimum object size.
     ByClass,
 }
 
-/// One rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rule {
-    /// Its name.
     pub id: String,
-    /// Whether it acts.
     pub enabled: bool,
-    /// On what.
     pub filter: Filter,
     /// When current versions expire.
     pub expiration: Option<Expiration>,
-    /// When they go to which class.
-    pub transitions: Vec<(When, String)>,
+    /// When current versions transition, and to which class.
+    pub transitions: Vec<(ActionTime, String)>,
     /// When noncurrent versions and delete markers are removed.
     pub noncurrent_expiration: Option<Noncurrent>,
-    /// When noncurrent versions go to which class.
+    /// When noncurrent versions transition, and to which class.
     pub noncurrent_transitions: Vec<(Noncurrent, String)>,
-    /// Days after which uploads are aborted.
+    /// The number of days after which incomplete uploads are aborted.
     pub abort_days: Option<u32>,
 }
 
-/// What a rule acts on: all that is said must hold.
+/// Selects the objects that a rule applies to. All conditions that are set must match.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Filter {
-    /// How it was written.
+    /// The syntax in which the filter was submitted.
     pub form: FilterForm,
-    /// What keys begin with.
+    /// The required key prefix.
     pub prefix: Option<String>,
-    /// Tags that versions have.
+    /// The tags that a version must have.
     pub tags: Vec<(String, String)>,
-    /// They have more bytes than this …
+    /// The exclusive lower limit on the object size.
     pub above_bytes: Option<u64>,
-    /// … and fewer than this.
+    /// The exclusive upper limit on the object size.
     pub below_bytes: Option<u64>,
 }
 
-/// How a filter was written, and so is answered: tools compare the two.
+/// The syntax in which a filter was submitted. It is returned in the same form, because tools compare the
+/// two.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FilterForm {
-    /// As `Filter`, with one condition at most.
+    /// A `Filter` with at most one condition.
     #[default]
     Single,
-    /// As `Filter` with `And`.
+    /// A `Filter` with `And`.
     And,
-    /// As the rule's own `Prefix`, the older form.
+    /// The legacy form: a `Prefix` directly in the rule.
     Prefix,
 }
 
-/// What a rule's `Expiration` says.
+/// A rule's `Expiration` element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expiration {
-    /// Current versions expire then, and so do delete markers that hide nothing.
-    At(When),
-    /// Whether delete markers are removed as soon as they hide nothing.
+    /// Current versions expire at this time, as do delete markers that have no older versions.
+    At(ActionTime),
+    /// Whether delete markers are removed as soon as they have no older versions.
     DeleteMarkers(bool),
 }
 
-/// When something happens to a current version.
+/// When an action applies to a current version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum When {
-    /// So many days after it was made.
+pub enum ActionTime {
+    /// This many days after the version was created.
     Days(u32),
-    /// From this time on, however young it is.
+    /// From this time on, regardless of the version's age.
     Date(WallTime),
 }
 
-impl When {
-    pub(super) fn due(self, made: WallTime, day: Day) -> WallTime {
+impl ActionTime {
+    pub(super) fn due(self, created: WallTime, day: Day) -> WallTime {
         match self {
-            Self::Days(days) => day.after(made, days),
+            Self::Days(days) => day.after(created, days),
             Self::Date(date) => date,
         }
     }
 }
 
-/// When something happens to a noncurrent version: both must hold.
+/// When an action applies to a noncurrent version. Both conditions must be met.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Noncurrent {
-    /// Days since its successor was made.
+    /// Days since the version's successor was created.
     pub days: Option<u32>,
-    /// Noncurrent versions that are newer: at most [`NEWER_VERSIONS_MAX`].
+    /// The number of newer noncurrent versions that must exist. At most [`NEWER_VERSIONS_MAX`].
     pub newer: Option<u32>,
 }
 
-/// What rules go by of a version. A delete marker or an upload has no bytes and no tags.
+/// The attributes of a version that rules match against. Delete markers and uploads have no bytes and no
+/// tags.
 #[derive(Clone, Copy, Debug)]
 pub struct Subject<'a> {
-    /// Its key.
     pub key: &'a str,
     /// Plaintext bytes.
     pub bytes: u64,
-    /// Its tags.
     pub tags: &'a [(String, String)],
-    /// When it was made.
-    pub made: WallTime,
+    pub created: WallTime,
 }
 
 impl<'a> Subject<'a> {
-    /// A version of an object.
     #[must_use]
     pub fn of(key: &'a str, version: &'a VersionRow) -> Self {
         Self {
             key,
             bytes: version.bytes,
             tags: &version.metadata.tags,
-            made: version.modified,
+            created: version.modified,
         }
     }
 
-    pub(super) fn bare(key: &'a str, made: WallTime) -> Self {
+    pub(super) fn bare(key: &'a str, created: WallTime) -> Self {
         Self {
             key,
             bytes: 0,
             tags: &[],
-            made,
+            created,
         }
     }
 }
 
 impl Filter {
-    /// Whether it says anything of sizes.
+    /// Returns whether the filter has a size condition.
     #[must_use]
     pub fn has_size(&self) -> bool {
         self.above_bytes.is_some() || self.below_bytes.is_some()
@@ -164,7 +160,7 @@ impl Filter {
 }
 
 impl Rule {
-    /// What the keys that it acts on begin with.
+    /// Returns the key prefix that the rule applies to.
     #[must_use]
     pub fn prefix(&self) -> &str {
         self.filter.prefix.as_deref().unwrap_or_default()
@@ -181,25 +177,25 @@ impl Rule {
 }
 
 impl BucketLifecycle {
-    /// When a current version expires, and by which rule: the one that comes first.
+    /// Returns the earliest time at which a current version expires, and the rule that causes it.
     #[must_use]
     pub fn expiration<'a>(&'a self, subject: Subject<'a>, day: Day) -> Option<(WallTime, &'a Rule)> {
         let dates = self.matching(subject).filter_map(|rule| match rule.expiration? {
-            Expiration::At(when) => Some((when.due(subject.made, day), rule)),
+            Expiration::At(when) => Some((when.due(subject.created, day), rule)),
             Expiration::DeleteMarkers(_) => None,
         });
         dates.min_by_key(|(due, _)| *due)
     }
 
-    /// When an upload is aborted, and by which rule.
+    /// Returns the earliest time at which an upload is aborted, and the rule that causes it.
     #[must_use]
-    pub fn abort<'a>(&'a self, key: &'a str, begun: WallTime, day: Day) -> Option<(WallTime, &'a Rule)> {
-        self.matching(Subject::bare(key, begun))
-            .filter_map(|rule| Some((day.after(begun, rule.abort_days?), rule)))
+    pub fn abort<'a>(&'a self, key: &'a str, initiated: WallTime, day: Day) -> Option<(WallTime, &'a Rule)> {
+        self.matching(Subject::bare(key, initiated))
+            .filter_map(|rule| Some((day.after(initiated, rule.abort_days?), rule)))
             .min_by_key(|(due, _)| *due)
     }
 
-    /// Rules that may act on some version of a key.
+    /// Returns the rules that may apply to some version of `key`.
     pub(super) fn of_key<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a Rule> {
         self.rules
             .iter()
@@ -214,18 +210,18 @@ impl BucketLifecycle {
         })
     }
 
-    /// Whether `rule` takes an object of so many bytes to `class`.
+    /// Returns whether an object of this size is large enough for `rule` to transition it to `class`.
     pub(super) fn is_large_enough(&self, rule: &Rule, bytes: u64, class: &str) -> bool {
-        let has_least_size = matches!(
+        let has_minimum_size = matches!(
             class,
             "STANDARD_IA" | "ONEZONE_IA" | "INTELLIGENT_TIERING" | "GLACIER_IR"
         );
         bytes >= SMALL_BYTES
             || rule.filter.has_size()
-            || (self.small_objects == SmallObjects::ByClass && !has_least_size)
+            || (self.small_objects == SmallObjects::ByClass && !has_minimum_size)
     }
 
-    /// Whether they are within their bounds, wherever they are stored.
+    /// Returns whether the rules are within the limits that apply wherever they are stored.
     #[must_use]
     pub fn is_bounded(&self) -> bool {
         let mut noncurrent = self.rules.iter().flat_map(Rule::noncurrent);
@@ -234,7 +230,7 @@ impl BucketLifecycle {
             && encode(self).len() <= RULES_BYTES_MAX
     }
 
-    pub(super) fn check(&self, rows: &dyn Read) -> Result<(), Stop> {
+    pub(super) fn check(&self, rows: &dyn Read) -> Result<(), TransitionError> {
         if !self.is_bounded() {
             return Err(LifecycleProblem::OutOfBounds.into());
         }

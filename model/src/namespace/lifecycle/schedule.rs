@@ -1,8 +1,9 @@
-//! Keeps the queue in the commands that change versions and uploads. Whatever can bring a task's time forward must call here; what
-//! only puts it off need not. In a bucket without rules nothing is written.
+//! Keeps the lifecycle queue up to date from within the commands that change versions and uploads. Any change
+//! that can make a task due earlier must call into this module; a change that only postpones a task need not.
+//! Nothing is written for a bucket without rules.
 
+use super::evaluate::RuleEvaluator;
 use super::has_rules;
-use super::judge::Judge;
 use super::queue::{self, Task, VersionRef};
 pub(crate) use super::transition::inherit;
 use crate::ids::{BucketId, VersionId};
@@ -13,7 +14,7 @@ use crate::store::{KeyRange, StoreError};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-/// A new version, whose live row is written already.
+/// Schedules a new version. Its live row must already have been written.
 pub(crate) fn version_added(
     step: &mut Step<'_>,
     bucket: BucketId,
@@ -24,26 +25,27 @@ pub(crate) fn version_added(
     version_changed(step, bucket, key, row)
 }
 
-/// A version becomes `row`: its tags, lock, class or replication may be others.
+/// Reschedules a version after a change to its tags, lock, class or replication status. `row` is the new
+/// state.
 pub(crate) fn version_changed(
     step: &mut Step<'_>,
     bucket: BucketId,
     key: &str,
     row: &VersionRow,
 ) -> Result<(), StoreError> {
-    let Some(judge) = Judge::of(step, bucket)? else {
+    let Some(evaluator) = RuleEvaluator::of(step, bucket)? else {
         return Ok(());
     };
-    let due = judge.object(step, key, row)?.due();
+    let due = evaluator.object(step, key, row)?.due();
     queue::set(
         step,
-        &judge.clock,
+        &evaluator.clock,
         &Task::Version(VersionRef::new(bucket, key, row.version)),
         due,
     )
 }
 
-/// A version or a delete marker is gone.
+/// Removes the task of a version or delete marker that was deleted.
 pub(crate) fn version_removed(
     step: &mut Step<'_>,
     bucket: BucketId,
@@ -56,54 +58,61 @@ pub(crate) fn version_removed(
     Ok(())
 }
 
-/// A key has a new newest row, and its live row says so. The one before is noncurrent now, and for each number of versions that a
-/// rule keeps, one more is beyond it. Changes three rows at most for each of them.
+/// Reschedules a key's versions after it got a new newest entry. The live row must already be up to date.
+///
+/// The previous entry is now noncurrent, and for each rule that retains a number of noncurrent versions, one
+/// more version exceeds that number. Changes at most three rows for each of these versions.
 pub(crate) fn versions_superseded(
     step: &mut Step<'_>,
     bucket: BucketId,
     key: &str,
 ) -> Result<(), StoreError> {
-    let Some(judge) = judge_of_key(step, bucket, key)? else {
+    let Some(evaluator) = evaluator_for_key(step, bucket, key)? else {
         return Ok(());
     };
-    let mut places: BTreeSet<usize> = judge.kept(key).map(|kept| kept + 1).chain([0, 1]).collect();
-    let (mut place, mut found) = (0, Vec::new());
+    let mut positions: BTreeSet<usize> = evaluator
+        .retained_counts(key)
+        .map(|retained| retained + 1)
+        .chain([0, 1])
+        .collect();
+    let (mut position, mut found) = (0, Vec::new());
     version::scan(
         step,
         &KeyRange::prefix(&keys::versions(bucket, key)),
         |_, entry| {
-            let is_queued = place == 0 && matches!(entry, VersionEntry::Object(_));
-            if places.remove(&place) && !is_queued {
+            let is_queued = position == 0 && matches!(entry, VersionEntry::Object(_));
+            if positions.remove(&position) && !is_queued {
                 found.push(entry);
             }
-            place += 1;
-            Ok(if places.is_empty() {
+            position += 1;
+            Ok(if positions.is_empty() {
                 ControlFlow::Break(())
             } else {
                 ControlFlow::Continue(())
             })
         },
     )?;
-    found.iter().try_for_each(|it| entry(step, &judge, key, it))
+    found.iter().try_for_each(|it| entry(step, &evaluator, key, it))
 }
 
-/// After a removal the newest row of a key may be current again, or a delete marker that hides nothing any more.
-pub(crate) fn newest_uncovered(step: &mut Step<'_>, bucket: BucketId, key: &str) -> Result<(), StoreError> {
-    let Some(judge) = judge_of_key(step, bucket, key)? else {
+/// Reschedules the newest entry of a key after a deletion. It may be a version that is current again, or a
+/// delete marker with no versions left behind it.
+pub(crate) fn reschedule_newest(step: &mut Step<'_>, bucket: BucketId, key: &str) -> Result<(), StoreError> {
+    let Some(evaluator) = evaluator_for_key(step, bucket, key)? else {
         return Ok(());
     };
     let newest = match version::live(step, bucket, key)? {
         Some(live) => version::of_id(step, bucket, key, live.version)?,
         None => version::newest(step, bucket, key, None)?,
     };
-    newest.map_or(Ok(()), |it| entry(step, &judge, key, &it))
+    newest.map_or(Ok(()), |it| entry(step, &evaluator, key, &it))
 }
 
-pub(crate) fn upload_begun(step: &mut Step<'_>, row: &UploadRow) -> Result<(), StoreError> {
-    Judge::of(step, row.bucket)?.map_or(Ok(()), |judge| upload(step, &judge, row))
+pub(crate) fn upload_created(step: &mut Step<'_>, row: &UploadRow) -> Result<(), StoreError> {
+    RuleEvaluator::of(step, row.bucket)?.map_or(Ok(()), |evaluator| upload(step, &evaluator, row))
 }
 
-/// An upload is completed or aborted.
+/// Removes the task of an upload that was completed or aborted.
 pub(crate) fn upload_closed(step: &mut Step<'_>, row: &UploadRow) -> Result<(), StoreError> {
     if has_rules(step, row.bucket)? {
         queue::remove(step, &Task::Upload(row.bucket, row.upload).name())?;
@@ -113,29 +122,38 @@ pub(crate) fn upload_closed(step: &mut Step<'_>, row: &UploadRow) -> Result<(), 
 
 pub(super) fn entry(
     step: &mut Step<'_>,
-    judge: &Judge,
+    evaluator: &RuleEvaluator,
     key: &str,
     entry: &VersionEntry,
 ) -> Result<(), StoreError> {
-    let due = judge.entry(step, key, entry)?.due();
+    let due = evaluator.entry(step, key, entry)?.due();
     queue::set(
         step,
-        &judge.clock,
-        &Task::Version(VersionRef::new(judge.bucket, key, entry.version())),
+        &evaluator.clock,
+        &Task::Version(VersionRef::new(evaluator.bucket, key, entry.version())),
         due,
     )
 }
 
-pub(super) fn upload(step: &mut Step<'_>, judge: &Judge, row: &UploadRow) -> Result<(), StoreError> {
+pub(super) fn upload(
+    step: &mut Step<'_>,
+    evaluator: &RuleEvaluator,
+    row: &UploadRow,
+) -> Result<(), StoreError> {
     queue::set(
         step,
-        &judge.clock,
+        &evaluator.clock,
         &Task::Upload(row.bucket, row.upload),
-        judge.upload(row),
+        evaluator.upload(row),
     )
 }
 
-/// The bucket's rules, if one of them may act on versions of `key`.
-fn judge_of_key(step: &Step<'_>, bucket: BucketId, key: &str) -> Result<Option<Judge>, StoreError> {
-    Ok(Judge::of(step, bucket)?.filter(|judge| judge.rules.of_key(key).any(super::Rule::acts_on_versions)))
+/// Returns an evaluator for the bucket's rules, if any of them can apply to versions of `key`.
+fn evaluator_for_key(
+    step: &Step<'_>,
+    bucket: BucketId,
+    key: &str,
+) -> Result<Option<RuleEvaluator>, StoreError> {
+    Ok(RuleEvaluator::of(step, bucket)?
+        .filter(|evaluator| evaluator.rules.of_key(key).any(super::Rule::acts_on_versions)))
 }

@@ -1,4 +1,4 @@
-//! The one row that all buckets with rules share, and what operators are told.
+//! The lifecycle state that all buckets share, and the status that is reported to operators.
 
 use super::clock::{Ceiling, Clock, Day};
 use super::{RULES, queue, walk};
@@ -12,66 +12,59 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
 
-/// Its key in `Column::System`.
+/// The key of the [`LifecycleState`] row in `Column::System`.
 const STATE: &[u8] = b"L";
 
-/// There from the first rules on.
+/// Created when the first lifecycle rules are configured.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LifecycleState {
-    /// The length of a day.
     pub day: Day,
-    /// How far the leader's clock is believed.
+    /// Limits how far the leader's clock is trusted.
     pub ceiling: Ceiling,
-    /// After the day has changed: the first bucket whose walk is still to be begun.
+    /// After the length of a day has changed, the first bucket whose walk has not been started yet.
     pub walks_from: Option<BucketId>,
-    /// Row key of the task that was performed last: the backlog is counted from there.
+    /// The row key of the last task that was performed. The backlog is counted from here.
     pub performed_to: Bytes,
-    /// Tasks in the queue that are a [`super::Move`].
+    /// The number of queued [`super::Move`] tasks.
     pub moves: u64,
-    /// What rules have done.
-    pub done: Done,
+    pub done: LifecycleCounters,
 }
 
 versioned!(LifecycleState);
 
-/// What rules have done since the store was made.
+/// Counts the actions of lifecycle rules since the store was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Done {
-    /// Current versions that were removed, or hidden by a delete marker.
+pub struct LifecycleCounters {
+    /// Current versions that were deleted, or hidden by a delete marker.
     pub expired: u64,
-    /// Noncurrent versions that were removed.
+    /// Noncurrent versions that were deleted.
     pub noncurrent_expired: u64,
-    /// Delete markers that were removed.
     pub delete_markers_removed: u64,
-    /// Uploads that were aborted.
     pub uploads_aborted: u64,
-    /// Versions that changed their class.
+    /// Versions that were transitioned to another class.
     pub transitioned: u64,
 }
 
-/// How the work gets on. Buckets and tasks are counted up to `limits::BACKLOG_COUNTED_MAX`.
+/// The progress of lifecycle processing. Counts of buckets and tasks are capped at
+/// `limits::BACKLOG_COUNTED_MAX`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LifecycleStatus {
-    /// Buckets with rules.
+    /// Buckets that have lifecycle rules.
     pub buckets: u64,
     /// Buckets that are being walked because their rules have changed.
     pub walks: u64,
     /// Tasks that are due.
     pub due: u64,
-    /// Versions that have changed their class while some of their chunks have not.
+    /// Versions that have been transitioned while some of their chunks are still in the old class.
     pub transitions_pending: u64,
-    /// By how many ms the time that rules go by is behind the leader's clock.
+    /// How far the clock that lifecycle rules use lags behind the leader's clock.
     pub clock_behind_ms: u64,
-    /// The length of a day, in ms.
+    /// The length of a lifecycle day.
     pub day_ms: u64,
-    /// What rules have done.
-    pub done: Done,
+    pub done: LifecycleCounters,
 }
 
-/// How the work gets on; `None` if no bucket ever had rules.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the progress of lifecycle processing, or `None` if no bucket has ever had rules.
 pub fn status(rows: &dyn Read) -> Result<Option<LifecycleStatus>, StoreError> {
     let Some(state) = read(rows)? else { return Ok(None) };
     let clock = Clock::read(rows, fat::query::cluster_time(rows)?)?;
@@ -87,16 +80,16 @@ pub fn status(rows: &dyn Read) -> Result<Option<LifecycleStatus>, StoreError> {
 }
 
 fn count(rows: &dyn Read, column: Column, range: &KeyRange) -> Result<u64, StoreError> {
-    let mut counted = 0;
+    let mut total = 0;
     rows.scan(column, range, Direction::Forward, &mut |_, _| {
-        counted += 1;
-        if counted < BACKLOG_COUNTED_MAX {
+        total += 1;
+        if total < BACKLOG_COUNTED_MAX {
             ControlFlow::Continue(())
         } else {
             ControlFlow::Break(())
         }
     })?;
-    Ok(counted)
+    Ok(total)
 }
 
 pub(super) fn read(rows: &dyn Read) -> Result<Option<LifecycleState>, StoreError> {

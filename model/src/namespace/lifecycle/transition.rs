@@ -1,49 +1,55 @@
-//! Chunks follow their version into its new class. Only their rows change here: upkeep then finds them misplaced or short of copies,
-//! and gives up no copy before the new class has all that it wants. Inlined bytes stay where they are.
+//! Moves a version's chunks into its new class after a lifecycle transition. Only the chunk rows change here.
+//! Repair then finds the chunks misplaced or under-replicated, and deletes no copy until the new class's
+//! requirements are met. Inline data is not moved.
 //!
-//! A chunk has one class, and copies of an object share chunks. A shared chunk follows only if nobody loses by it: the new class asks
-//! for all that the old one did, or all versions that refer to it are on their way to that class. Else it is looked at again later.
+//! A chunk has only one class, but objects created by a server-side copy share their chunks with the source.
+//! A shared chunk therefore changes class only if no version loses a guarantee: either the new class is at
+//! least as strict as the old one, or all versions that refer to the chunk are moving to that class.
+//! Otherwise the chunk is skipped and retried later with exponential backoff.
+//!
+//! A large version takes several commands: when the budget is spent, the move is queued again with the offset
+//! that it has reached.
 
 use super::clock::Clock;
 use super::perform::Budget;
 use super::queue::{self, Move, SharedContent, Task, VersionRef};
 use super::state;
-use crate::fat::room::Rooms;
-use crate::fat::rows::{ClassRow, CopyPlace};
+use crate::fat::rows::{ChunkLocation, ClassRow};
+use crate::fat::space::SpaceBatch;
 use crate::fat::{chunks, placement, query};
 use crate::ids::{BlobId, BucketId};
 use crate::namespace::rows::{BlobRow, BlobStorage, Content, Extent, ManifestRow, VersionEntry, VersionRow};
 use crate::namespace::{copy, keys, locate, version};
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-/// Most versions that are asked whether they agree on a class for the chunks they share.
+/// The maximum number of versions that are checked for agreement on the class of their shared chunks.
 const SHARERS_MAX: usize = 256;
-/// Chunks that were left out are looked at again after this part of a day …
-const FIRST_WAIT_PER_DAY: u64 = 32;
-/// … and then after twice as long, so many times: up to 8 days.
-const WAIT_DOUBLINGS_MAX: u32 = 8;
+/// Skipped chunks are first retried after one day divided by this number.
+const FIRST_RETRY_DAY_DIVISOR: u64 = 32;
+/// How many times the retry delay doubles. The longest delay is 8 days.
+const RETRY_DOUBLINGS_MAX: u32 = 8;
 
-/// `row` has just changed its class.
+/// Starts moving the chunks of `row`, whose class has just changed.
 pub(super) fn begin(
     step: &mut Step<'_>,
     of: &VersionRef,
     row: &VersionRow,
     budget: &mut Budget,
-) -> Result<(), Stop> {
+) -> Result<(), TransitionError> {
     new_move(of.clone(), row).map_or(Ok(()), |task| advance(step, task, row, budget))
 }
 
-/// Goes on with a move that was taken out of the queue.
-pub(super) fn go_on(step: &mut Step<'_>, task: Move, budget: &mut Budget) -> Result<(), Stop> {
+/// Resumes a move that was taken from the queue.
+pub(super) fn resume(step: &mut Step<'_>, task: Move, budget: &mut Budget) -> Result<(), TransitionError> {
     state::change(step, |state| state.moves = state.moves.saturating_sub(1))?;
     version_of(step, &task)?.map_or(Ok(()), |row| advance(step, task, &row, budget))
 }
 
-/// A new version that has the chunks of `source`, which have yet to follow, gets a move of its own: the version that it was made
-/// of may go first.
+/// Queues a move for a new version that shares the chunks of `source`, if those chunks are still waiting to
+/// change class. The new version needs its own move because the source version may be deleted first.
 pub(crate) fn inherit(
     step: &mut Step<'_>,
     bucket: BucketId,
@@ -73,7 +79,7 @@ fn new_move(of: VersionRef, row: &VersionRow) -> Option<Move> {
     })
 }
 
-/// The version of a move, if it still wants it.
+/// Returns the move's version, if it still exists with the same class and content.
 fn version_of(rows: &dyn Read, task: &Move) -> Result<Option<Box<VersionRow>>, StoreError> {
     Ok(
         match version::of_id(rows, task.of.bucket, &task.of.key, task.of.version)? {
@@ -96,8 +102,13 @@ fn enqueue(step: &mut Step<'_>, task: Move, wait_ms: u64) -> Result<(), StoreErr
     queue::set(step, &clock, &task, Some(clock.after(wait_ms)))
 }
 
-/// Has as many chunks follow as the budget allows, at least one, and queues what is left.
-fn advance(step: &mut Step<'_>, mut task: Move, row: &VersionRow, budget: &mut Budget) -> Result<(), Stop> {
+/// Moves as many chunks as the budget allows, but at least one, and queues the rest.
+fn advance(
+    step: &mut Step<'_>,
+    mut task: Move,
+    row: &VersionRow,
+    budget: &mut Budget,
+) -> Result<(), TransitionError> {
     let class = query::class(step, &task.class)?.ok_or_else(|| {
         StoreError::Inconsistent(format!(
             "a version is of class {}, which is not there",
@@ -115,19 +126,19 @@ fn advance(step: &mut Step<'_>, mut task: Move, row: &VersionRow, budget: &mut B
             task.offset = end;
             continue;
         }
-        let is_ours = owners.have_alone(step, extent.blob, budget)?;
+        let is_exclusive = owners.own_exclusively(step, extent.blob, budget)?;
         while task.offset < end {
             let in_blob = extent.offset + (task.offset - start);
             let index = u32::try_from(in_blob / extent.chunk_bytes)
                 .map_err(|_| StoreError::Inconsistent(format!("{} has too many chunks", extent.blob)))?;
-            task.left_out |= !follow(
+            task.left_out |= !change_chunk_class(
                 step,
-                CopyPlace {
+                ChunkLocation {
                     blob: extent.blob,
                     index,
                 },
                 &class,
-                is_ours,
+                is_exclusive,
             )?;
             task.offset = end.min(task.offset + extent.chunk_bytes - in_blob % extent.chunk_bytes);
             budget.spend(1);
@@ -137,11 +148,12 @@ fn advance(step: &mut Step<'_>, mut task: Move, row: &VersionRow, budget: &mut B
         }
     }
     if task.offset < row.bytes {
-        // Only shared content is asked for moves to inherit, which spares every plain PUT a read.
+        // `inherit` checks only shared content for pending moves, which saves a read on every ordinary PUT.
         copy::share_own(step, task.of.bucket, &task.of.key, row)?;
         enqueue(step, task, 0)?;
     } else if task.left_out {
-        let wait_ms = (Clock::of(step)?.day.0 / FIRST_WAIT_PER_DAY) << task.rounds.min(WAIT_DOUBLINGS_MAX);
+        let wait_ms =
+            (Clock::of(step)?.day.0 / FIRST_RETRY_DAY_DIVISOR) << task.rounds.min(RETRY_DOUBLINGS_MAX);
         let next = Move {
             offset: 0,
             left_out: false,
@@ -153,7 +165,8 @@ fn advance(step: &mut Step<'_>, mut task: Move, row: &VersionRow, budget: &mut B
     Ok(())
 }
 
-/// The next extents of a version, from the one that has the byte at `offset`, each with the byte it begins at.
+/// Returns the next extents of a version with their start offsets, beginning with the extent that contains
+/// `offset`.
 fn extents_from(rows: &dyn Read, row: &VersionRow, offset: u64) -> Result<Vec<(u64, Extent)>, StoreError> {
     let mut found = Vec::from_iter(row.content.extent().map(|extent| (0, extent.clone())));
     if let Content::Manifest(manifest) = row.content {
@@ -161,7 +174,7 @@ fn extents_from(rows: &dyn Read, row: &VersionRow, offset: u64) -> Result<Vec<(u
             if start + extent.bytes > offset {
                 found.push((start, extent.clone()));
             }
-            Ok(if found.len() < Budget::WHOLE {
+            Ok(if found.len() < Budget::UNITS_PER_COMMAND {
                 ControlFlow::Continue(())
             } else {
                 ControlFlow::Break(())
@@ -171,32 +184,34 @@ fn extents_from(rows: &dyn Read, row: &VersionRow, offset: u64) -> Result<Vec<(u
     Ok(found)
 }
 
-/// Gives a chunk the class, unless others would lose by it. Answers whether it has it.
-fn follow(
+/// Changes a chunk's class, unless that would weaken the guarantees of other versions. Returns whether the
+/// chunk is now in `class`.
+fn change_chunk_class(
     step: &mut Step<'_>,
-    place: CopyPlace,
+    place: ChunkLocation,
     class: &ClassRow,
-    is_ours: bool,
+    is_exclusive: bool,
 ) -> Result<bool, StoreError> {
     let mut chunk = chunks::require(step, place)?;
     if chunk.class == class.name {
         return Ok(true);
     }
-    let may = is_ours || query::class(step, &chunk.class)?.is_some_and(|old| asks_all_of(class, &old));
-    if may {
+    let is_allowed = is_exclusive
+        || query::class(step, &chunk.class)?.is_some_and(|old| is_at_least_as_strict(class, &old));
+    if is_allowed {
         chunk.class.clone_from(&class.name);
-        let mut rooms = Rooms::default();
-        chunks::tend(step, &mut rooms, place, chunk, None)?;
-        rooms.write(step);
+        let mut space_changes = SpaceBatch::default();
+        chunks::trim_surplus(step, &mut space_changes, place, chunk, None)?;
+        space_changes.write(step);
     }
-    Ok(may)
+    Ok(is_allowed)
 }
 
-/// Whether copies that keep the rule of `new` keep that of `old` too.
-fn asks_all_of(new: &ClassRow, old: &ClassRow) -> bool {
+/// Returns whether copies that satisfy the placement rule of `new` also satisfy that of `old`.
+fn is_at_least_as_strict(new: &ClassRow, old: &ClassRow) -> bool {
     new.copies >= old.copies
         && new.least >= old.least
-        && placement::least_zones(new) >= placement::least_zones(old)
+        && placement::required_zones(new) >= placement::required_zones(old)
         && (old.device_class.is_none() || new.device_class == old.device_class)
         && new.max_price.unwrap_or(u64::MAX) <= old.max_price.unwrap_or(u64::MAX)
         && (old.bounds.regions.is_empty() || new.bounds.regions == old.bounds.regions)
@@ -209,30 +224,36 @@ fn asks_all_of(new: &ClassRow, old: &ClassRow) -> bool {
 struct Owners {
     content: SharedContent,
     all_agree: bool,
-    /// How many extents of the manifest refer to each blob, once that was needed.
+    /// The number of the manifest's extents that refer to each blob. Computed on first use.
     extents: Option<BTreeMap<BlobId, u32>>,
 }
 
 impl Owners {
-    /// Whether they agree, and no part or other manifest refers to `blob`.
-    fn have_alone(&mut self, rows: &dyn Read, blob: BlobId, budget: &mut Budget) -> Result<bool, StoreError> {
+    /// Returns whether these versions agree on the class, and no upload part or other manifest refers to
+    /// `blob`.
+    fn own_exclusively(
+        &mut self,
+        rows: &dyn Read,
+        blob: BlobId,
+        budget: &mut Budget,
+    ) -> Result<bool, StoreError> {
         let (SharedContent::Manifest(manifest), true) = (self.content, self.all_agree) else {
             return Ok(self.all_agree);
         };
         let all = references(rows, SharedContent::Blob(blob))?;
         if all > 1 && self.extents.is_none() {
-            let counted = self.extents.insert(BTreeMap::new());
+            let counts = self.extents.insert(BTreeMap::new());
             locate::manifest_extents(rows, manifest, 0, |_, extent| {
-                *counted.entry(extent.blob).or_default() += 1;
+                *counts.entry(extent.blob).or_default() += 1;
                 Ok(ControlFlow::Continue(()))
             })?;
-            budget.spend((counted.len() / Budget::READS_PER_UNIT).min(Budget::WHOLE / 2));
+            budget.spend((counts.len() / Budget::READS_PER_UNIT).min(Budget::UNITS_PER_COMMAND / 2));
         }
         Ok(all == 1 || self.extents.as_ref().and_then(|it| it.get(&blob)) == Some(&all))
     }
 }
 
-/// Whether each other reference to the content is a version with a move to the same class.
+/// Returns whether every other reference to the content is a version with a queued move to the same class.
 fn all_agree(rows: &dyn Read, task: &Move, budget: &mut Budget) -> Result<bool, StoreError> {
     let others = references(rows, task.content)?.saturating_sub(1) as usize;
     if others == 0 {
@@ -243,7 +264,7 @@ fn all_agree(rows: &dyn Read, task: &Move, budget: &mut Budget) -> Result<bool, 
     if queued.len() < others {
         return Ok(false);
     }
-    budget.spend(queued.len().min(Budget::WHOLE / 2));
+    budget.spend(queued.len().min(Budget::UNITS_PER_COMMAND / 2));
     let mut agreeing = 0;
     for row_key in queued {
         if let Some(Task::Move(other)) = queue::named(rows, queue::name_in(&row_key))?
@@ -256,7 +277,7 @@ fn all_agree(rows: &dyn Read, task: &Move, budget: &mut Budget) -> Result<bool, 
     Ok(agreeing == others)
 }
 
-/// Row keys of queued moves of `content` to `class`.
+/// Returns the row keys of the queued moves of `content` to `class`.
 fn moves(
     rows: &dyn Read,
     content: SharedContent,
@@ -267,9 +288,9 @@ fn moves(
     queue::row_keys(rows, Column::Uploads, &range, Direction::Forward, limit)
 }
 
-/// A blob without a row is its version's alone.
+/// Returns the reference count of `content`. A blob without a row belongs to a single version.
 fn references(rows: &dyn Read, content: SharedContent) -> Result<u32, StoreError> {
-    let counted = match content {
+    let count = match content {
         SharedContent::Blob(blob) => rows
             .row::<BlobRow>(Column::Blobs, &keys::shared_blob(blob))?
             .map(|row| row.references),
@@ -277,5 +298,5 @@ fn references(rows: &dyn Read, content: SharedContent) -> Result<u32, StoreError
             .row::<ManifestRow>(Column::Manifests, &keys::manifest(manifest))?
             .map(|row| row.references),
     };
-    Ok(counted.unwrap_or(1))
+    Ok(count.unwrap_or(1))
 }

@@ -1,7 +1,7 @@
-//! The walk over a bucket whose rules have changed, which brings the queue in line with them in bounded steps. It goes backwards, so
-//! that the older versions of a key are queued first.
+//! Walks a bucket whose rules have changed and updates the lifecycle queue to match them, in bounded steps.
+//! The walk runs in reverse key order, so that the older versions of a key are queued first.
 
-use super::judge::Judge;
+use super::evaluate::RuleEvaluator;
 use super::perform::Budget;
 use super::{RULES, Rule, bucket_key, queue, schedule, state};
 use crate::codec::versioned;
@@ -14,30 +14,30 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 
-/// `Column::Buckets`: this, then the bucket: its [`Walk`].
+/// The key prefix in `Column::Buckets` of a bucket's [`Walk`]. The bucket id follows.
 pub(super) const WALKS: &[u8] = b"Lw";
 
-/// How far the walk over a bucket has come. It may outlast the bucket.
+/// The progress of a walk over a bucket. The walk can outlive the bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Walk {
-    /// What it passes.
     pub phase: Phase,
-    /// Key of the last row that it has passed in this phase.
+    /// The key of the last row that was processed in this phase.
     pub passed: Option<Bytes>,
-    /// The rules have changed since it began: it begins again at its end, so that no stream of changes starves the first keys.
+    /// Set if the rules changed during the walk. The walk then finishes before it restarts, so that frequent
+    /// changes cannot starve the first keys.
     pub again: bool,
 }
 
 versioned!(Walk as "LifecycleWalk");
 
-/// What a walk passes, in this order.
+/// The phases of a walk, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
-    /// The tasks of rules that were deleted.
+    /// Removes the tasks of deleted rules.
     Forget,
-    /// Open uploads.
+    /// Schedules open uploads.
     Uploads,
-    /// Versions and delete markers.
+    /// Schedules versions and delete markers.
     Versions,
 }
 
@@ -76,7 +76,7 @@ pub(super) fn begin(step: &mut Step<'_>, bucket: BucketId) -> Result<(), StoreEr
     Ok(())
 }
 
-pub(super) fn begin_forgetting(step: &mut Step<'_>, bucket: BucketId) {
+pub(super) fn begin_task_cleanup(step: &mut Step<'_>, bucket: BucketId) {
     step.put(
         Column::Buckets,
         bucket_key(WALKS, bucket),
@@ -84,19 +84,21 @@ pub(super) fn begin_forgetting(step: &mut Step<'_>, bucket: BucketId) {
     );
 }
 
-/// `LifecycleStep::BeginWalks`.
+/// Applies `LifecycleStep::BeginWalks`.
 pub(super) fn begin_next(step: &mut Step<'_>) -> Result<(), StoreError> {
     let Some(from) = state::read(step)?.and_then(|state| state.walks_from) else {
         return Ok(());
     };
-    let found = buckets(step, RULES, from, Budget::WHOLE + 1)?;
-    for bucket in found.iter().take(Budget::WHOLE) {
+    let found = buckets(step, RULES, from, Budget::UNITS_PER_COMMAND + 1)?;
+    for bucket in found.iter().take(Budget::UNITS_PER_COMMAND) {
         begin(step, *bucket)?;
     }
-    state::change(step, |state| state.walks_from = found.get(Budget::WHOLE).copied())
+    state::change(step, |state| {
+        state.walks_from = found.get(Budget::UNITS_PER_COMMAND).copied()
+    })
 }
 
-/// Up to `limit` buckets from `from` on that have a row under `prefix`.
+/// Returns up to `limit` buckets that have a row under `prefix`, starting at `from`.
 pub(super) fn buckets(
     rows: &dyn Read,
     prefix: &[u8],
@@ -111,17 +113,17 @@ pub(super) fn buckets(
         .collect()
 }
 
-/// `LifecycleStep::Walk`.
-pub(super) fn go_on(step: &mut Step<'_>, bucket: BucketId) -> Result<(), StoreError> {
+/// Applies `LifecycleStep::Walk`.
+pub(super) fn resume(step: &mut Step<'_>, bucket: BucketId) -> Result<(), StoreError> {
     let Some(mut walk) = of_bucket(step, bucket)? else {
         return Ok(());
     };
-    let judge = Judge::of(step, bucket)?;
+    let evaluator = RuleEvaluator::of(step, bucket)?;
     let mut budget = Budget::new();
-    for row_key in ahead(step, bucket, judge.as_ref(), &walk)? {
-        match (walk.phase, &judge) {
-            (Phase::Uploads, Some(judge)) => pass_upload(step, judge, &row_key)?,
-            (Phase::Versions, Some(judge)) => pass_version(step, judge, &row_key, &mut budget)?,
+    for row_key in next_row_keys(step, bucket, evaluator.as_ref(), &walk)? {
+        match (walk.phase, &evaluator) {
+            (Phase::Uploads, Some(evaluator)) => visit_upload(step, evaluator, &row_key)?,
+            (Phase::Versions, Some(evaluator)) => visit_version(step, evaluator, &row_key, &mut budget)?,
             _ => queue::remove(step, queue::name_in(&row_key))?,
         }
         budget.spend(1);
@@ -131,22 +133,22 @@ pub(super) fn go_on(step: &mut Step<'_>, bucket: BucketId) -> Result<(), StoreEr
             return Ok(());
         }
     }
-    match judge.and(walk.next_phase()) {
+    match evaluator.and(walk.next_phase()) {
         Some(next) => step.put(Column::Buckets, bucket_key(WALKS, bucket), &next),
         None => step.delete(Column::Buckets, bucket_key(WALKS, bucket)),
     }
     Ok(())
 }
 
-/// Keys of the rows that a walk comes to next: enough to spend a budget, unless its phase ends with them.
-fn ahead(
+/// Returns the keys of the next rows of a walk: enough to use up a full budget, unless the phase ends first.
+fn next_row_keys(
     rows: &dyn Read,
     bucket: BucketId,
-    judge: Option<&Judge>,
+    evaluator: Option<&RuleEvaluator>,
     walk: &Walk,
 ) -> Result<Vec<Bytes>, StoreError> {
     let within = |acts: fn(&Rule) -> bool| {
-        let rules = judge?
+        let rules = evaluator?
             .rules
             .rules
             .iter()
@@ -168,11 +170,17 @@ fn ahead(
         return Ok(Vec::new());
     };
     let mut range = KeyRange::prefix(&prefix);
-    // Elsewhere it was under other rules.
+    // A cursor outside the prefix was saved under earlier rules and is ignored.
     if let Some(passed) = walk.passed.as_ref().filter(|passed| passed.starts_with(&prefix)) {
         range.end = Bound::Excluded(passed.clone());
     }
-    queue::row_keys(rows, column, &range, Direction::Backward, Budget::WHOLE)
+    queue::row_keys(
+        rows,
+        column,
+        &range,
+        Direction::Backward,
+        Budget::UNITS_PER_COMMAND,
+    )
 }
 
 fn common_prefix<'a>(one: &'a str, other: &'a str) -> &'a str {
@@ -180,27 +188,29 @@ fn common_prefix<'a>(one: &'a str, other: &'a str) -> &'a str {
     &one[..same.map(|(it, _)| it.len_utf8()).sum::<usize>()]
 }
 
-fn pass_upload(step: &mut Step<'_>, judge: &Judge, row_key: &[u8]) -> Result<(), StoreError> {
+fn visit_upload(step: &mut Step<'_>, evaluator: &RuleEvaluator, row_key: &[u8]) -> Result<(), StoreError> {
     let upload = UploadId(queue::last_number(row_key)?);
     let row: Option<UploadRow> = step.row(Column::Uploads, &keys::upload(upload))?;
-    row.map_or(Ok(()), |row| schedule::upload(step, judge, &row))
+    row.map_or(Ok(()), |row| schedule::upload(step, evaluator, &row))
 }
 
-fn pass_version(
+fn visit_version(
     step: &mut Step<'_>,
-    judge: &Judge,
+    evaluator: &RuleEvaluator,
     row_key: &[u8],
     budget: &mut Budget,
 ) -> Result<(), StoreError> {
-    let named = keys::parse_version(row_key)
+    let parsed = keys::parse_version(row_key)
         .ok_or_else(|| StoreError::Inconsistent("a key of versions is malformed".to_owned()))?;
-    budget.spend_on(judge, &named.key);
-    let entry: Option<VersionEntry> = match named.version {
+    budget.spend_on(evaluator, &parsed.key);
+    let entry: Option<VersionEntry> = match parsed.version {
         Some(_) => step.row(Column::Versions, row_key)?,
-        None => match version::null_row(step, judge.bucket, &named.key)? {
+        None => match version::null_row(step, evaluator.bucket, &parsed.key)? {
             Some(NullRow::Here(row)) => Some(VersionEntry::Object(row)),
             Some(NullRow::At(_)) | None => None,
         },
     };
-    entry.map_or(Ok(()), |entry| schedule::entry(step, judge, &named.key, &entry))
+    entry.map_or(Ok(()), |entry| {
+        schedule::entry(step, evaluator, &parsed.key, &entry)
+    })
 }

@@ -1,4 +1,5 @@
-//! A bucket's rules for notifications and for replication. Gateways read the documents; commands go by the rules made of them.
+//! A bucket's notification and replication rules. Gateways parse the configuration documents; commands use
+//! only the rules derived from them.
 
 use super::{Event, Work, keys, queue, require, target};
 use crate::cluster_time::WallTime;
@@ -6,9 +7,9 @@ use crate::codec::{encode, versioned};
 use crate::ids::{BucketId, TargetId};
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::rows::{BucketRow, Versioning};
-use crate::namespace::{self, authority, bucket};
+use crate::namespace::{self, bucket, revalidate};
 use crate::rejection::OutboxProblem;
-use crate::step::{ReadRows, Step, Stop, decode_row};
+use crate::step::{ReadRows, Step, TransitionError, decode_row};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use ConfigurationKind::{Notification, Replication};
 use bytes::Bytes;
@@ -16,48 +17,43 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-/// Notification rules of a bucket, as at Amazon.
+/// The maximum number of notification rules per bucket, as in Amazon S3.
 pub const NOTIFICATIONS_MAX: usize = 100;
-/// Replication rules of a bucket, as at Amazon.
+/// The maximum number of replication rules per bucket, as in Amazon S3.
 pub const REPLICATION_RULES_MAX: usize = 1000;
-/// Targets that one bucket is replicated to.
+/// The maximum number of targets that one bucket is replicated to.
 pub const DESTINATIONS_MAX: usize = 8;
-/// Of a configuration's document: half a command.
+/// The maximum size of a configuration's document: half the size of a command.
 pub const DOCUMENT_BYTES_MAX: usize = 512 * 1024;
-/// Of its rules, which are kept in memory and read by each change of an object.
+/// The maximum size of a configuration's rules, which are kept in memory and read on every object change.
 const RULES_BYTES_MAX: usize = 64 * 1024;
 
-/// Which of a bucket's two configurations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfigurationKind {
-    /// Of events.
     Notification,
-    /// Of replicas.
     Replication,
 }
 
-/// A configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Configuration {
-    /// What it comes to.
+    /// The rules derived from the document.
     pub rules: Rules,
-    /// What clients are shown.
+    /// The document that is returned to clients.
     pub document: String,
 }
 
-/// The rules of a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rules {
-    /// The first that matches an event counts.
+    /// The first rule that matches an event applies.
     Notification(Vec<NotificationRule>),
-    /// For each target the first that matches a version counts.
+    /// For each target, the first rule that matches a version applies.
     Replication(Vec<ReplicationRule>),
 }
 
 versioned!(Rules as "OutboxRules");
 
 impl Rules {
-    /// The targets that they name.
+    /// Returns the targets that the rules refer to.
     #[must_use]
     pub fn targets(&self) -> BTreeSet<TargetId> {
         match self {
@@ -67,61 +63,57 @@ impl Rules {
     }
 }
 
-/// Which events go where.
+/// Selects events and the target that they are sent to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotificationRule {
-    /// What records call it.
+    /// Identifies the rule in event records.
     pub id: String,
-    /// Where.
     pub target: TargetId,
-    /// Which.
     pub events: Vec<Event>,
-    /// Of keys that begin so.
+    /// Matches only keys with this prefix.
     pub prefix: String,
-    /// And end so.
+    /// Matches only keys with this suffix.
     pub suffix: String,
 }
 
-/// Which versions are replicated where.
+/// Selects versions and the target that they are replicated to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicationRule {
-    /// Whether it counts.
     pub is_enabled: bool,
-    /// Where.
     pub target: TargetId,
-    /// Of keys that begin so.
+    /// Matches only keys with this prefix.
     pub prefix: String,
-    /// Versions that are made with all these tags.
+    /// Matches only versions that are created with all of these tags.
     pub tags: Vec<(String, String)>,
-    /// Whether the delete markers that users make are replicated.
+    /// Whether delete markers that users create are replicated.
     pub delete_markers: bool,
     /// The storage class of replicas.
     pub class: Option<String>,
-    /// The destination's key for versions under a KMS key, which are not replicated without one.
+    /// The destination's KMS key for SSE-KMS versions. Without it, such versions are not replicated.
     pub kms_key: Option<String>,
 }
 
 pub(super) fn set(
     step: &mut Step<'_>,
     actor: Actor,
-    named: BucketRef,
+    bucket_ref: BucketRef,
     Configuration { rules, document }: &Configuration,
     test: Option<WallTime>,
-) -> Result<(), Stop> {
-    let row = authority::check_bucket(step, named)?;
-    authority::check_actor(step, actor)?;
-    let (kind, most) = match rules {
+) -> Result<(), TransitionError> {
+    let row = revalidate::check_bucket(step, bucket_ref)?;
+    revalidate::check_actor(step, actor)?;
+    let (kind, max_targets) = match rules {
         Rules::Notification(_) => (Notification, NOTIFICATIONS_MAX),
         Rules::Replication(_) => (Replication, DESTINATIONS_MAX),
     };
     let targets = rules.targets();
     if targets.is_empty() {
-        forget(step, row.bucket, kind)?;
+        remove(step, row.bucket, kind)?;
         return bucket::settings_changed(step, row);
     }
     require(
-        targets.len() <= most,
-        format_args!("a configuration names at most {most} destinations"),
+        targets.len() <= max_targets,
+        format_args!("a configuration names at most {max_targets} destinations"),
     )?;
     require(
         document.len() <= DOCUMENT_BYTES_MAX && encode(rules).len() <= RULES_BYTES_MAX,
@@ -133,12 +125,12 @@ pub(super) fn set(
         return Err(OutboxProblem::NeedsVersioning.into());
     }
     for id in targets {
-        let (target, waiting) = target::open(step, id)?.ok_or(OutboxProblem::NoSuchTarget)?;
+        let (target, queue_row) = target::open(step, id)?.ok_or(OutboxProblem::NoSuchTarget)?;
         if target.account != row.account() || target.endpoint.is_store() != (kind == Replication) {
             return Err(OutboxProblem::NoSuchTarget.into());
         }
-        if let Some(now) = test.filter(|_| kind == Notification && waiting.waiting < target.queue_limit) {
-            queue::push(step, (id, waiting), (&row, ""), Work::Test(now));
+        if let Some(now) = test.filter(|_| kind == Notification && queue_row.waiting < target.queue_limit) {
+            queue::push(step, (id, queue_row), (&row, ""), Work::Test(now));
         }
     }
     let key = keys::configuration(row.bucket, kind);
@@ -170,7 +162,7 @@ pub(super) fn notification(rows: &dyn Read, bucket: BucketId) -> Result<Vec<Noti
     }
 }
 
-/// The rules that are enabled.
+/// Returns the bucket's enabled replication rules.
 pub(super) fn replication(rows: &dyn Read, bucket: BucketId) -> Result<Vec<ReplicationRule>, StoreError> {
     match rows.row(Column::Buckets, &keys::configuration(bucket, Replication))? {
         Some(Rules::Replication(rules)) => Ok(rules.into_iter().filter(|rule| rule.is_enabled).collect()),
@@ -184,13 +176,13 @@ pub(super) fn is_set(rows: &dyn Read, bucket: BucketId, kind: ConfigurationKind)
         .is_some())
 }
 
-/// Whether a bucket has notification rules.
-pub(crate) fn notifies(rows: &dyn Read, bucket: BucketId) -> Result<bool, StoreError> {
+/// Returns whether a bucket has notification rules.
+pub(crate) fn has_notifications(rows: &dyn Read, bucket: BucketId) -> Result<bool, StoreError> {
     is_set(rows, bucket, Notification)
 }
 
-/// Refuses to change the versioning of a bucket that is replicated.
-pub(crate) fn check_suspension(rows: &dyn Read, bucket: BucketId) -> Result<(), Stop> {
+/// Rejects a change to the versioning state of a replicated bucket.
+pub(crate) fn check_suspension(rows: &dyn Read, bucket: BucketId) -> Result<(), TransitionError> {
     if is_set(rows, bucket, Replication)? {
         return Err(OutboxProblem::IsReplicated.into());
     }
@@ -201,8 +193,8 @@ pub(super) fn bucket_row(rows: &dyn Read, bucket: BucketId) -> Result<Option<Buc
     rows.row(Column::Buckets, &namespace::keys::bucket(bucket))
 }
 
-/// The name of a bucket whose rules name the target. Reads only what is in memory.
-pub(super) fn bucket_naming(rows: &dyn Read, target: TargetId) -> Result<Option<String>, StoreError> {
+/// Returns the name of a bucket whose rules refer to the target. Reads only in-memory rows.
+pub(super) fn bucket_using_target(rows: &dyn Read, target: TargetId) -> Result<Option<String>, StoreError> {
     let mut found = None;
     rows.scan(
         Column::Buckets,
@@ -222,13 +214,13 @@ pub(super) fn bucket_naming(rows: &dyn Read, target: TargetId) -> Result<Option<
     }
 }
 
-/// A bucket goes, and its rules with it. Its events that wait are still delivered.
+/// Deletes the rules of a bucket that is being deleted. Its queued events are still delivered.
 pub(crate) fn forget_bucket(step: &mut Step<'_>, bucket: BucketId) -> Result<(), StoreError> {
-    forget(step, bucket, Notification)?;
-    forget(step, bucket, Replication)
+    remove(step, bucket, Notification)?;
+    remove(step, bucket, Replication)
 }
 
-fn forget(step: &mut Step<'_>, bucket: BucketId, kind: ConfigurationKind) -> Result<(), StoreError> {
+fn remove(step: &mut Step<'_>, bucket: BucketId, kind: ConfigurationKind) -> Result<(), StoreError> {
     if is_set(step, bucket, kind)? {
         step.delete(Column::Buckets, keys::configuration(bucket, kind));
         step.delete(Column::Uploads, keys::configuration(bucket, kind));

@@ -1,22 +1,22 @@
-//! Row keys. Each ends with a number of 8 bytes.
+//! Row keys of the outbox. Each ends with an 8-byte number.
 
 use super::ConfigurationKind;
 use crate::ids::{BucketId, TargetId};
 use crate::store::StoreError;
 use bytes::Bytes;
 
-/// `Column::System`, then the id: a target.
+/// The key prefix of targets in `Column::System`. The target id follows.
 pub(super) const TARGETS: &[u8] = b"Ot";
-/// `Column::Buckets`, then the kind and the bucket: rules.
+/// The key prefix of rules in `Column::Buckets`. The kind and the bucket id follow.
 pub(super) const RULES: &[u8] = b"Oc";
-/// `Column::Buckets`, then the bucket: a resync.
+/// The key prefix of resyncs in `Column::Buckets`. The bucket id follows.
 pub(super) const RESYNCS: &[u8] = b"Or";
 
 fn numbered(prefix: &[u8], number: u64) -> Bytes {
     Bytes::from([prefix, &number.to_be_bytes()].concat())
 }
 
-/// The number that a key ends with.
+/// Returns the number at the end of a key.
 pub(super) fn number(key: &[u8]) -> Result<u64, StoreError> {
     key.last_chunk()
         .map(|bytes| u64::from_be_bytes(*bytes))
@@ -27,12 +27,12 @@ pub(super) fn target(target: TargetId) -> Bytes {
     numbered(TARGETS, target.0)
 }
 
-/// `Column::System`: how a target's queue stands.
+/// The key of a target's queue state in `Column::System`.
 pub(super) fn queue(target: TargetId) -> Bytes {
     numbered(b"Oq", target.0)
 }
 
-/// `Column::Uploads`: prefix of a queue's entries.
+/// The key prefix of a queue's entries in `Column::Uploads`.
 pub(super) fn entries(target: TargetId) -> Bytes {
     numbered(b"Oe", target.0)
 }
@@ -41,7 +41,8 @@ pub(super) fn entry(target: TargetId, number: u64) -> Bytes {
     numbered(&entries(target), number)
 }
 
-/// `Column::Buckets`: the rules of a configuration. `Column::Uploads`: its document, which need not be in memory.
+/// The key of a configuration's rules in `Column::Buckets`, and of its document in `Column::Uploads`. The
+/// document does not need to be in memory.
 pub(super) fn configuration(bucket: BucketId, kind: ConfigurationKind) -> Bytes {
     match kind {
         ConfigurationKind::Notification => numbered(b"Ocn", bucket.0),

@@ -1,12 +1,14 @@
-//! Notifications and replication: a durable queue for each target that the operator has made.
+//! The outbox for notifications and replication: a durable queue for each target that the operator has
+//! created.
 //!
 //! ```text
 //!   a command changes an object ──record──▶ entry in the target's queue ──▶ the gateway that has claimed the queue
-//!                                             └──gone◀──Acknowledge──────────┘ delivers it
+//!                                             └─deleted◀─Acknowledge─────────┘ delivers it
 //! ```
 //!
-//! An entry is written by the command that it tells of, and goes only when it is acknowledged: so it is delivered at least once. A
-//! claim lasts as long as its session. Nothing here knows how a target is reached.
+//! An entry is written by the same command that makes the change, and is deleted only when it is
+//! acknowledged, so it is delivered at least once. A claim lasts as long as the session that holds it. This
+//! module does not know how to connect to a target.
 
 mod config;
 mod keys;
@@ -20,9 +22,9 @@ pub use config::{
     Configuration, ConfigurationKind, DESTINATIONS_MAX, DOCUMENT_BYTES_MAX, NOTIFICATIONS_MAX,
     NotificationRule, REPLICATION_RULES_MAX, ReplicationRule, Rules,
 };
-pub(crate) use config::{check_suspension, forget_bucket, notifies};
-pub use queue::{ENTRIES_PER_PAGE, Entry, Notice, Outcome, QueueRow, TEXT_BYTES_MAX, Transfer, Work};
-pub use record::{Change, Event, ROWS_PER_RECORD, Requested};
+pub(crate) use config::{check_suspension, forget_bucket, has_notifications};
+pub use queue::{ENTRIES_PER_PAGE, Entry, EventRecord, Outcome, QueueRow, TEXT_BYTES_MAX, Transfer, Work};
+pub use record::{Change, CommandWithOrigin, Event, ROWS_PER_RECORD};
 pub(crate) use record::{record, record_if_configured};
 pub(crate) use replica::awaits_resync;
 pub use replica::is_pending;
@@ -34,86 +36,79 @@ use crate::ids::{BucketId, SessionId, TargetId};
 use crate::namespace::request::{Actor, BucketRef};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Read, StoreError};
 use serde::{Deserialize, Serialize};
 
-/// Changes. All but `Requested` answer `Reply::Done`.
+/// Outbox commands. All except `Requested` return `Reply::Done`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OutboxCommand {
-    /// Another command, with where it comes from. Answers what that does.
-    Requested(Requested),
-    /// Makes a target.
+    /// Wraps another command with its origin. Returns that command's reply.
+    Requested(CommandWithOrigin),
+    /// Creates a target.
     AddTarget {
-        /// The target.
         row: TargetRow,
-        /// Whether one of its name is changed, keeping its queue and the rules that name it.
+        /// Whether to update an existing target with the same name. Its queue and the rules that refer to it
+        /// are kept.
         replace: bool,
     },
     /// Removes a target.
     RemoveTarget {
-        /// Its name.
         name: String,
-        /// Also if rules name it or entries wait; those are given up.
+        /// Removes the target even if rules refer to it or entries are queued. Queued entries are abandoned.
         force: bool,
     },
-    /// Sets a bucket's notifications or its replication; one without rules is deleted.
+    /// Sets a bucket's notification or replication configuration. A configuration without rules deletes the
+    /// existing one.
     Configure {
-        /// Who.
         actor: Actor,
-        /// The bucket as decided under.
         bucket: BucketRef,
-        /// What holds from now on.
         configuration: Configuration,
-        /// The time of a test event for each target of notifications, if one is wanted.
+        /// If set, a test event with this time is queued for each notification target.
         test: Option<WallTime>,
     },
-    /// Makes the session the one that works a queue off.
+    /// Makes the session the only consumer of a queue.
     Claim(TargetId),
-    /// Leaves a queue to other sessions.
+    /// Releases the claim, so that another session can consume the queue.
     Release(TargetId),
-    /// Takes entries out of a queue that the session has claimed.
+    /// Removes entries from a queue that the session has claimed.
     Acknowledge {
-        /// The queue.
         target: TargetId,
-        /// Numbers of entries, `ENTRIES_PER_PAGE` at most, and what became of each.
+        /// Entry numbers with their outcomes, at most `ENTRIES_PER_PAGE`.
         outcomes: Vec<(u64, Outcome)>,
-        /// Why others are still tried, if any are.
+        /// The error that is causing other entries to be retried, if any.
         error: Option<String>,
     },
-    /// Begins to queue the versions that a bucket has already.
+    /// Starts queueing a bucket's existing versions for replication.
     StartResync {
-        /// The bucket.
         bucket: BucketId,
-        /// Also those that were replicated.
+        /// Whether to include versions that have already been replicated.
         all: bool,
     },
-    /// Goes on with that by a bounded step, if one is due.
+    /// Advances a resync by one bounded step, if one is due.
     ContinueResync(BucketId),
 }
 
-/// Questions.
+/// Outbox queries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OutboxQuery {
     /// All targets and resyncs.
     Overview,
     /// Entries of a queue, oldest first.
     Entries {
-        /// The queue.
         target: TargetId,
-        /// The least number.
+        /// The lowest entry number to return.
         from: u64,
-        /// How many at most; `ENTRIES_PER_PAGE` at most.
+        /// Capped at `ENTRIES_PER_PAGE`.
         limit: usize,
     },
-    /// One of a bucket's two configurations.
+    /// A bucket's notification or replication configuration.
     Configuration(BucketId, ConfigurationKind),
 }
 
-/// Their answers.
+/// Responses to [`OutboxQuery`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum OutboxAnswer {
-    /// Of `OutboxQuery::Overview`.
+pub enum OutboxResponse {
     Overview(Overview),
     /// Entries with their numbers.
     Entries(Vec<(u64, Entry)>),
@@ -121,12 +116,12 @@ pub enum OutboxAnswer {
     Configuration(Option<Configuration>),
 }
 
-/// All that goes on.
+/// The state of all targets and resyncs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overview {
-    /// Targets, oldest first.
+    /// Oldest first.
     pub targets: Vec<Target>,
-    /// Resyncs that are not through.
+    /// Resyncs in progress.
     pub resyncs: Vec<Resync>,
 }
 
@@ -135,8 +130,8 @@ pub(crate) fn decide(
     step: &mut Step<'_>,
     session: SessionId,
     command: &OutboxCommand,
-    decide_requested: impl FnOnce(&mut Step<'_>, &Requested) -> Result<Reply, Stop>,
-) -> Result<Reply, Stop> {
+    decide_requested: impl FnOnce(&mut Step<'_>, &CommandWithOrigin) -> Result<Reply, TransitionError>,
+) -> Result<Reply, TransitionError> {
     match command {
         OutboxCommand::Requested(requested) => return decide_requested(step, requested),
         OutboxCommand::AddTarget { row, replace } => target::add(step, row, *replace),
@@ -155,39 +150,36 @@ pub(crate) fn decide(
             error,
         } => queue::acknowledge(step, session, *target, outcomes, error.as_deref()),
         OutboxCommand::StartResync { bucket, all } => resync::start(step, *bucket, *all),
-        OutboxCommand::ContinueResync(bucket) => resync::go_on(step, *bucket),
+        OutboxCommand::ContinueResync(bucket) => resync::resume(step, *bucket),
     }
     .map(|()| Reply::Done)
 }
 
-/// All targets with their queues, oldest first.
-///
-/// # Errors
-/// When the store fails.
+/// Returns all targets with their queues, oldest first.
 pub fn targets(rows: &dyn Read) -> Result<Vec<Target>, StoreError> {
     target::all(rows)
 }
 
-pub(crate) fn answer(rows: &dyn Read, query: &OutboxQuery) -> Result<OutboxAnswer, StoreError> {
+pub(crate) fn respond(rows: &dyn Read, query: &OutboxQuery) -> Result<OutboxResponse, StoreError> {
     Ok(match *query {
-        OutboxQuery::Overview => OutboxAnswer::Overview(Overview {
+        OutboxQuery::Overview => OutboxResponse::Overview(Overview {
             targets: target::all(rows)?,
             resyncs: resync::all(rows)?,
         }),
         OutboxQuery::Entries { target, from, limit } => {
-            OutboxAnswer::Entries(queue::entries(rows, target, from, limit)?)
+            OutboxResponse::Entries(queue::entries(rows, target, from, limit)?)
         }
         OutboxQuery::Configuration(bucket, kind) => {
-            OutboxAnswer::Configuration(config::get(rows, bucket, kind)?)
+            OutboxResponse::Configuration(config::get(rows, bucket, kind)?)
         }
     })
 }
 
-/// Refuses with `Invalid`, saying what must hold, unless it does.
-fn require(holds: bool, what: impl std::fmt::Display) -> Result<(), Rejection> {
-    if holds {
+/// Rejects the command with `Invalid` unless `condition` is true. `requirement` becomes the message.
+fn require(condition: bool, requirement: impl std::fmt::Display) -> Result<(), Rejection> {
+    if condition {
         Ok(())
     } else {
-        Err(Rejection::Invalid(what.to_string()))
+        Err(Rejection::Invalid(requirement.to_string()))
     }
 }

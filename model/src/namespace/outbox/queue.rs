@@ -1,4 +1,4 @@
-//! A target's queue: its entries, who works it off, and what became of those that are gone.
+//! A target's queue: its entries, the session that consumes it, and counts of delivered and failed entries.
 
 use super::{Event, keys, replica, require};
 use crate::checksum::Etag;
@@ -11,116 +11,109 @@ use crate::limits::ROWS_PER_COMMAND;
 use crate::namespace::rows::BucketRow;
 use crate::origin::Origin;
 use crate::rejection::OutboxProblem;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 
-/// Entries of one answer, and of one acknowledgement.
+/// The maximum number of entries in one response or acknowledgement.
 pub const ENTRIES_PER_PAGE: usize = 256;
-/// Of a reason, and of another store's version id, which at Amazon has up to so many.
+/// The maximum size of a failure reason or of a remote version id. Amazon S3's version ids can be this long.
 pub const TEXT_BYTES_MAX: usize = 1024;
-// The entry, its version, and an event of its failure with that queue's row.
+// Acknowledging an entry writes up to four rows: the entry, its version, a failure event and that event's
+// queue.
 const _: () = assert!(ENTRIES_PER_PAGE * 4 + 16 <= ROWS_PER_COMMAND);
 
-/// How a queue stands.
+/// The state of a queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueRow {
     /// The number of the next entry.
     pub next: u64,
-    /// Entries in it.
+    /// The number of entries in the queue.
     pub waiting: u64,
-    /// Entries that were delivered, ever.
+    /// The total number of entries delivered.
     pub delivered: u64,
-    /// Entries that were given up, and replicas for which it had no room, ever.
+    /// The total number of entries that were abandoned, plus replicas that could not be queued because the
+    /// queue was full.
     pub failed: u64,
-    /// The session that works it off, while that lives.
+    /// The session that consumes the queue. The claim is valid only while that session is live.
     pub claimed_by: Option<SessionId>,
-    /// Why entries are tried again at present.
+    /// The error that is currently causing retries.
     pub error: Option<String>,
-    /// Why the last of `failed` was.
+    /// The reason for the most recent failure counted in `failed`.
     pub last_failure: Option<String>,
-    /// Whether its target was removed, so that what waits is to be given up.
+    /// Whether the target was removed, in which case the queued entries are to be abandoned.
     pub is_removed: bool,
 }
 
-/// Something to be delivered. Entries of one key are delivered in the order of their numbers.
+/// An item to deliver. Entries for the same key are delivered in the order of their numbers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// The bucket, which may be gone.
+    /// The bucket may have been deleted since.
     pub bucket: BucketId,
-    /// Its name.
     pub bucket_name: String,
-    /// The key; empty of a test event.
+    /// Empty for a test event.
     pub key: String,
-    /// What is to be done.
     pub work: Work,
 }
 
 versioned!(QueueRow, Entry as "OutboxEntry");
 
-/// What an entry asks for.
+/// The action that an entry requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Work {
-    /// S3's test event, of this time.
+    /// Sends S3's test event with this time.
     Test(WallTime),
-    /// An event.
-    Notify(Box<Notice>),
-    /// Something of a version or a delete marker is replicated.
+    Notify(Box<EventRecord>),
+    /// Replicates a version, one of its attributes, or a delete marker.
     Replicate(VersionName, Transfer),
 }
 
-/// What is replicated: always as it is at delivery.
+/// The data to replicate. It is always read at delivery time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Transfer {
     /// The whole version.
     Object {
-        /// The replica's storage class; the destination's default without one.
+        /// The replica's storage class. `None` uses the destination's default.
         class: Option<String>,
-        /// The destination's KMS key for a version that is under one here.
+        /// The destination's KMS key, if the source version uses SSE-KMS.
         kms_key: Option<String>,
     },
-    /// Its tags.
     Tags,
-    /// Its retention.
     Retention,
-    /// Its legal hold.
     LegalHold,
-    /// The delete marker.
     DeleteMarker,
 }
 
-/// What an event's record says.
+/// The contents of an event record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Notice {
-    /// What happened.
+pub struct EventRecord {
     pub event: Event,
-    /// The id of the rule that asked for it.
+    /// The id of the rule that matched.
     pub rule: String,
-    /// Who made the bucket.
     pub bucket_creator: UserId,
-    /// Who did it; `None`: the store.
+    /// The user who caused the event, or `None` if the store did.
     pub user: Option<UserId>,
-    /// When, if the command told.
+    /// The time of the event, if the command included one.
     pub time: Option<WallTime>,
-    /// By which request.
+    /// The request that caused the event.
     pub origin: Option<Origin>,
-    /// To which version, where old ones are kept.
+    /// The affected version, if the bucket is versioned.
     pub version: Option<VersionName>,
-    /// Bytes and entity tag of that version, unless it is gone.
+    /// The size and ETag of that version, unless it has been deleted.
     pub object: Option<(u64, Etag)>,
-    /// Epoch and log index of the command.
+    /// The epoch and log index of the command.
     pub sequencer: u64,
 }
 
-/// What became of an entry.
+/// The result of delivering an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// The target has it, or there is nothing left to send.
+    /// The target received the entry, or there is nothing left to send.
     Delivered,
-    /// The target has the version, under this id.
+    /// The target stored the version under this id.
     Stored(String),
-    /// It is given up, for this reason.
+    /// Delivery was abandoned for this reason.
     Failed(String),
 }
 
@@ -128,7 +121,7 @@ pub(super) fn get(rows: &dyn Read, target: TargetId) -> Result<Option<QueueRow>,
     rows.row(Column::System, &keys::queue(target))
 }
 
-/// Writes the row; a target that was removed goes once nothing waits.
+/// Writes the queue's row. If the target was removed and its queue is empty, deletes both instead.
 pub(super) fn put(step: &mut Step<'_>, target: TargetId, queue: &QueueRow) {
     if queue.is_removed && queue.waiting == 0 {
         step.delete(Column::System, keys::queue(target));
@@ -138,7 +131,7 @@ pub(super) fn put(step: &mut Step<'_>, target: TargetId, queue: &QueueRow) {
     }
 }
 
-/// Adds an entry to the queue as it was just read, and answers its number.
+/// Appends an entry and returns its number. `queue` must be the row's current value.
 pub(super) fn push(
     step: &mut Step<'_>,
     (target, mut queue): (TargetId, QueueRow),
@@ -176,7 +169,7 @@ pub(super) fn entries(
         .collect()
 }
 
-/// The session whose claim holds.
+/// Returns the session that holds a valid claim on the queue.
 pub(super) fn holder(rows: &dyn Read, queue: &QueueRow) -> Result<Option<SessionRow>, StoreError> {
     let Some(session) = queue.claimed_by else {
         return Ok(None);
@@ -184,14 +177,18 @@ pub(super) fn holder(rows: &dyn Read, queue: &QueueRow) -> Result<Option<Session
     let Some(row) = query::session(rows, session)?.filter(|it| it.state == SessionState::Live) else {
         return Ok(None);
     };
-    // The session of a standalone store that was killed lives on for a while beside its next one.
+    // After a standalone store is killed, its old session stays live for a while alongside the new one.
     let is_successor =
         |it: &SessionRow| it.instance == 0 && it.gateway == row.gateway && it.session > session;
-    let is_over = row.instance == 0 && query::sessions(rows)?.iter().any(is_successor);
-    Ok((!is_over).then_some(row))
+    let is_superseded = row.instance == 0 && query::sessions(rows)?.iter().any(is_successor);
+    Ok((!is_superseded).then_some(row))
 }
 
-pub(super) fn claim(step: &mut Step<'_>, session: SessionId, target: TargetId) -> Result<(), Stop> {
+pub(super) fn claim(
+    step: &mut Step<'_>,
+    session: SessionId,
+    target: TargetId,
+) -> Result<(), TransitionError> {
     let mut queue = get(step, target)?.ok_or(OutboxProblem::NoSuchTarget)?;
     if holder(step, &queue)?.is_some_and(|it| it.session != session) {
         return Err(OutboxProblem::NotClaimed.into());
@@ -201,7 +198,11 @@ pub(super) fn claim(step: &mut Step<'_>, session: SessionId, target: TargetId) -
     Ok(())
 }
 
-pub(super) fn release(step: &mut Step<'_>, session: SessionId, target: TargetId) -> Result<(), Stop> {
+pub(super) fn release(
+    step: &mut Step<'_>,
+    session: SessionId,
+    target: TargetId,
+) -> Result<(), TransitionError> {
     let queue = claimed(step, session, target)?;
     put(
         step,
@@ -214,14 +215,14 @@ pub(super) fn release(step: &mut Step<'_>, session: SessionId, target: TargetId)
     Ok(())
 }
 
-/// Entries that are gone already are passed over.
+/// Removes the acknowledged entries. Entries that were already removed are ignored.
 pub(super) fn acknowledge(
     step: &mut Step<'_>,
     session: SessionId,
     target: TargetId,
     outcomes: &[(u64, Outcome)],
     error: Option<&str>,
-) -> Result<(), Stop> {
+) -> Result<(), TransitionError> {
     let texts = outcomes.iter().filter_map(|(_, outcome)| match outcome {
         Outcome::Delivered => None,
         Outcome::Stored(text) | Outcome::Failed(text) => Some(text.as_str()),
@@ -230,7 +231,8 @@ pub(super) fn acknowledge(
         outcomes.len() <= ENTRIES_PER_PAGE && texts.chain(error).all(|text| text.len() <= TEXT_BYTES_MAX),
         "an acknowledgement is too long",
     )?;
-    // Held across the loop: events of failed replicas go to other queues, as no target takes both.
+    // It is safe to hold this row across the loop. Replication failure events go to other queues, because no
+    // target accepts both events and replicas.
     let mut queue = claimed(step, session, target)?;
     for (number, outcome) in outcomes {
         let key = keys::entry(target, *number);
@@ -245,14 +247,14 @@ pub(super) fn acknowledge(
         } else {
             queue.delivered = queue.delivered.saturating_add(1);
         }
-        replica::settle(step, target, (*number, &entry), outcome)?;
+        replica::record_outcome(step, target, (*number, &entry), outcome)?;
     }
     queue.error = error.map(str::to_owned);
     put(step, target, &queue);
     Ok(())
 }
 
-fn claimed(rows: &dyn Read, session: SessionId, target: TargetId) -> Result<QueueRow, Stop> {
+fn claimed(rows: &dyn Read, session: SessionId, target: TargetId) -> Result<QueueRow, TransitionError> {
     match get(rows, target)? {
         Some(queue) if queue.claimed_by == Some(session) => Ok(queue),
         Some(_) => Err(OutboxProblem::NotClaimed.into()),

@@ -1,7 +1,7 @@
-//! From the change of an object to entries in queues, within the command that makes the change.
+//! Turns a change to an object into queue entries, within the command that makes the change.
 
 use super::ConfigurationKind::{Notification, Replication};
-use super::{DESTINATIONS_MAX, Notice, Work, config, queue, replica, target};
+use super::{DESTINATIONS_MAX, EventRecord, Work, config, queue, replica, target};
 use crate::cluster_time::WallTime;
 use crate::fat;
 use crate::ids::{BucketId, UserId, VersionName};
@@ -9,79 +9,71 @@ use crate::namespace::rows::{BucketRow, VersionEntry};
 use crate::namespace::version;
 use crate::origin::Origin;
 use crate::rejection::{OutboxProblem, Rejection};
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The most rows that recording one change writes: an entry and its queue for the event and for each destination, and the version.
+/// The maximum number of rows that recording one change writes: an entry and a queue row for the event and
+/// for each destination, plus the version.
 pub const ROWS_PER_RECORD: usize = 2 * (1 + DESTINATIONS_MAX) + 1;
 
-/// What happened to an object.
+/// An event that happened to an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event {
-    /// It was put.
+    /// Created by a PUT.
     Put,
-    /// It was posted with a form.
+    /// Created by a form POST.
     Post,
-    /// It was made as a copy.
+    /// Created by a copy.
     Copy,
-    /// It was made of parts.
+    /// Created by completing a multipart upload.
     Complete,
-    /// A version or a delete marker was removed for good.
+    /// A version or delete marker was permanently deleted.
     Delete,
-    /// It got a delete marker.
     DeleteMarkerCreated,
-    /// Its tags were set.
     TaggingPut,
-    /// Its tags were removed.
     TaggingDelete,
-    /// Its grants were set.
     AclPut,
-    /// Its retention was set.
     RetentionPut,
-    /// Its legal hold was set.
     LegalHoldPut,
-    /// A lifecycle rule removed a version or a delete marker for good.
+    /// A lifecycle rule permanently deleted a version or delete marker.
     Expired,
-    /// A lifecycle rule gave it a delete marker.
+    /// A lifecycle rule created a delete marker.
     ExpiredMarkerCreated,
-    /// A lifecycle rule changed its class.
+    /// A lifecycle rule changed the object's class.
     Transition,
-    /// Its replication was given up.
+    /// Replication of the object was abandoned.
     ReplicationFailed,
 }
 
 /// A change that has been written.
 #[derive(Clone, Copy, Debug)]
 pub struct Change<'a> {
-    /// The key.
     pub key: &'a str,
-    /// The version as answers name it: not at all if the bucket never kept old ones.
+    /// The version id as shown in responses. `None` if versioning was never enabled on the bucket.
     pub version: Option<VersionName>,
-    /// What happened.
     pub event: Event,
-    /// Who did it; `None`: the store.
+    /// The user who made the change, or `None` if the store did.
     pub user: Option<UserId>,
-    /// When, if the command tells.
+    /// The time of the change, if the command includes one.
     pub now: Option<WallTime>,
 }
 
-/// A command with its origin, for which the layouts of commands have no place.
+/// Wraps a command with its origin, because the command layouts have no field for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Requested {
-    /// Where it comes from.
+pub struct CommandWithOrigin {
     pub origin: Origin,
-    /// Encoded, so that decoding a command never recurses.
+    /// Kept in encoded form, so that decoding a command never recurses.
     pub(crate) command: Bytes,
 }
 
-/// As [`record`], for a caller that has only the bucket's id. The bucket's row is not read if the command has no origin
-/// and the bucket has neither notifications nor replication.
+/// Like [`record`], for a caller that has only the bucket's id. The bucket's row is not read if the command
+/// has no origin and the bucket has neither notifications nor replication.
 pub(crate) fn record_if_configured(
     step: &mut Step<'_>,
     id: BucketId,
     change: &Change<'_>,
-) -> Result<(), Stop> {
+) -> Result<(), TransitionError> {
     if step.origin.is_none()
         && !config::is_set(step, id, Notification)?
         && !config::is_set(step, id, Replication)?
@@ -92,17 +84,26 @@ pub(crate) fn record_if_configured(
     record(step, &bucket, change)
 }
 
-/// Queues what the bucket's rules ask for after a change. Without rules it reads only what is in memory.
+/// Queues the notifications and replication that the bucket's rules require after a change. If the bucket has
+/// no rules, only in-memory rows are read.
 ///
 /// # Errors
-/// `QueueFull` when there is no room for the event of a user's change. The store's own changes go beyond a queue's limit: there
-/// are only a few for each version that exists.
-pub(crate) fn record(step: &mut Step<'_>, bucket: &BucketRow, change: &Change<'_>) -> Result<(), Stop> {
+/// Returns `QueueFull` if the event of a user's change does not fit in the queue. The store's own changes may
+/// exceed the queue's limit, because there are only a few of them per existing version.
+pub(crate) fn record(
+    step: &mut Step<'_>,
+    bucket: &BucketRow,
+    change: &Change<'_>,
+) -> Result<(), TransitionError> {
     notify(step, bucket, change)?;
-    Ok(replica::follow(step, bucket, change)?)
+    Ok(replica::replicate_change(step, bucket, change)?)
 }
 
-pub(super) fn notify(step: &mut Step<'_>, bucket: &BucketRow, change: &Change<'_>) -> Result<(), Stop> {
+pub(super) fn notify(
+    step: &mut Step<'_>,
+    bucket: &BucketRow,
+    change: &Change<'_>,
+) -> Result<(), TransitionError> {
     let Change {
         key,
         version,
@@ -126,7 +127,7 @@ pub(super) fn notify(step: &mut Step<'_>, bucket: &BucketRow, change: &Change<'_
         Some(VersionEntry::Object(row)) => Some((row.bytes, row.etag)),
         _ => None,
     };
-    let notice = Notice {
+    let notice = EventRecord {
         event,
         rule: rule.id,
         bucket_creator: bucket.creator,

@@ -1,4 +1,5 @@
-//! How the replication of a version stands: begun with its entry, ended with that entry's acknowledgement.
+//! Tracks the replication status of a version, from when its entry is queued until that entry is
+//! acknowledged.
 
 use super::record::notify;
 use super::{
@@ -10,18 +11,18 @@ use crate::namespace::rows::{
     VersionEntry,
 };
 use crate::namespace::version;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Read, StoreError};
 
 impl Replica {
-    /// The replica of a version at a target.
+    /// Returns a version's replica at `target`.
     #[must_use]
     pub fn of(metadata: &Metadata, target: TargetId) -> Option<&Self> {
         replicas(metadata).iter().find(|it| it.target == target)
     }
 }
 
-/// Whether something of a version waits to be replicated.
+/// Returns whether a version has replication pending.
 #[must_use]
 pub fn is_pending(metadata: &Metadata) -> bool {
     replicas(metadata)
@@ -29,7 +30,8 @@ pub fn is_pending(metadata: &Metadata) -> bool {
         .any(|it| matches!(it.state, ReplicaState::Pending(_)))
 }
 
-/// Whether a version's replication has failed at a target that an enabled rule of its bucket still names.
+/// Returns whether a version's replication has failed at a target that an enabled rule of its bucket still
+/// refers to.
 pub(crate) fn awaits_resync(
     rows: &dyn Read,
     bucket: BucketId,
@@ -57,8 +59,13 @@ fn replicas(metadata: &Metadata) -> &[Replica] {
         .map_or(&[], |it| &it.replicas)
 }
 
-/// Queues what replication has to do after a change. As in S3, removals for good and what lifecycle rules do are not replicated.
-pub(super) fn follow(step: &mut Step<'_>, bucket: &BucketRow, change: &Change<'_>) -> Result<(), StoreError> {
+/// Queues the replication work for a change. As in S3, permanent deletions and lifecycle actions are not
+/// replicated.
+pub(super) fn replicate_change(
+    step: &mut Step<'_>,
+    bucket: &BucketRow,
+    change: &Change<'_>,
+) -> Result<(), StoreError> {
     let part = match change.event {
         Event::Put | Event::Post | Event::Copy | Event::Complete | Event::DeleteMarkerCreated => None,
         Event::TaggingPut | Event::TaggingDelete => Some(Transfer::Tags),
@@ -75,7 +82,7 @@ pub(super) fn follow(step: &mut Step<'_>, bucket: &BucketRow, change: &Change<'_
     let Some(mut entry) = version::named(step, bucket.bucket, change.key, name)? else {
         return Ok(());
     };
-    let wanted = match (&mut entry, part) {
+    let planned = match (&mut entry, part) {
         (VersionEntry::Object(row), Some(part)) => replicas(&row.metadata)
             .iter()
             .filter(|it| {
@@ -98,10 +105,10 @@ pub(super) fn follow(step: &mut Step<'_>, bucket: &BucketRow, change: &Change<'_
             }
         }
     };
-    send(step, (bucket, change.key), entry, wanted)
+    enqueue(step, (bucket, change.key), entry, planned)
 }
 
-/// Where the rules want a version or a delete marker, and how.
+/// Returns the targets that the rules replicate a version or delete marker to, and what to send to each.
 pub(super) fn transfers(
     rules: &[ReplicationRule],
     (bucket, key): (&BucketRow, &str),
@@ -112,7 +119,7 @@ pub(super) fn transfers(
         VersionEntry::Object(row) => &row.metadata.tags,
         VersionEntry::DeleteMarker(_) => &[],
     };
-    let (mut decided, mut wanted) = (Vec::new(), Vec::new());
+    let (mut decided, mut planned) = (Vec::new(), Vec::new());
     for rule in rules {
         let matches = key.starts_with(&rule.prefix) && rule.tags.iter().all(|tag| tags.contains(tag));
         if !matches || decided.contains(&rule.target) {
@@ -126,7 +133,7 @@ pub(super) fn transfers(
                 let kms_key = match &row.metadata.extras().encryption {
                     None => None,
                     Some(ObjectEncryption::Kms(_)) if rule.kms_key.is_some() => rule.kms_key.clone(),
-                    // Nobody here has a customer's key.
+                    // The store does not have the customer's key (SSE-C).
                     Some(_) => continue,
                 };
                 Transfer::Object {
@@ -135,12 +142,13 @@ pub(super) fn transfers(
                 }
             }
         };
-        wanted.push((rule.target, transfer));
+        planned.push((rule.target, transfer));
     }
-    wanted
+    planned
 }
 
-/// Replication must not show a bucket's owner what another account keeps from it.
+/// Replication must not expose an object to the bucket owner if the account that owns it has not granted read
+/// access.
 fn owner_may_read(bucket: &BucketRow, metadata: &Metadata) -> bool {
     let owner = [Grantee::BucketOwner, Grantee::Id(bucket.account().root())];
     bucket.other_owner(metadata).is_none()
@@ -150,18 +158,19 @@ fn owner_may_read(bucket: &BucketRow, metadata: &Metadata) -> bool {
         })
 }
 
-/// Queues transfers, and writes the version with how they stand. One for which there is no room has failed.
-pub(super) fn send(
+/// Queues the transfers and records their status in the version. A transfer fails immediately if its queue is
+/// full.
+pub(super) fn enqueue(
     step: &mut Step<'_>,
     (bucket, key): (&BucketRow, &str),
     mut entry: VersionEntry,
-    wanted: Vec<(TargetId, Transfer)>,
+    planned: Vec<(TargetId, Transfer)>,
 ) -> Result<(), StoreError> {
     let name = match &entry {
         VersionEntry::Object(row) => row.name(),
         VersionEntry::DeleteMarker(row) => row.name(),
     };
-    for (id, transfer) in wanted {
+    for (id, transfer) in planned {
         let state = match target::open(step, id)? {
             Some((target, queue)) if queue.waiting < target.queue_limit => ReplicaState::Pending(
                 queue::push(step, (id, queue), (bucket, key), Work::Replicate(name, transfer)),
@@ -176,7 +185,7 @@ pub(super) fn send(
         };
         if let VersionEntry::Object(row) = &mut entry {
             let version = Replica::of(&row.metadata, id).and_then(|it| it.version.clone());
-            keep(
+            upsert_replica(
                 &mut row.metadata,
                 Replica {
                     target: id,
@@ -187,12 +196,12 @@ pub(super) fn send(
         }
     }
     match entry {
-        VersionEntry::Object(row) => version::put_back(step, bucket.bucket, key, *row),
+        VersionEntry::Object(row) => version::overwrite(step, bucket.bucket, key, *row),
         VersionEntry::DeleteMarker(_) => Ok(()),
     }
 }
 
-fn keep(metadata: &mut Metadata, replica: Replica) {
+fn upsert_replica(metadata: &mut Metadata, replica: Replica) {
     metadata.change_extras(|extras| {
         let replicas = &mut extras.replication.get_or_insert_default().replicas;
         replicas.retain(|it| it.target != replica.target);
@@ -203,13 +212,13 @@ fn keep(metadata: &mut Metadata, replica: Replica) {
     });
 }
 
-/// Notes with its version what became of an entry.
-pub(super) fn settle(
+/// Records an entry's outcome in its version.
+pub(super) fn record_outcome(
     step: &mut Step<'_>,
     target: TargetId,
     (number, entry): (u64, &Entry),
     outcome: &Outcome,
-) -> Result<(), Stop> {
+) -> Result<(), TransitionError> {
     let Work::Replicate(name, _) = entry.work else {
         return Ok(());
     };
@@ -228,8 +237,8 @@ pub(super) fn settle(
     } else if replica.state == ReplicaState::Pending(number) {
         replica.state = ReplicaState::Completed;
     }
-    keep(&mut row.metadata, replica);
-    version::put_back(step, entry.bucket, &entry.key, *row)?;
+    upsert_replica(&mut row.metadata, replica);
+    version::overwrite(step, entry.bucket, &entry.key, *row)?;
     if has_failed && let Some(bucket) = config::bucket_row(step, entry.bucket)? {
         let change = Change {
             key: &entry.key,

@@ -1,7 +1,8 @@
-//! Queueing the versions that a bucket has already, in bounded steps that wait for room in the queues.
+//! Queues a bucket's existing versions for replication, in bounded steps that wait for space in the queues.
 //!
-//! The bucket's rows are walked backwards, so each key's versions come oldest first. What arrives last is current at the
-//! destination: so once a version is sent, all newer ones of its key are sent too, whether they are there already or not.
+//! The bucket's rows are scanned in reverse, so the versions of each key are visited oldest first. The
+//! version that arrives last becomes current at the destination. Once a version is sent, all newer versions
+//! of its key are therefore sent too, even if the destination already has them.
 
 use super::{ConfigurationKind, ROWS_PER_RECORD, ReplicationRule, config, keys, replica, require, target};
 use crate::codec::versioned;
@@ -11,52 +12,51 @@ use crate::namespace::keys::{parse_version, versions_with_prefix};
 use crate::namespace::rows::{BucketRow, NullRow, Replica, ReplicaState, VersionEntry};
 use crate::namespace::version;
 use crate::rejection::{OutboxProblem, Rejection};
-use crate::step::{ReadRows, Step, Stop, decode_row};
+use crate::step::{ReadRows, Step, TransitionError, decode_row};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::ops::{Bound, ControlFlow};
 
-/// Resyncs at one time.
+/// The maximum number of concurrent resyncs.
 const RESYNCS_MAX: usize = 64;
-/// Rows of versions that one step looks at.
+/// The maximum number of version rows that one step examines.
 const VERSIONS_PER_STEP: usize = 128;
-/// A resync fills a queue to so many entries, or to half its limit: new versions never wait behind more.
+/// A resync fills a queue only up to this many entries, or to half its limit if that is lower. This limits
+/// how long new versions wait.
 const BACKLOG_MAX: u64 = 1024;
 const _: () = assert!(VERSIONS_PER_STEP * ROWS_PER_RECORD + 16 <= ROWS_PER_COMMAND);
 
-/// How far a resync has come.
+/// The progress of a resync.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResyncRow {
-    /// Whether versions that were replicated are sent too.
+    /// Whether versions that were already replicated are sent too.
     pub all: bool,
-    /// The last row of `Column::Versions` that was looked at.
+    /// The last row of `Column::Versions` that was examined.
     pub cursor: Option<Bytes>,
-    /// The key of the last version that was looked at.
+    /// The key of the last version that was examined.
     pub key: String,
     /// The targets that a version of that key was sent to.
     pub sent_to: BTreeSet<TargetId>,
-    /// Versions and delete markers looked at.
+    /// The number of versions and delete markers examined.
     pub seen: u64,
-    /// Those of them that were queued.
+    /// How many of those were queued.
     pub queued: u64,
 }
 
 versioned!(ResyncRow);
 
-/// A resync that is not through.
+/// A resync in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resync {
-    /// Of which bucket.
     pub bucket: BucketId,
-    /// How far it has come.
     pub row: ResyncRow,
-    /// Whether its queues have room for a step.
+    /// Whether its queues have space for another step.
     pub is_due: bool,
 }
 
-pub(super) fn start(step: &mut Step<'_>, bucket: BucketId, all: bool) -> Result<(), Stop> {
+pub(super) fn start(step: &mut Step<'_>, bucket: BucketId, all: bool) -> Result<(), TransitionError> {
     if !config::is_set(step, bucket, ConfigurationKind::Replication)? {
         return Err(OutboxProblem::NotReplicated.into());
     }
@@ -66,7 +66,7 @@ pub(super) fn start(step: &mut Step<'_>, bucket: BucketId, all: bool) -> Result<
         format_args!("at most {RESYNCS_MAX} buckets are resynced at one time"),
     )?;
     let row = match step.row::<ResyncRow>(Column::Buckets, &keys::resync(bucket))? {
-        // Beginning again could leave a key with an old version on top.
+        // Restarting could leave an old version of a key as the current one at the destination.
         Some(running) if !all => running,
         _ => ResyncRow {
             all,
@@ -77,13 +77,13 @@ pub(super) fn start(step: &mut Step<'_>, bucket: BucketId, all: bool) -> Result<
     Ok(())
 }
 
-pub(super) fn go_on(step: &mut Step<'_>, id: BucketId) -> Result<(), Stop> {
+pub(super) fn resume(step: &mut Step<'_>, id: BucketId) -> Result<(), TransitionError> {
     let Some(mut resync) = step.row::<ResyncRow>(Column::Buckets, &keys::resync(id))? else {
         return Ok(());
     };
     let bucket = config::bucket_row(step, id)?.ok_or(Rejection::NoSuchBucket)?;
     let rules = config::replication(step, id)?;
-    let limit = room(step, &rules)?;
+    let limit = step_allowance(step, &rules)?;
     if limit == 0 {
         return Ok(());
     }
@@ -107,19 +107,19 @@ pub(super) fn go_on(step: &mut Step<'_>, id: BucketId) -> Result<(), Stop> {
     )?;
     for (row_key, value) in &page {
         resync.cursor = Some(row_key.clone());
-        let named = parse_version(row_key)
+        let parsed = parse_version(row_key)
             .ok_or_else(|| StoreError::Inconsistent("a key of versions is malformed".to_owned()))?;
-        let entry = match named.version {
+        let entry = match parsed.version {
             Some(_) => decode_row(Column::Versions, value)?,
             None => match decode_row(Column::Versions, value)? {
                 NullRow::Here(row) => VersionEntry::Object(row),
                 NullRow::At(_) => continue,
             },
         };
-        if named.key != resync.key {
-            (resync.key, resync.sent_to) = (named.key, BTreeSet::new());
+        if parsed.key != resync.key {
+            (resync.key, resync.sent_to) = (parsed.key, BTreeSet::new());
         }
-        look_at(step, &bucket, &rules, &mut resync, entry)?;
+        examine(step, &bucket, &rules, &mut resync, entry)?;
     }
     if page.len() < limit {
         step.delete(Column::Buckets, keys::resync(id));
@@ -129,7 +129,7 @@ pub(super) fn go_on(step: &mut Step<'_>, id: BucketId) -> Result<(), Stop> {
     Ok(())
 }
 
-fn look_at(
+fn examine(
     step: &mut Step<'_>,
     bucket: &BucketRow,
     rules: &[ReplicationRule],
@@ -137,7 +137,7 @@ fn look_at(
     mut entry: VersionEntry,
 ) -> Result<(), StoreError> {
     resync.seen = resync.seen.saturating_add(1);
-    let mut wanted = replica::transfers(rules, (bucket, &resync.key), &entry);
+    let mut planned = replica::transfers(rules, (bucket, &resync.key), &entry);
     let is_sent_anyway = |target: &TargetId| resync.all || resync.sent_to.contains(target);
     match &mut entry {
         VersionEntry::Object(row) => {
@@ -150,49 +150,51 @@ fn look_at(
             let is_missing = |target| {
                 Replica::of(&row.metadata, target).map_or(!is_replica, |it| it.state == ReplicaState::Failed)
             };
-            wanted.retain(|(target, _)| is_sent_anyway(target) || is_missing(*target));
-            // A failure at a target that the rules no longer name must not outlast the resync.
+            planned.retain(|(target, _)| is_sent_anyway(target) || is_missing(*target));
+            // Clear the status for targets that the rules do not refer to, so that a failure there does not
+            // outlast the resync.
             row.metadata.change_extras(|extras| {
-                if let Some(kept) = &mut extras.replication {
-                    kept.replicas
+                if let Some(replication) = &mut extras.replication {
+                    replication
+                        .replicas
                         .retain(|it| rules.iter().any(|rule| rule.target == it.target));
                 }
             });
         }
-        // A marker does not know whether it was replicated. Sending one again changes nothing.
+        // A delete marker does not record whether it was replicated. Sending it again is harmless.
         VersionEntry::DeleteMarker(marker) => {
             let newest = version::newest(step, bucket.bucket, &resync.key, None)?;
             let is_newest = newest.is_some_and(|it| it.version() == marker.version);
-            wanted.retain(|(target, _)| is_sent_anyway(target) || is_newest);
+            planned.retain(|(target, _)| is_sent_anyway(target) || is_newest);
         }
     }
-    if wanted.is_empty() {
+    if planned.is_empty() {
         return Ok(());
     }
     resync.queued = resync.queued.saturating_add(1);
-    resync.sent_to.extend(wanted.iter().map(|(target, _)| *target));
-    replica::send(step, (bucket, &resync.key), entry, wanted)
+    resync.sent_to.extend(planned.iter().map(|(target, _)| *target));
+    replica::enqueue(step, (bucket, &resync.key), entry, planned)
 }
 
-/// How many versions the next step may queue.
-fn room(rows: &dyn Read, rules: &[ReplicationRule]) -> Result<usize, StoreError> {
-    let mut room = VERSIONS_PER_STEP;
+/// Returns how many versions the next step may queue.
+fn step_allowance(rows: &dyn Read, rules: &[ReplicationRule]) -> Result<usize, StoreError> {
+    let mut step_allowance = VERSIONS_PER_STEP;
     for id in rules.iter().map(|rule| rule.target).collect::<BTreeSet<_>>() {
         if let Some((target, queue)) = target::open(rows, id)? {
             let left = BACKLOG_MAX
                 .min(target.queue_limit.div_ceil(2))
                 .saturating_sub(queue.waiting);
-            room = room.min(usize::try_from(left).unwrap_or(room));
+            step_allowance = step_allowance.min(usize::try_from(left).unwrap_or(step_allowance));
         }
     }
-    Ok(room)
+    Ok(step_allowance)
 }
 
 pub(super) fn all(rows: &dyn Read) -> Result<Vec<Resync>, StoreError> {
     let mut resyncs = Vec::new();
     for (key, row) in rows.rows(Column::Buckets, &KeyRange::prefix(keys::RESYNCS), RESYNCS_MAX)? {
         let bucket = BucketId(keys::number(&key)?);
-        let is_due = room(rows, &config::replication(rows, bucket)?)? > 0;
+        let is_due = step_allowance(rows, &config::replication(rows, bucket)?)? > 0;
         resyncs.push(Resync { bucket, row, is_due });
     }
     Ok(resyncs)

@@ -1,4 +1,4 @@
-//! Targets: where events and replicas may be sent. Only operators make them.
+//! Targets are the destinations that events and replicas may be sent to. Only operators can create them.
 
 use super::queue::{self, QueueRow};
 use super::{config, keys, require};
@@ -7,95 +7,87 @@ use crate::fat;
 use crate::ids::{AccountId, TargetId};
 use crate::namespace::rows::WrappedKey;
 use crate::rejection::OutboxProblem;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
 use serde::{Deserialize, Serialize};
 
-/// Targets of a store. Each gateway reads them all once a second.
+/// The maximum number of targets in a store. Each gateway reads all of them once a second.
 pub const TARGETS_MAX: usize = 256;
-/// The most entries that a queue can be allowed.
+/// The highest `queue_limit` that a target can have.
 pub const QUEUE_LIMIT_MAX: u64 = 100_000_000;
-/// Of a target's row: room for a URL, a long token and a few certificates.
+/// The maximum size of a target's row: enough for a URL, a long token and a few certificates.
 const ROW_BYTES_MAX: usize = 12 * 1024;
-/// As of a bucket, for which a target stands in an ARN.
+/// The same limit as for a bucket name, because a target's name takes the place of one in an ARN.
 const NAME_BYTES_MAX: usize = 63;
 
-/// What a target is, beside its URL.
+/// The type of a target and its settings other than the URL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Endpoint {
-    /// Events are posted to it. Its secret is a bearer token.
+    /// Receives events by POST. The secret is a bearer token.
     Webhook,
-    /// Events are published there. Its secret is the user's password, or a token.
+    /// Receives events as published messages. The secret is the user's password or a token.
     Nats {
-        /// Under which subject.
         subject: String,
-        /// Whether a JetStream stream must confirm each.
+        /// Whether a JetStream stream must acknowledge each event.
         jetstream: bool,
-        /// As whom.
         user: Option<String>,
     },
-    /// Objects are replicated into a bucket of it. Its secret is the secret key.
+    /// Receives replicas in a bucket. The secret is the secret access key.
     S3 {
-        /// The bucket.
         bucket: String,
         /// The region that requests are signed for.
         region: String,
-        /// The access key.
         access_key: String,
     },
 }
 
 impl Endpoint {
-    /// Whether it takes replicas, and not events.
+    /// Returns whether the target accepts replicas rather than events.
     #[must_use]
     pub fn is_store(&self) -> bool {
         matches!(self, Self::S3 { .. })
     }
 }
 
-/// A target as the operator made it.
+/// A target as the operator configured it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TargetRow {
-    /// What ARNs call it.
+    /// The name that is used in ARNs.
     pub name: String,
-    /// Whose buckets may name it.
+    /// The account whose buckets may use the target.
     pub account: AccountId,
-    /// Where it is.
     pub url: String,
-    /// What it is.
     pub endpoint: Endpoint,
-    /// Sealed under the key-encryption key.
+    /// Encrypted with the key-encryption key.
     pub secret: Option<WrappedKey>,
-    /// Certificates in PEM that are trusted in place of the system's.
+    /// CA certificates in PEM format that are trusted instead of the system's.
     pub authorities: Option<String>,
-    /// Entries at which its queue is full; 1 to [`QUEUE_LIMIT_MAX`].
+    /// The capacity of the queue in entries, from 1 to [`QUEUE_LIMIT_MAX`].
     pub queue_limit: u64,
 }
 
 versioned!(TargetRow);
 
 impl TargetRow {
-    /// What its secret is bound to, as a user's is to its access key. No access key has a space.
+    /// Returns the name that the secret is bound to, in the way that a user's secret is bound to its access
+    /// key. The two cannot collide, because an access key never contains a space.
     #[must_use]
     pub fn secret_name(&self) -> String {
         format!("target {} {}", self.name, self.url)
     }
 }
 
-/// A target and how it stands.
+/// A target and its current state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Target {
-    /// Its id.
     pub id: TargetId,
-    /// What it is.
     pub row: TargetRow,
-    /// Its queue.
     pub queue: QueueRow,
-    /// The name of the gateway that has claimed the queue, if its session lives.
+    /// The name of the gateway that has claimed the queue, if its session is live.
     pub gateway: Option<String>,
 }
 
-pub(super) fn add(step: &mut Step<'_>, row: &TargetRow, replace: bool) -> Result<(), Stop> {
+pub(super) fn add(step: &mut Step<'_>, row: &TargetRow, replace: bool) -> Result<(), TransitionError> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     require(
         row.name.len() <= NAME_BYTES_MAX
@@ -114,7 +106,7 @@ pub(super) fn add(step: &mut Step<'_>, row: &TargetRow, replace: bool) -> Result
         format_args!("a target has at most {ROW_BYTES_MAX} bytes with its secret and its certificates"),
     )?;
     let targets = all(step)?;
-    let id = match named(&targets, &row.name) {
+    let id = match find_by_name(&targets, &row.name) {
         Some(_) if !replace => return Err(OutboxProblem::TargetExists(row.name.clone()).into()),
         Some(before) => {
             require(
@@ -138,12 +130,12 @@ pub(super) fn add(step: &mut Step<'_>, row: &TargetRow, replace: bool) -> Result
     Ok(())
 }
 
-/// The target takes no more entries, and goes with its last one.
-pub(super) fn remove(step: &mut Step<'_>, name: &str, force: bool) -> Result<(), Stop> {
+/// Stops the target from accepting entries. It is deleted together with its last entry.
+pub(super) fn remove(step: &mut Step<'_>, name: &str, force: bool) -> Result<(), TransitionError> {
     let targets = all(step)?;
-    let target = named(&targets, name).ok_or(OutboxProblem::NoSuchTarget)?;
+    let target = find_by_name(&targets, name).ok_or(OutboxProblem::NoSuchTarget)?;
     if !force {
-        if let Some(bucket) = config::bucket_naming(step, target.id)? {
+        if let Some(bucket) = config::bucket_using_target(step, target.id)? {
             return Err(OutboxProblem::TargetInUse(format!("the bucket {bucket} names it")).into());
         }
         if target.queue.waiting > 0 {
@@ -161,13 +153,13 @@ pub(super) fn remove(step: &mut Step<'_>, name: &str, force: bool) -> Result<(),
     Ok(())
 }
 
-fn named<'a>(targets: &'a [Target], name: &str) -> Option<&'a Target> {
+fn find_by_name<'a>(targets: &'a [Target], name: &str) -> Option<&'a Target> {
     targets
         .iter()
         .find(|it| it.row.name == name && !it.queue.is_removed)
 }
 
-/// A target and its queue, unless it was removed.
+/// Returns a target and its queue, unless the target was removed.
 pub(super) fn open(rows: &dyn Read, id: TargetId) -> Result<Option<(TargetRow, QueueRow)>, StoreError> {
     let row: Option<TargetRow> = rows.row(Column::System, &keys::target(id))?;
     Ok(row.zip(queue::get(rows, id)?.filter(|queue| !queue.is_removed)))

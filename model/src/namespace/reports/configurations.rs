@@ -1,26 +1,27 @@
-//! Configurations by id: texts that gateways understand. No request is judged by one, so they do not come along with their bucket,
-//! and a change leaves its settings version alone.
+//! Stores configurations by id, as documents that only gateways interpret. Requests are not evaluated against
+//! them, so they are not returned with their bucket, and changing one does not increment the bucket's
+//! settings version.
 
 use super::schedule::{self, Frequency, Schedule};
 use crate::cluster_time::WallTime;
 use crate::codec::versioned;
 use crate::ids::BucketId;
 use crate::limits::{CONFIGURATIONS_MAX, ROWS_PER_COMMAND};
-use crate::namespace::authority;
 use crate::namespace::request::{Actor, BucketRef};
+use crate::namespace::revalidate;
 use crate::rejection::{Rejection, ReportsProblem};
 use crate::reply::Reply;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::{Bound, ControlFlow};
 
-/// Bytes of one document.
+/// The maximum size of one document.
 pub const CONFIGURATION_BYTES_MAX: usize = 16 * 1024;
-/// Bytes of an id, as in S3.
+/// The maximum size of an id, as in S3.
 pub const ID_BYTES_MAX: usize = 64;
-/// Configurations in one answer.
+/// The maximum number of configurations in one response.
 const LISTED_MAX: usize = 128;
 
 const _: () = assert!(
@@ -28,54 +29,49 @@ const _: () = assert!(
     "they go with their bucket, two rows each, and leave room for its other rows"
 );
 
-/// What a configuration is about. The numbers stand in row keys.
+/// The kind of a configuration. The discriminants are used in row keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfigurationKind {
-    /// Lists of the bucket's objects.
+    /// Reports that list the bucket's objects.
     Inventory = 1,
-    /// Figures of requests. Only kept, as are those below.
+    /// Request metrics. This kind and the following ones are stored but have no effect.
     Metrics = 2,
-    /// Analyses of storage classes.
+    /// Storage class analysis.
     Analytics = 3,
     /// Archive tiers.
     IntelligentTiering = 4,
-    /// Transfer acceleration: one at most.
+    /// Transfer acceleration. A bucket has at most one such configuration.
     Accelerate = 5,
 }
 
-/// One configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigurationRow {
-    /// Its id.
     pub id: String,
-    /// As its gateway wrote it.
+    /// The document as the gateway wrote it.
     pub document: String,
-    /// Of an inventory that is enabled.
+    /// Present only for an enabled inventory.
     pub schedule: Option<Schedule>,
 }
 
 versioned!(ConfigurationRow);
 
-/// Sets a configuration, or deletes it.
+/// Sets or deletes a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetConfiguration {
-    /// Who.
     pub actor: Actor,
-    /// The bucket as decided under.
     pub bucket: BucketRef,
-    /// Its kind.
     pub kind: ConfigurationKind,
     /// 1 to [`ID_BYTES_MAX`] bytes.
     pub id: String,
-    /// At most [`CONFIGURATION_BYTES_MAX`]; `None` deletes it.
+    /// At most [`CONFIGURATION_BYTES_MAX`] bytes. `None` deletes the configuration.
     pub document: Option<String>,
-    /// How often reports are made, of an inventory that is enabled.
+    /// How often reports are generated. Present only for an enabled inventory.
     pub frequency: Option<Frequency>,
     /// The gateway's time, at which the first report is due.
     pub now: WallTime,
 }
 
-pub(super) fn set(step: &mut Step<'_>, set: &SetConfiguration) -> Result<Reply, Stop> {
+pub(super) fn set(step: &mut Step<'_>, set: &SetConfiguration) -> Result<Reply, TransitionError> {
     let (id_bytes, bytes) = (set.id.len(), set.document.as_ref().map_or(0, String::len));
     if !(1..=ID_BYTES_MAX).contains(&id_bytes) || bytes > CONFIGURATION_BYTES_MAX {
         return Err(Rejection::Invalid(format!(
@@ -86,8 +82,8 @@ pub(super) fn set(step: &mut Step<'_>, set: &SetConfiguration) -> Result<Reply, 
     if set.frequency.is_some() && set.kind != ConfigurationKind::Inventory {
         return Err(Rejection::Invalid("only inventories have a schedule".to_owned()).into());
     }
-    let bucket = authority::check_bucket(step, set.bucket)?.bucket;
-    authority::check_actor(step, set.actor)?;
+    let bucket = revalidate::check_bucket(step, set.bucket)?.bucket;
+    revalidate::check_actor(step, set.actor)?;
     let key = key(bucket, set.kind, &set.id);
     let before: Option<ConfigurationRow> = step.row(Column::Uploads, &key)?;
     let Some(document) = &set.document else {
@@ -97,7 +93,8 @@ pub(super) fn set(step: &mut Step<'_>, set: &SetConfiguration) -> Result<Reply, 
         return Ok(Reply::Done);
     };
     if let Some(before) = &before {
-        // Tools that set the same again and again do not get a report each time; who has mended a failure does.
+        // Tools that repeatedly set the same configuration must not trigger a report each time. After a
+        // failure, setting it again does trigger one, because the user may have fixed the cause.
         let has_failed = before.schedule.as_ref().is_some_and(|it| it.failure.is_some());
         if before.document == *document && !has_failed {
             return Ok(Reply::Done);
@@ -128,8 +125,8 @@ pub(super) fn list(
     Ok(found.into_iter().map(|(_, row)| (row.id, row.document)).collect())
 }
 
-/// A bucket goes, and its configurations with it.
-pub(crate) fn forget_bucket(step: &mut Step<'_>, bucket: BucketId) -> Result<(), Stop> {
+/// Deletes the configurations of a bucket that is being deleted.
+pub(crate) fn forget_bucket(step: &mut Step<'_>, bucket: BucketId) -> Result<(), TransitionError> {
     let range = KeyRange::prefix(&prefix(bucket));
     for (key, row) in step.rows::<ConfigurationRow>(Column::Uploads, &range, CONFIGURATIONS_MAX)? {
         schedule::dequeue(step, bucket, &row);
@@ -147,7 +144,7 @@ fn count(rows: &dyn Read, bucket: BucketId) -> Result<usize, StoreError> {
     Ok(count)
 }
 
-/// `Column::Uploads`: `Rc`, bucket, kind, id.
+/// The key in `Column::Uploads`: `Rc`, bucket, kind, id.
 pub(super) fn key(bucket: BucketId, kind: ConfigurationKind, id: &str) -> Bytes {
     [&prefix(bucket)[..], &[kind as u8], id.as_bytes()]
         .concat()

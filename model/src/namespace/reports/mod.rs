@@ -1,5 +1,6 @@
-//! Configurations that a bucket has by id, and the schedule of its inventories. What a configuration says is the gateways'
-//! matter; which gateway makes a report, and when the next one is due, is decided here.
+//! Bucket configurations that are identified by an id, and the schedule of inventory reports. Only gateways
+//! interpret a configuration. This module decides which gateway generates a report and when the next one is
+//! due.
 
 mod configurations;
 mod page;
@@ -16,70 +17,65 @@ use crate::cluster_time::WallTime;
 use crate::ids::{BucketId, SessionId};
 use crate::inventory::{InventoryName, Run};
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Read, StoreError};
 use serde::{Deserialize, Serialize};
 
-/// Changes.
+/// Commands for configurations and inventory reports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReportsCommand {
-    /// Sets a configuration. Answers `Reply::Done`.
+    /// Sets a configuration. Returns `Reply::Done`.
     Set(SetConfiguration),
-    /// Takes on an inventory that is due, for as long as the session lives. Answers [`crate::reply::ReportsReply::Claimed`].
+    /// Claims an inventory that is due, for as long as the session is live. Returns
+    /// [`crate::reply::ReportsReply::Claimed`].
     Claim {
-        /// Which.
         inventory: InventoryName,
         /// The gateway's time.
         now: WallTime,
     },
-    /// Ends a run and schedules the next. Answers `Reply::Done`, also for a run that has lost its claim.
+    /// Ends a run and schedules the next one. Returns `Reply::Done`, even if the run has lost its claim.
     Finish {
-        /// Which.
         run: Run,
-        /// Why no report was delivered: at most [`FAILURE_BYTES_MAX`].
+        /// The reason why no report was delivered, at most [`FAILURE_BYTES_MAX`] bytes.
         failure: Option<String>,
         /// The gateway's time.
         now: WallTime,
     },
 }
 
-/// Questions.
+/// Queries about configurations and inventory reports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReportsQuery {
-    /// Configurations of a kind in the order of their ids.
+    /// The configurations of one kind, ordered by id.
     Configurations {
-        /// Whose.
         bucket: BucketId,
-        /// Which kind.
         kind: ConfigurationKind,
-        /// From this id on, itself included.
+        /// The first id to return (inclusive).
         from: String,
-        /// Most of them; no more than 128 are answered.
+        /// Capped at 128.
         limit: usize,
     },
-    /// The inventory that has been due for longest, of those that a session could claim.
+    /// The longest-overdue inventory that the session can claim.
     Due {
-        /// The session.
         session: SessionId,
-        /// Its gateway's time.
+        /// The time at the session's gateway.
         now: WallTime,
     },
     /// The next entries of a report.
     Page(PageRequest),
-    /// How inventories stand at this time.
+    /// The inventory backlog at this time.
     Backlog(WallTime),
 }
 
-/// Their answers, by the same names.
+/// Responses to the [`ReportsQuery`] variants of the same name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ReportsAnswer {
+pub enum ReportsResponse {
     /// Ids and documents.
     Configurations(Vec<(String, String)>),
     /// `None` if there is nothing to do.
     Due(Option<InventoryName>),
     /// `None` if the run has lost its claim.
     Page(Option<InventoryPage>),
-    /// How inventories stand.
     Backlog(Backlog),
 }
 
@@ -87,7 +83,7 @@ pub(crate) fn decide(
     step: &mut Step<'_>,
     session: SessionId,
     command: &ReportsCommand,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     match command {
         ReportsCommand::Set(set) => configurations::set(step, set),
         ReportsCommand::Claim { inventory, now } => schedule::claim(step, session, inventory, *now),
@@ -95,16 +91,16 @@ pub(crate) fn decide(
     }
 }
 
-pub(crate) fn answer(rows: &dyn Read, query: &ReportsQuery) -> Result<ReportsAnswer, StoreError> {
+pub(crate) fn respond(rows: &dyn Read, query: &ReportsQuery) -> Result<ReportsResponse, StoreError> {
     Ok(match query {
         ReportsQuery::Configurations {
             bucket,
             kind,
             from,
             limit,
-        } => ReportsAnswer::Configurations(configurations::list(rows, *bucket, *kind, from, *limit)?),
-        ReportsQuery::Due { session, now } => ReportsAnswer::Due(schedule::next_due(rows, *session, *now)?),
-        ReportsQuery::Page(request) => ReportsAnswer::Page(page::read(rows, request)?),
-        ReportsQuery::Backlog(now) => ReportsAnswer::Backlog(schedule::backlog(rows, *now)?),
+        } => ReportsResponse::Configurations(configurations::list(rows, *bucket, *kind, from, *limit)?),
+        ReportsQuery::Due { session, now } => ReportsResponse::Due(schedule::next_due(rows, *session, *now)?),
+        ReportsQuery::Page(request) => ReportsResponse::Page(page::read(rows, request)?),
+        ReportsQuery::Backlog(now) => ReportsResponse::Backlog(schedule::backlog(rows, *now)?),
     })
 }

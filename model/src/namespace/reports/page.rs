@@ -1,4 +1,5 @@
-//! The entries of a report, a page at a time: a listing, with the whole row of each version.
+//! Reads the entries of an inventory report a page at a time. This is a listing that includes the full row of
+//! each version.
 
 use crate::ids::VersionName;
 use crate::inventory::Run;
@@ -8,54 +9,52 @@ use crate::namespace::{list, list_versions, version};
 use crate::store::{Read, StoreError};
 use serde::{Deserialize, Serialize};
 
-/// Entries of a page: with the longest keys, tags and lists of grants, some MiB.
+/// The maximum number of entries in a page. With the longest keys, tags and ACLs, a page is a few MiB.
 const ENTRIES_MAX: usize = 250;
 
-/// Where a page ended: a key, and perhaps one of its versions.
+/// The end of a page: a key and, optionally, one of its versions.
 pub type Cursor = (String, Option<VersionName>);
 
-/// Asks for a page.
+/// A request for the next page of a report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PageRequest {
-    /// For which report.
     pub run: Run,
-    /// Only keys that start with this.
+    /// Includes only keys with this prefix.
     pub prefix: String,
-    /// Old versions and delete markers too.
+    /// Whether to include noncurrent versions and delete markers.
     pub all_versions: bool,
-    /// Where the page before ended.
+    /// The end of the previous page.
     pub after: Option<Cursor>,
 }
 
 /// A version or a delete marker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InventoryEntry {
-    /// Its key.
     pub key: String,
-    /// Whether it is the newest of its key.
+    /// Whether this is the newest entry of its key.
     pub is_latest: bool,
-    /// Its row, without bytes, headers and user metadata.
+    /// The row without inline data, headers or user metadata.
     pub version: VersionEntry,
 }
 
-/// Entries in the order of a listing.
+/// Entries in listing order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InventoryPage {
     /// At most 250.
     pub entries: Vec<InventoryEntry>,
-    /// Where to go on, if there are more.
+    /// The cursor for the next page, if there are more entries.
     pub next: Option<Cursor>,
 }
 
 pub(super) fn read(rows: &dyn Read, request: &PageRequest) -> Result<Option<InventoryPage>, StoreError> {
-    if request.run.held(rows)?.is_none() {
+    if request.run.claimed_inventory(rows)?.is_none() {
         return Ok(None);
     }
     let (bucket, limit) = (request.run.inventory.bucket, ENTRIES_MAX);
     let (prefix, delimiter, after) = (request.prefix.clone(), String::new(), request.after.clone());
     let mut entries = Vec::new();
     let mut add = |key: String, is_latest, name| {
-        if let Some(version) = version::named(rows, bucket, &key, name)?.map(lean) {
+        if let Some(version) = version::named(rows, bucket, &key, name)?.map(strip_for_report) {
             entries.push(InventoryEntry {
                 key,
                 is_latest,
@@ -103,7 +102,7 @@ pub(super) fn read(rows: &dyn Read, request: &PageRequest) -> Result<Option<Inve
     Ok(Some(InventoryPage { entries, next }))
 }
 
-fn lean(entry: VersionEntry) -> VersionEntry {
+fn strip_for_report(entry: VersionEntry) -> VersionEntry {
     let VersionEntry::Object(mut row) = entry else {
         return entry;
     };

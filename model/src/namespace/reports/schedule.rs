@@ -1,36 +1,39 @@
-//! When inventories are due, and whose they are. Each enabled one has a row in a queue ordered by time, so that looking for work
-//! reads only what is due. A claim lasts as long as its session: a gateway that dies leaves its inventory due for the others.
+//! Tracks when inventory reports are due and which session has claimed each one. Every enabled inventory has
+//! a row in a queue that is ordered by time, so polling for work reads only the rows that are due. A claim
+//! lasts as long as its session: if a gateway dies, its inventory remains due and another gateway can claim
+//! it.
 
 use super::configurations::{self, ConfigurationKind, ConfigurationRow};
 use crate::cluster_time::WallTime;
 use crate::fat;
-use crate::fat::account::DAY_MS;
+use crate::fat::ledger::DAY_MS;
 use crate::ids::{BucketId, SessionId};
 use crate::inventory::{Claim, InventoryName, Run};
 use crate::namespace::bucket;
 use crate::rejection::{Rejection, ReportsProblem};
 use crate::reply::{Reply, ReportsReply};
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 
-/// Bytes of the reason of a failure.
+/// The maximum size of a failure reason.
 pub const FAILURE_BYTES_MAX: usize = 2048;
-/// A failed run is repeated after so many ms, and after twice as many each further time, up to a day.
+/// The delay before a failed run is retried. It doubles with each further failure, up to one day.
 const RETRY_MS: u64 = 60_000;
-/// Rows of one queue that a question reads: more than there are gateways, each of which claims one inventory.
+/// The maximum number of rows that a query reads from one queue. This exceeds the number of gateways, each of
+/// which claims one inventory at a time.
 const SCANNED_MAX: usize = 1000;
-/// Failures whose reasons a [`Backlog`] tells.
-const FAILURES_TOLD: usize = 10;
+/// The maximum number of failure reasons in a [`Backlog`].
+const FAILURES_REPORTED_MAX: usize = 10;
 
-/// How often a report is made.
+/// How often a report is generated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Frequency {
-    /// From each midnight, UTC.
+    /// Due at midnight UTC.
     Daily,
-    /// From the beginning of each Sunday, UTC.
+    /// Due at the start of Sunday, UTC.
     Weekly,
 }
 
@@ -46,16 +49,15 @@ impl Frequency {
     }
 }
 
-/// How an enabled inventory stands.
+/// The scheduling state of an enabled inventory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {
-    /// How often.
     pub frequency: Frequency,
-    /// When the next report is to be begun.
+    /// When the next report is due to start.
     pub due: WallTime,
-    /// Who is at it, or was until its session ended.
+    /// The claim of the session that is generating the report. That session may have ended since.
     pub claim: Option<Claim>,
-    /// If the last run failed: how many did in a row, and why the last.
+    /// If the last run failed, the number of consecutive failures and the latest reason.
     pub failure: Option<(u32, String)>,
 }
 
@@ -69,7 +71,7 @@ impl Schedule {
         }
     }
 
-    /// The live session that has claimed it.
+    /// Returns the session that has claimed the inventory, if it is still live.
     fn holder(&self, rows: &dyn Read) -> Result<Option<SessionId>, StoreError> {
         Ok(match self.claim {
             Some(claim) if fat::session::is_live(rows, claim.session)? => Some(claim.session),
@@ -77,8 +79,9 @@ impl Schedule {
         })
     }
 
-    /// A session may claim again what it holds: the answer to its claim, or its word that it has finished, may have been lost.
-    fn is_open_to(&self, rows: &dyn Read, session: SessionId) -> Result<bool, StoreError> {
+    /// A session may claim an inventory that it already holds, because the response to its claim or its
+    /// `Finish` command may have been lost.
+    fn is_claimable_by(&self, rows: &dyn Read, session: SessionId) -> Result<bool, StoreError> {
         Ok(self.holder(rows)?.is_none_or(|holder| holder == session))
     }
 }
@@ -88,14 +91,14 @@ impl InventoryName {
         configurations::key(self.bucket, ConfigurationKind::Inventory, &self.id)
     }
 
-    /// Its row and its schedule, if it is there and enabled.
+    /// Returns the inventory's row and schedule, if it exists and is enabled.
     fn read(&self, rows: &dyn Read) -> Result<Option<(ConfigurationRow, Schedule)>, StoreError> {
         let row: Option<ConfigurationRow> = rows.row(Column::Uploads, &self.key())?;
         Ok(row.and_then(|row| row.schedule.clone().map(|schedule| (row, schedule))))
     }
 
-    /// The schedule of one that stands in a queue.
-    fn queued(&self, rows: &dyn Read) -> Result<Schedule, StoreError> {
+    /// Returns the schedule of an inventory that is in a queue.
+    fn queued_schedule(&self, rows: &dyn Read) -> Result<Schedule, StoreError> {
         let schedule = self.read(rows)?.map(|(_, schedule)| schedule);
         schedule.ok_or_else(|| StoreError::Inconsistent(format!("{self:?} is queued and has no schedule")))
     }
@@ -106,23 +109,26 @@ impl InventoryName {
 }
 
 impl Run {
-    /// Row and schedule of its inventory, unless it has lost its claim.
-    pub(super) fn held(&self, rows: &dyn Read) -> Result<Option<(ConfigurationRow, Schedule)>, StoreError> {
+    /// Returns the row and schedule of the run's inventory, unless the run has lost its claim.
+    pub(super) fn claimed_inventory(
+        &self,
+        rows: &dyn Read,
+    ) -> Result<Option<(ConfigurationRow, Schedule)>, StoreError> {
         let found = self.inventory.read(rows)?;
         Ok(found.filter(|(_, schedule)| schedule.claim == Some(self.claim)))
     }
 }
 
-/// How inventories stand. Each queue is counted up to 1000.
+/// The state of all inventories. The count of each queue is capped at 1000.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backlog {
-    /// Reports being made.
+    /// Reports that are being generated.
     pub running: u64,
-    /// Reports that are due and wait for a gateway.
+    /// Reports that are due and waiting for a gateway.
     pub waiting: u64,
     /// Inventories whose last run failed.
     pub failing: u64,
-    /// Ten of those at most: bucket, id, reason.
+    /// Up to ten of the failing inventories: (bucket, id, reason).
     pub failures: Vec<(String, String, String)>,
 }
 
@@ -131,10 +137,10 @@ pub(super) fn claim(
     session: SessionId,
     inventory: &InventoryName,
     now: WallTime,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     let not_due = || Rejection::Reports(ReportsProblem::NotDue);
     let (mut row, mut schedule) = inventory.read(step)?.ok_or_else(not_due)?;
-    if schedule.due > now || !schedule.is_open_to(step, session)? {
+    if schedule.due > now || !schedule.is_claimable_by(step, session)? {
         return Err(not_due().into());
     }
     let claim = Claim {
@@ -159,11 +165,11 @@ pub(super) fn finish(
     run: &Run,
     failure: Option<&str>,
     now: WallTime,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, TransitionError> {
     if let Some(long) = failure.filter(|reason| reason.len() > FAILURE_BYTES_MAX) {
         return Err(Rejection::Invalid(format!("a reason of {} bytes", long.len())).into());
     }
-    let Some((mut row, before)) = run.held(step)? else {
+    let Some((mut row, before)) = run.claimed_inventory(step)? else {
         return Ok(Reply::Done);
     };
     let mut next = Schedule::new(before.frequency, before.frequency.next_after(now));
@@ -186,29 +192,26 @@ pub(super) fn next_due(
     now: WallTime,
 ) -> Result<Option<InventoryName>, StoreError> {
     for inventory in due(rows, now)? {
-        if inventory.queued(rows)?.is_open_to(rows, session)? {
+        if inventory.queued_schedule(rows)?.is_claimable_by(rows, session)? {
             return Ok(Some(inventory));
         }
     }
     Ok(None)
 }
 
-/// The inventories that are running, due or failing at `now`.
-///
-/// # Errors
-/// When the store fails.
+/// Returns the inventories that are running, due or failing at `now`.
 pub fn backlog(rows: &dyn Read, now: WallTime) -> Result<Backlog, StoreError> {
     let mut backlog = Backlog::default();
     for inventory in due(rows, now)? {
-        match inventory.queued(rows)?.holder(rows)? {
+        match inventory.queued_schedule(rows)?.holder(rows)? {
             Some(_) => backlog.running += 1,
             None => backlog.waiting += 1,
         }
     }
     let failing = rows.rows::<InventoryName>(Column::Uploads, &KeyRange::prefix(FAILED), SCANNED_MAX)?;
     backlog.failing = failing.len() as u64;
-    for (_, inventory) in failing.into_iter().take(FAILURES_TOLD) {
-        let (_, reason) = inventory.queued(rows)?.failure.unwrap_or_default();
+    for (_, inventory) in failing.into_iter().take(FAILURES_REPORTED_MAX) {
+        let (_, reason) = inventory.queued_schedule(rows)?.failure.unwrap_or_default();
         backlog
             .failures
             .push((inventory.bucket_name(rows)?, inventory.id, reason));
@@ -216,12 +219,12 @@ pub fn backlog(rows: &dyn Read, now: WallTime) -> Result<Backlog, StoreError> {
     Ok(backlog)
 }
 
-/// The queue of inventories whose last run, if there was one, went well.
+/// The queue of inventories that have not run yet or whose last run succeeded.
 const REGULAR: &[u8] = b"Rd";
-/// The queue of the others.
+/// The queue of inventories whose last run failed.
 const FAILED: &[u8] = b"Rf";
 
-/// What is due in either queue, the longest due first.
+/// Returns the due inventories from both queues, longest overdue first.
 fn due(rows: &dyn Read, now: WallTime) -> Result<Vec<InventoryName>, StoreError> {
     let mut found = Vec::new();
     for queue in [REGULAR, FAILED] {
@@ -249,7 +252,7 @@ pub(super) fn dequeue(step: &mut Step<'_>, bucket: BucketId, row: &Configuration
     }
 }
 
-/// `Column::Uploads`: the queue, when it is due, bucket, id.
+/// The key in `Column::Uploads`: queue, due time, bucket, id.
 fn queue_key(bucket: BucketId, row: &ConfigurationRow) -> Option<Bytes> {
     let schedule = row.schedule.as_ref()?;
     let queue = if schedule.failure.is_some() {

@@ -4,54 +4,53 @@ use crate::ids::{AccountId, UserId};
 use crate::namespace::rows::{BucketRow, CannedAcl, Metadata, ObjectOwnership};
 use serde::{Deserialize, Serialize};
 
-/// To whom something is granted.
+/// The recipient of a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Grantee {
-    /// The account that owns what has the list.
+    /// The account that owns the bucket or object.
     Owner,
-    /// The account that owns the bucket, in the list of an object.
+    /// In an object's ACL, the account that owns the bucket.
     BucketOwner,
-    /// An account by its root, or one user of the first account.
+    /// An account, identified by its root user, or a single user of the first account.
     Id(UserId),
-    /// Everybody.
+    /// Any caller, including anonymous ones.
     AllUsers,
-    /// Whoever has an access key, in any account.
+    /// Any caller with an access key, in any account.
     AuthenticatedUsers,
     /// The store, when it delivers access logs.
     LogDelivery,
 }
 
 impl Grantee {
-    /// Whether a public access block is about it.
+    /// Returns whether a public access block applies to this grantee.
     #[must_use]
     pub fn is_public(self) -> bool {
         matches!(self, Self::AllUsers | Self::AuthenticatedUsers)
     }
 }
 
-/// What is granted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Permission {
-    /// Listing a bucket, reading an object.
+    /// List a bucket, or read an object.
     Read,
-    /// Storing and deleting in a bucket.
+    /// Write and delete objects in a bucket.
     Write,
-    /// Reading the list.
+    /// Read the ACL.
     ReadAcp,
-    /// Replacing the list.
+    /// Replace the ACL.
     WriteAcp,
-    /// All of these.
+    /// All of the above.
     FullControl,
 }
 
 /// One entry of an access control list.
 pub type Grant = (Grantee, Permission);
 
-/// What every canned list begins with.
+/// The first grant of every canned ACL.
 pub const OWNER_GRANT: Grant = (Grantee::Owner, Permission::FullControl);
 
 impl CannedAcl {
-    /// The list that it stands for.
+    /// Returns the grants that the canned ACL represents.
     #[must_use]
     pub fn grants(self) -> &'static [Grant] {
         const PUBLIC_READ: Grant = (Grantee::AllUsers, Permission::Read);
@@ -63,10 +62,10 @@ impl CannedAcl {
         }
     }
 
-    /// The one that has just these grants, in whichever order.
+    /// Returns the canned ACL that has exactly these grants, in any order.
     #[must_use]
     pub fn of(grants: &[Grant]) -> Option<Self> {
-        let within = |some: &[Grant], all: &[Grant]| some.iter().all(|grant| all.contains(grant));
+        let is_subset = |some: &[Grant], all: &[Grant]| some.iter().all(|grant| all.contains(grant));
         let all = [
             Self::Private,
             Self::PublicRead,
@@ -74,57 +73,57 @@ impl CannedAcl {
             Self::AuthenticatedRead,
         ];
         all.into_iter()
-            .find(|it| within(it.grants(), grants) && within(grants, it.grants()))
+            .find(|it| is_subset(it.grants(), grants) && is_subset(grants, it.grants()))
     }
 }
 
-/// What a version keeps, unless it is the default.
+/// The owner and ACL of a version. Stored only if they differ from the defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectGrants {
-    /// Its owner, if that is not the bucket's.
+    /// The owner, if it is not the bucket owner.
     pub owner: Option<AccountId>,
-    /// Its list, which counts in place of the canned one.
+    /// An explicit ACL, which overrides the canned one.
     pub list: Option<Vec<Grant>>,
 }
 
 impl Metadata {
-    /// Its access control list.
+    /// Returns the version's ACL.
     #[must_use]
     pub fn grants(&self) -> &[Grant] {
         let list = self.extras().grants.as_ref().and_then(|it| it.list.as_deref());
         list.unwrap_or(self.acl.grants())
     }
 
-    /// The account for which it was stored, if that is not the bucket's.
+    /// Returns the account that the version was stored for, if that is not the bucket owner.
     #[must_use]
     pub fn stored_for(&self) -> Option<AccountId> {
         self.extras().grants.as_ref().and_then(|it| it.owner)
     }
 
-    /// Gives it an owner and a list, in the fewest bytes.
+    /// Sets the owner and the ACL, using the most compact representation.
     pub fn set_grants(&mut self, owner: Option<AccountId>, grants: &[Grant]) {
         let canned = CannedAcl::of(grants);
         self.acl = canned.unwrap_or_default();
         let list = canned.is_none().then(|| grants.to_vec());
-        let kept = Some(ObjectGrants { owner, list }).filter(|it| *it != ObjectGrants::default());
-        self.change_extras(|extras| extras.grants = kept);
+        let stored = Some(ObjectGrants { owner, list }).filter(|it| *it != ObjectGrants::default());
+        self.change_extras(|extras| extras.grants = stored);
     }
 }
 
 impl BucketRow {
-    /// The account that owns it.
+    /// Returns the account that owns the bucket.
     #[must_use]
     pub fn account(&self) -> AccountId {
         AccountId::of(self.creator)
     }
 
-    /// Whether access control lists count in it, and its objects can have other owners.
+    /// Returns whether ACLs are enabled in the bucket, in which case its objects can have other owners.
     #[must_use]
     pub fn has_acls(&self) -> bool {
         self.access.ownership != ObjectOwnership::BucketOwnerEnforced
     }
 
-    /// The account that owns an object of it, if that is not its own.
+    /// Returns the account that owns `object`, if that is not the bucket owner.
     #[must_use]
     pub fn other_owner(&self, object: &Metadata) -> Option<AccountId> {
         object.stored_for().filter(|_| self.has_acls())

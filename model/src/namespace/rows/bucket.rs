@@ -1,4 +1,4 @@
-//! Rows of buckets: who made them, what they keep, who may reach them, what they hold and may hold.
+//! Bucket rows: creator, versioning state, access settings, usage and quota.
 
 use crate::cluster_time::WallTime;
 use crate::codec::versioned;
@@ -6,182 +6,174 @@ use crate::ids::{BucketId, UserId, VersionName};
 use crate::limits::BUCKET_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
-/// Whether a bucket keeps old versions.
+/// The versioning state of a bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Versioning {
-    /// Never switched on: one version per key, named `null`.
+    /// Versioning was never enabled. Each key has one version, with the id `null`.
     #[default]
     Off,
-    /// Each write makes a version with a name of its own; a delete that names no version makes a delete marker.
+    /// Every write creates a version with its own id. A delete without a version id creates a delete marker.
     Enabled,
-    /// No more versions are kept: a write or a delete replaces the key's `null` version. Those there stay.
+    /// A write or delete replaces the key's `null` version instead of adding a version. Existing versions are
+    /// kept.
     Suspended,
 }
 
 impl Versioning {
-    /// Whether what a write makes is named `null`, and so replaces the version that was.
+    /// Returns whether a write creates a `null` version, replacing any previous one.
     #[must_use]
     pub fn writes_null(self) -> bool {
         self != Self::Enabled
     }
 
-    /// How answers name a version; not at all where versioning was never switched on.
+    /// Returns the version id to show in responses, or `None` if versioning was never enabled.
     #[must_use]
-    pub fn shown(self, name: VersionName) -> Option<VersionName> {
+    pub fn visible_name(self, name: VersionName) -> Option<VersionName> {
         match name {
             VersionName::Null => (self != Self::Off).then_some(name),
-            // There are none where it was not, whatever is known of the bucket.
+            // Real ids exist only if versioning was enabled at some point, even if `self` says otherwise.
             VersionName::Id(_) => Some(name),
         }
     }
 }
 
-/// A canned access control list: what others than the owner may do, whatever policies say.
+/// A canned ACL: the permissions of callers other than the owner, independent of policies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CannedAcl {
-    /// Nothing.
+    /// Only the owner has access.
     #[default]
     Private,
-    /// Everybody reads: lists a bucket, gets an object.
+    /// Anyone can list the bucket or get the object.
     PublicRead,
-    /// Everybody reads; everybody stores and deletes in a bucket.
+    /// Anyone can read, and can write and delete objects in the bucket.
     PublicReadWrite,
-    /// Whoever has an access key reads.
+    /// Any caller with an access key can read.
     AuthenticatedRead,
 }
 
-/// Whether access control lists count in a bucket.
+/// Controls whether ACLs are enabled in a bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ObjectOwnership {
-    /// They count.
+    /// ACLs are enabled.
     #[default]
     ObjectWriter,
-    /// They count. What another account stores with `bucket-owner-full-control` is the bucket owner's.
+    /// ACLs are enabled. The bucket owner owns the objects that another account stores with
+    /// `bucket-owner-full-control`.
     BucketOwnerPreferred,
-    /// None counts, neither the bucket's nor an object's.
+    /// ACLs are disabled for both the bucket and its objects.
     BucketOwnerEnforced,
 }
 
-/// Who may reach a bucket, policies aside.
+/// A bucket's access settings, other than policies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketAccess {
-    /// The bucket's own list.
+    /// The bucket's own ACL.
     pub acl: CannedAcl,
-    /// Whether lists count.
     pub ownership: ObjectOwnership,
-    /// What keeps out the public, if that was set.
     pub block: Option<PublicAccessBlock>,
 }
 
-/// What keeps out the public, whatever lists and policies say.
+/// Blocks public access, overriding ACLs and policies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublicAccessBlock {
-    /// Lists that grant something to everybody are not taken.
+    /// Rejects new ACLs that grant public access.
     pub block_public_acls: bool,
-    /// Such lists do not count.
+    /// Ignores ACLs that grant public access.
     pub ignore_public_acls: bool,
-    /// Policies that let in everybody are not taken.
+    /// Rejects new policies that allow public access.
     pub block_public_policy: bool,
-    /// A policy that lets in everybody lets in the bucket's own account only.
+    /// If the policy allows public access, restricts it to the bucket's own account.
     pub restrict_public_buckets: bool,
 }
 
-/// What a bucket may hold. `None`: as much as there is room for.
+/// The limits on a bucket's contents. `None` means that only the available space limits them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quota {
-    /// Most plaintext bytes of all versions and of the parts of open uploads.
+    /// The maximum plaintext size of all versions and the parts of open uploads.
     pub bytes: Option<u64>,
-    /// Most versions of objects, old ones among them; delete markers are none.
+    /// The maximum number of object versions, including noncurrent ones but not delete markers.
     pub objects: Option<u64>,
 }
 
 impl Quota {
-    /// Whether a write that makes `before` to `after` goes beyond the quota, or beyond
-    /// [`BUCKET_BYTES_MAX`]. What is beyond it already may become less, and stay.
+    /// Returns whether a write that changes the usage from `before` to `after` exceeds the quota or
+    /// [`BUCKET_BYTES_MAX`]. Usage that is already over the limit may shrink or stay the same.
     #[must_use]
     pub fn is_exceeded(&self, before: &BucketUsageRow, after: &BucketUsageRow) -> bool {
-        let exceeds = |most: Option<u64>, before: u64, after: u64| {
-            most.is_some_and(|most| after > most && after > before)
+        let exceeds = |limit: Option<u64>, before: u64, after: u64| {
+            limit.is_some_and(|limit| after > limit && after > before)
         };
         let bytes = self.bytes.unwrap_or(BUCKET_BYTES_MAX).min(BUCKET_BYTES_MAX);
-        exceeds(Some(bytes), before.held_bytes(), after.held_bytes())
+        exceeds(Some(bytes), before.total_bytes(), after.total_bytes())
             || exceeds(self.objects, before.versions, after.versions)
     }
 
-    /// How much of it is used, by the bound that is used up most. `None` without bounds.
+    /// Returns the utilization of the limit that is closest to being reached, or `None` if no limit is set.
     #[must_use]
-    pub fn share(&self, usage: &BucketUsageRow) -> Option<Share> {
-        let bounds = [(self.bytes, usage.held_bytes()), (self.objects, usage.versions)];
-        let shares = bounds.into_iter().filter_map(|(most, held)| {
-            let most = most?;
-            Some(if held >= most {
-                Share::Full
-            } else if held >= most - most / 10 {
-                Share::Near
+    pub fn utilization(&self, usage: &BucketUsageRow) -> Option<QuotaUtilization> {
+        let limits = [(self.bytes, usage.total_bytes()), (self.objects, usage.versions)];
+        let utilizations = limits.into_iter().filter_map(|(limit, used)| {
+            let limit = limit?;
+            Some(if used >= limit {
+                QuotaUtilization::Full
+            } else if used >= limit - limit / 10 {
+                QuotaUtilization::Near
             } else {
-                Share::Below
+                QuotaUtilization::Below
             })
         });
-        shares.max()
+        utilizations.max()
     }
 }
 
-/// How much of a quota is used.
+/// How much of a quota is in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Share {
-    /// Less than nine tenths.
+pub enum QuotaUtilization {
+    /// Less than 90%.
     Below,
-    /// Nine tenths or more.
+    /// At least 90%.
     Near,
-    /// All, or more.
+    /// 100% or more.
     Full,
 }
 
-/// A bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketRow {
-    /// Its id; a bucket made again has another one.
+    /// A bucket that is deleted and created again gets a new id.
     pub bucket: BucketId,
-    /// Its name.
     pub name: String,
-    /// Who made it.
+    /// The user who created the bucket.
     pub creator: UserId,
-    /// When.
     pub created: WallTime,
-    /// Region named at its creation.
+    /// The region that was specified at creation.
     pub region: String,
-    /// Whether it keeps old versions.
     pub versioning: Versioning,
-    /// Who may reach it.
     pub access: BucketAccess,
-    /// What it may hold.
     pub quota: Quota,
-    /// Raised by each change of its settings.
+    /// Incremented by every change to the bucket's settings.
     pub settings_version: u64,
 }
 
-/// What a document of a bucket's settings is about. Settings that `decide` itself reads are fields of
-/// [`BucketRow`]; what only gateways understand is a document.
+/// The kind of a bucket settings document. Settings that `decide` itself reads are fields of [`BucketRow`];
+/// settings that only gateways interpret are documents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum BucketDocumentKind {
-    /// Rules of cross-origin requests.
+    /// Rules for cross-origin requests.
     Cors,
-    /// Tags.
     Tagging,
-    /// Who may do what.
+    /// The bucket policy.
     Policy,
-    /// How objects are encrypted that say nothing of it.
+    /// The default encryption for objects that do not specify any.
     Encryption,
-    /// How it is served as a website.
+    /// Static website hosting.
     Website,
-    /// Where its requests are logged.
+    /// The destination of access logs.
     Logging,
-    /// That those pay who ask.
+    /// Requester Pays.
     RequestPayment,
 }
 
 impl BucketDocumentKind {
-    /// All kinds.
     pub const ALL: [Self; 7] = [
         Self::Cors,
         Self::Tagging,
@@ -192,7 +184,7 @@ impl BucketDocumentKind {
         Self::RequestPayment,
     ];
 
-    /// The format level from which on commands and questions may name it.
+    /// Returns the format level from which commands and queries may use this kind.
     #[must_use]
     pub const fn level(self) -> u32 {
         match self {
@@ -201,7 +193,7 @@ impl BucketDocumentKind {
         }
     }
 
-    /// The byte that stands for it in row keys.
+    /// Returns the byte that represents this kind in row keys.
     #[must_use]
     pub fn byte(self) -> u8 {
         match self {
@@ -215,45 +207,45 @@ impl BucketDocumentKind {
         }
     }
 
-    /// Whether gateways judge requests by it, so that it comes along when a bucket is looked up.
+    /// Returns whether gateways evaluate requests against this document. If so, it is included when the
+    /// bucket is looked up.
     #[must_use]
-    pub fn is_judged_by(self) -> bool {
+    pub fn affects_requests(self) -> bool {
         self != Self::Tagging
     }
 }
 
-/// One document of a bucket's settings, as its gateway wrote it.
+/// A bucket settings document, as the gateway wrote it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketDocumentRow {
-    /// The document: 1 to `limits::BUCKET_DOCUMENT_BYTES_MAX` bytes.
+    /// 1 to `limits::BUCKET_DOCUMENT_BYTES_MAX` bytes.
     pub text: String,
 }
 
-/// Exact usage of a bucket.
+/// The exact usage of a bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketUsageRow {
-    /// Live objects: keys whose current version is no delete marker.
+    /// Keys whose current version is not a delete marker.
     pub objects: u64,
-    /// Versions of objects, live ones and old ones. Delete markers are none.
+    /// Current and noncurrent versions, excluding delete markers.
     pub versions: u64,
-    /// Delete markers.
     pub delete_markers: u64,
-    /// Plaintext bytes of all versions, the old ones among them.
+    /// The plaintext size of all versions, including noncurrent ones.
     pub bytes: u64,
     /// Open uploads.
     pub uploads: u64,
-    /// Plaintext bytes of their parts.
+    /// The plaintext size of the parts of open uploads.
     pub part_bytes: u64,
 }
 
 impl BucketUsageRow {
-    /// Plaintext bytes of everything: versions and parts.
+    /// Returns the plaintext size of all versions and parts.
     #[must_use]
-    pub fn held_bytes(&self) -> u64 {
+    pub fn total_bytes(&self) -> u64 {
         self.bytes.saturating_add(self.part_bytes)
     }
 
-    /// Both together; what is more than a number can say is the greatest one.
+    /// Returns the saturating sum of both rows.
     #[must_use]
     pub fn plus(&self, other: &Self) -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! How a version with its own key is encrypted (SSE-C and SSE-KMS).
+//! The encryption metadata of a version that has its own key (SSE-C and SSE-KMS).
 
 use crate::ids::KmsKeyId;
 use crate::limits::WRAPPED_KEY_BYTES_MAX;
@@ -6,19 +6,19 @@ use crate::rejection::Rejection;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// Bytes of an encryption context as clients send it, in base64.
+/// The maximum size of an encryption context as clients send it, in base64.
 pub const CONTEXT_BYTES_MAX: usize = 4096;
 
-/// Bytes of what names a KMS key (AWS KMS API reference, "KeyId").
+/// The maximum size of a KMS key identifier (AWS KMS API reference, "KeyId").
 pub const KEY_NAME_BYTES_MAX: usize = 2048;
 
-/// What a version keeps that has a key of its own, its *object key*. The data keys of its blobs are wrapped by that
-/// first, and by the KEK then.
+/// Stored with a version that has its own key, the *object key*. The data keys of its blobs are wrapped first
+/// by the object key and then by the KEK.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ObjectEncryption {
     /// SSE-C.
     Customer {
-        /// The object key, wrapped by a key that comes with each request and is stored nowhere.
+        /// The object key, wrapped by a key that the client sends with each request and that is never stored.
         object_key: Bytes,
     },
     /// SSE-KMS.
@@ -44,15 +44,14 @@ impl ObjectEncryption {
 /// See [`ObjectEncryption::Kms`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KmsEncryption {
-    /// The KMS key.
     pub key: KmsKeyId,
-    /// Which version of it, from 1.
+    /// The version of the KMS key, starting at 1.
     pub version: u32,
-    /// What answers call the key: at most [`KEY_NAME_BYTES_MAX`].
+    /// The key's name as shown in responses, at most [`KEY_NAME_BYTES_MAX`] bytes.
     pub name: String,
-    /// The client's encryption context, empty if there is none: at most [`CONTEXT_BYTES_MAX`].
+    /// The client's encryption context, at most [`CONTEXT_BYTES_MAX`] bytes. Empty if there is none.
     pub context: String,
-    /// Whether a bucket key was asked for. It is told to readers and changes nothing else.
+    /// Whether the client requested a bucket key. This is reported to readers and has no other effect.
     pub bucket_key: bool,
     /// The object key, wrapped by that version of the KMS key and bound to the context.
     pub object_key: Bytes,

@@ -1,7 +1,8 @@
-//! What is kept with a version beside its bytes.
+//! The metadata that is stored with a version.
 //!
-//! [`Metadata`] lies inside many released rows, commands and answers. So it grows by a variant of its last field, and none of
-//! them needs a new layout: without [`Extras`] its bytes are those of format level 1.
+//! [`Metadata`] is embedded in many rows, commands and responses whose layouts have been released. It is
+//! therefore extended by adding a variant to its last field, so that none of them needs a new layout. Without
+//! [`Extras`], its encoding is that of format level 1.
 
 use super::CannedAcl;
 use crate::namespace::lock::Retention;
@@ -13,32 +14,31 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub struct Metadata {
     /// System headers by lower-case name (content-type, cache-control, …).
     pub headers: Vec<(String, String)>,
-    /// `x-amz-meta-` names without the prefix, and values.
+    /// User metadata. Names are stored without the `x-amz-meta-` prefix.
     pub user: Vec<(String, String)>,
-    /// Tags: keys, each once, and values.
+    /// Tag keys and values. Keys are unique.
     pub tags: Vec<(String, String)>,
-    /// Who may reach the version, policies aside.
     pub acl: CannedAcl,
-    /// What few versions have; `None` in place of empty ones. From format level 6 on.
+    /// Rarely used attributes. `None` if all are empty. Requires format level 6.
     pub extras: Option<Box<Extras>>,
 }
 
-/// What few versions have. None of it goes along with a copy by itself.
+/// Attributes that few versions have. A copy does not inherit any of them automatically.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extras {
-    /// Its owner and its grants, where the canned list does not say all of them.
+    /// The owner and ACL, if the canned ACL cannot express them.
     pub grants: Option<ObjectGrants>,
-    /// How it is encrypted, if not with the store's own key alone.
+    /// Present if the version is not encrypted with the store's own key alone.
     pub encryption: Option<ObjectEncryption>,
-    /// Until when it cannot be deleted.
+    /// The object lock retention.
     pub retention: Option<Retention>,
-    /// Whether it is under a legal hold, if that was ever said.
+    /// The legal hold status, if it was ever set.
     pub legal_hold: Option<bool>,
-    /// Where a website sends those who ask for it.
+    /// The location that website requests for this object are redirected to.
     pub redirect: Option<String>,
-    /// How its replication stands.
+    /// The replication status.
     pub replication: Option<ObjectReplication>,
-    /// Names the request that gave it its key.
+    /// Identifies the request that renamed the object to its current key.
     pub renamed_by: Option<[u8; 16]>,
 }
 
@@ -53,13 +53,13 @@ static NO_EXTRAS: Extras = Extras {
 };
 
 impl Metadata {
-    /// Its extras, empty ones if it has none.
+    /// Returns the extras, or an empty value if there are none.
     #[must_use]
     pub fn extras(&self) -> &Extras {
         self.extras.as_deref().unwrap_or(&NO_EXTRAS)
     }
 
-    /// Changes its extras; empty ones are not kept.
+    /// Modifies the extras. If the result is empty, it is not stored.
     pub fn change_extras(&mut self, change: impl FnOnce(&mut Extras)) {
         let mut extras = self.extras.take().map(|extras| *extras).unwrap_or_default();
         change(&mut extras);
@@ -67,7 +67,7 @@ impl Metadata {
     }
 }
 
-/// The last field as it is encoded. Its first variants are those of [`CannedAcl`].
+/// The encoded form of the last field. Its first variants match those of [`CannedAcl`].
 #[derive(Serialize, Deserialize)]
 enum LastField<E> {
     Private,

@@ -3,33 +3,29 @@
 use crate::ids::TargetId;
 use serde::{Deserialize, Serialize};
 
-/// What a version keeps.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectReplication {
-    /// Whether another store's replication made it.
+    /// Whether the version was created by replication from another store.
     pub is_replica: bool,
-    /// Its replicas, one for each target; the last `DESTINATIONS_MAX`.
+    /// One replica per target. Only the most recent `DESTINATIONS_MAX` are kept.
     pub replicas: Vec<Replica>,
 }
 
-/// A version at one target.
+/// The status of a version at one target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replica {
-    /// Where.
     pub target: TargetId,
-    /// How it stands.
     pub state: ReplicaState,
-    /// Its version id there, once it has arrived.
+    /// The version id at the target, once the version has been delivered.
     pub version: Option<String>,
 }
 
-/// How a replica stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplicaState {
-    /// Entries wait, the last of which has this number.
+    /// Entries are queued. This is the number of the last one.
     Pending(u64),
-    /// It is as the version is.
+    /// The replica is up to date.
     Completed,
-    /// Something of it was given up. Only a resync changes that.
+    /// A transfer was abandoned. Only a resync clears this state.
     Failed,
 }

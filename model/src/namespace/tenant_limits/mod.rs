@@ -1,8 +1,9 @@
-//! Limits that keep one tenant from taking all space: a quota for the bytes that an account stores ([`storage`]), and a limit
-//! for the space that a user reserves ([`reservations`]).
+//! Limits that keep one tenant from taking all space: a quota on the bytes that an account stores
+//! ([`storage`]), and a limit on the space that a user reserves ([`reservations`]).
 //!
-//! Both are checked in the command that would exceed them, so concurrent gateways cannot pass them together. Only the
-//! operator changes them: gateways submit these commands for the root keys alone.
+//! Both are checked in the command that would exceed them, so concurrent requests at different gateways
+//! cannot exceed them either. Only the operator can change them: gateways submit these commands only for the
+//! root keys.
 
 pub mod reservations;
 pub mod storage;
@@ -15,7 +16,7 @@ use crate::ids::{AccountId, VendorId};
 use crate::namespace::reservation;
 use crate::namespace::rows::LimitScope;
 use crate::reply::Reply;
-use crate::step::{Step, Stop};
+use crate::step::{Step, TransitionError};
 use crate::store::{Read, StoreError};
 use serde::{Deserialize, Serialize};
 
@@ -26,9 +27,8 @@ pub enum LimitsCommand {
     SetAccountQuota(AccountId, Option<u64>),
     /// Sets a reservation limit; `None` removes it, so that the next wider scope applies.
     SetReservationLimit(LimitScope, Option<ReservationLimit>),
-    /// As `SessionCommand::Reserve`, without checking the owner's limit.
+    /// Like `SessionCommand::Reserve`, but does not check the owner's limit.
     ReserveAsOperator {
-        /// The requested reservation.
         new: NewReservation,
         /// (vendor, device class, bytes), chosen by the leader.
         rows: Vec<(VendorId, String, u64)>,
@@ -48,7 +48,7 @@ pub enum LimitsQuery {
 
 /// Responses to [`LimitsQuery`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum LimitsAnswer {
+pub enum LimitsResponse {
     /// `None` if the account has no quota.
     AccountQuota(Option<AccountQuotaRow>),
     /// (account, stored bytes, quota in bytes) of each account that has a bucket or a quota.
@@ -57,22 +57,22 @@ pub enum LimitsAnswer {
     ReservationLimits(Vec<(LimitScope, ReservationLimit)>),
 }
 
-pub(crate) fn decide(step: &mut Step<'_>, command: &LimitsCommand) -> Result<Reply, Stop> {
+pub(crate) fn decide(step: &mut Step<'_>, command: &LimitsCommand) -> Result<Reply, TransitionError> {
     match command {
         LimitsCommand::SetAccountQuota(account, bytes) => storage::set(step, *account, *bytes)?,
         LimitsCommand::SetReservationLimit(scope, limit) => reservations::set(step, *scope, *limit)?,
         LimitsCommand::ReserveAsOperator { new, rows } => {
-            return reservation::make(step, new, rows).map(Reply::Reservation);
+            return reservation::create(step, new, rows).map(Reply::Reservation);
         }
     }
     Ok(Reply::Done)
 }
 
-pub(crate) fn answer(rows: &dyn Read, query: &LimitsQuery) -> Result<LimitsAnswer, StoreError> {
+pub(crate) fn respond(rows: &dyn Read, query: &LimitsQuery) -> Result<LimitsResponse, StoreError> {
     Ok(match query {
-        LimitsQuery::AccountQuota(account) => LimitsAnswer::AccountQuota(storage::quota(rows, *account)?),
-        LimitsQuery::AccountUsage => LimitsAnswer::AccountUsage(storage::usage(rows)?),
-        LimitsQuery::ReservationLimits => LimitsAnswer::ReservationLimits(reservations::all(rows)?),
+        LimitsQuery::AccountQuota(account) => LimitsResponse::AccountQuota(storage::quota(rows, *account)?),
+        LimitsQuery::AccountUsage => LimitsResponse::AccountUsage(storage::usage(rows)?),
+        LimitsQuery::ReservationLimits => LimitsResponse::ReservationLimits(reservations::all(rows)?),
     })
 }
 

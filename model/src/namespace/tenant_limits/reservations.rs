@@ -1,12 +1,12 @@
-//! The limit for the space that users reserve for themselves.
+//! Limits the space that users reserve for themselves.
 //!
-//! A limit applies to a *holder*. A user is its own holder if the operator created it in the first account, or gave it a limit.
-//! All other users and roles share the limit of their account, so that creating more of them gains a tenant nothing. A holder
-//! without a limit of its own has the store's default.
+//! A limit applies to a *holder*. A user is its own holder if the operator created it in the first account,
+//! or gave it a limit. All other users and roles share the limit of their account, so a tenant gains nothing
+//! by creating more of them. A holder without a limit of its own uses the store's default.
 //!
-//! The default of a new store is a share of the *free* space: a share of the capacity would still let one user take all that
-//! is left of a store that is mostly full. Limits are checked when a user makes or extends a reservation, so lowering one
-//! ends nothing early.
+//! The default of a new store is a share of the *free* space, because a share of the capacity would still let
+//! one user take all remaining space in a store that is mostly full. Limits are checked only when a user
+//! creates or extends a reservation, so lowering one does not end existing reservations.
 
 use super::storage;
 use crate::codec::versioned;
@@ -18,9 +18,9 @@ use crate::namespace::identity::{self, AccountName};
 use crate::namespace::rows::{LimitScope, ROOT_USER};
 use crate::namespace::{LIMITS_LEVEL, keys};
 use crate::rejection::{LimitProblem, Rejection, ReservationProblem};
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
-use crate::units::{PARTS, in_words, parse_bytes, parse_share, percent};
+use crate::units::{PARTS, format_bytes, parse_bytes, parse_share, percent};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
@@ -28,7 +28,7 @@ use std::str::FromStr;
 /// The default of a new store. Replicas must agree on it, so changing it needs a new format level.
 const NEW_STORE_DEFAULT: ReservationLimit = ReservationLimit::ShareOfFree(PARTS / 2);
 
-/// How much the active reservations of one holder may take together.
+/// The limit on the total size of one holder's active reservations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReservationLimit {
     /// All free space.
@@ -58,18 +58,16 @@ impl fmt::Display for ReservationLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::Unlimited => f.write_str("none"),
-            Self::Bytes(bytes) => f.write_str(&in_words(bytes)),
+            Self::Bytes(bytes) => f.write_str(&format_bytes(bytes)),
             Self::ShareOfFree(parts) => write!(f, "{} of the free space", percent(parts)),
         }
     }
 }
 
-/// A limit that is set.
+/// A configured limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReservationLimitRow {
-    /// What it applies to.
     pub scope: LimitScope,
-    /// How much may be reserved.
     pub limit: ReservationLimit,
 }
 
@@ -101,7 +99,7 @@ pub(super) fn set(
     step: &mut Step<'_>,
     scope: LimitScope,
     limit: Option<ReservationLimit>,
-) -> Result<(), Stop> {
+) -> Result<(), TransitionError> {
     match scope {
         LimitScope::Default => {}
         LimitScope::Account(account) => identity::require_account(step, account)?,
@@ -117,8 +115,8 @@ pub(super) fn set(
     Ok(())
 }
 
-/// Sets the default when the format level rises `from` one that had no reservations, as that of every new store does. A store
-/// whose users could already reserve stays unlimited.
+/// Sets the default limit when the format level is raised from a level without reservations, which happens in
+/// every new store. A store whose users could already reserve space stays unlimited.
 pub(crate) fn set_first_default(step: &mut Step<'_>, from: u32, to: u32) {
     if from < RESERVATION_LEVEL && to >= LIMITS_LEVEL {
         put(step, LimitScope::Default, NEW_STORE_DEFAULT);
@@ -127,30 +125,30 @@ pub(crate) fn set_first_default(step: &mut Step<'_>, from: u32, to: u32) {
 
 fn holder(rows: &dyn Read, user: UserId) -> Result<LimitScope, StoreError> {
     let own = LimitScope::User(user);
-    if user == ROOT_USER || get(rows, own)?.is_some() || identity::is_operator_made(rows, user)? {
+    if user == ROOT_USER || get(rows, own)?.is_some() || identity::is_operator_created(rows, user)? {
         return Ok(own);
     }
     Ok(LimitScope::Account(AccountId::of(user)))
 }
 
-/// Rejects the command that has just made or extended `reservation` if its holder is now over a limit.
-pub(crate) fn check(step: &Step<'_>, reservation: ReservationId) -> Result<(), Stop> {
+/// Rejects the command that has just created or extended `reservation` if its holder is now over a limit.
+pub(crate) fn check(step: &Step<'_>, reservation: ReservationId) -> Result<(), TransitionError> {
     if step.level < LIMITS_LEVEL {
         return Ok(());
     }
     let row = query::reservation(step, reservation)?;
     let row = row.ok_or_else(|| ReservationProblem::Unknown.of(reservation))?;
     let (scope, account) = (holder(step, row.owner)?, AccountId::of(row.owner));
-    let mut held: Vec<ReservationRow> = Vec::new();
+    let mut active: Vec<ReservationRow> = Vec::new();
     for other in query::reservations(step)? {
         if other.ended.is_none()
             && AccountId::of(other.owner) == account
             && holder(step, other.owner)? == scope
         {
-            held.push(other);
+            active.push(other);
         }
     }
-    let total = held.iter().fold(0u64, |sum, it| sum.saturating_add(it.bytes));
+    let total = active.iter().fold(0u64, |sum, it| sum.saturating_add(it.bytes));
     if let Some(quota) = storage::quota(step, account)?.filter(|it| total > it.quota) {
         return Err(LimitProblem::ReservedBeyondQuota(quota.quota).into());
     }
@@ -161,7 +159,7 @@ pub(crate) fn check(step: &Step<'_>, reservation: ReservationId) -> Result<(), S
         Some(ReservationLimit::ShareOfFree(parts)) => {
             let class = reservation::effective_class(step, &row)?;
             let class = class.ok_or_else(|| Rejection::NoSuchClass(row.class.clone()))?;
-            let (free, free_without) = reservation::free_with_and_without(step, &class, &held)?;
+            let (free, free_without) = reservation::free_with_and_without(step, &class, &active)?;
             let taken = u128::from(free_without.saturating_sub(free));
             if taken * u128::from(PARTS) > u128::from(free_without) * u128::from(parts) {
                 return Err(LimitProblem::ReservedShare(parts).into());

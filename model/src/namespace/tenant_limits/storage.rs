@@ -1,15 +1,16 @@
-//! The quota for all buckets of an account together. Bytes count for the account that owns the bucket, whoever wrote them.
+//! The quota on all buckets of an account combined. Bytes count against the account that owns the bucket,
+//! regardless of who wrote them.
 //!
-//! Only an account with a quota has a running total. Setting the quota adds up its buckets once, and from then on every
-//! change of a bucket's usage updates the total in the same command. So an upgrade migrates nothing, and a write costs the
-//! same however many buckets the account has.
+//! Only an account with a quota has a running total. Setting the quota sums its buckets once, and from then
+//! on every change to a bucket's usage updates the total in the same command. An upgrade therefore needs no
+//! migration, and the cost of a write does not depend on how many buckets the account has.
 
 use crate::codec::versioned;
 use crate::ids::{AccountId, BucketId};
 use crate::namespace::rows::{BucketRow, BucketUsageRow};
 use crate::namespace::{LIMITS_LEVEL, identity, keys};
 use crate::rejection::LimitProblem;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -17,18 +18,18 @@ use std::collections::BTreeMap;
 /// An account's quota and its running total.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccountQuotaRow {
-    /// The account that it applies to.
     pub account: AccountId,
     /// The limit, in plaintext bytes.
     pub quota: u64,
-    /// The sum of `BucketUsageRow::held_bytes` over its buckets. Each of them may hold 2^60 bytes.
+    /// The sum of `BucketUsageRow::total_bytes` over the account's buckets, each of which may hold 2^60
+    /// bytes.
     pub stored: u128,
 }
 
 versioned!(AccountQuotaRow);
 
 impl AccountQuotaRow {
-    /// The bytes that can still be added.
+    /// Returns the number of bytes that can still be added.
     #[must_use]
     pub fn available(&self) -> u64 {
         self.quota.saturating_sub(saturated(self.stored))
@@ -52,23 +53,21 @@ fn quotas(rows: &dyn Read) -> Result<Vec<AccountQuotaRow>, StoreError> {
     Ok(found.into_iter().map(|(_, row)| row).collect())
 }
 
-/// Counts the accounts that store nine tenths of their quota or more. Writes usually fail before a quota is filled to the byte.
-///
-/// # Errors
-/// When the store fails.
+/// Counts the accounts that have used at least 90% of their quota. Writes usually start to fail before a
+/// quota is completely full.
 pub fn accounts_near_quota(rows: &dyn Read) -> Result<u64, StoreError> {
     let is_near = |row: &&AccountQuotaRow| row.available() <= row.quota / 10;
     Ok(quotas(rows)?.iter().filter(is_near).count() as u64)
 }
 
-/// Adds up the buckets of each account.
+/// Sums the bucket usage of each account.
 fn totals(rows: &dyn Read) -> Result<BTreeMap<AccountId, u128>, StoreError> {
     let mut totals = BTreeMap::new();
     for (_, bucket) in
         rows.rows::<BucketRow>(Column::Buckets, &KeyRange::prefix(keys::BUCKETS), usize::MAX)?
     {
         let usage: Option<BucketUsageRow> = rows.row(Column::Buckets, &keys::bucket_usage(bucket.bucket))?;
-        *totals.entry(bucket.account()).or_default() += u128::from(usage.unwrap_or_default().held_bytes());
+        *totals.entry(bucket.account()).or_default() += u128::from(usage.unwrap_or_default().total_bytes());
     }
     Ok(totals)
 }
@@ -85,7 +84,11 @@ pub(super) fn usage(rows: &dyn Read) -> Result<Vec<(AccountId, u64, Option<u64>)
 }
 
 /// Sets or removes a quota. An account that already holds more keeps its data.
-pub(super) fn set(step: &mut Step<'_>, account: AccountId, bytes: Option<u64>) -> Result<(), Stop> {
+pub(super) fn set(
+    step: &mut Step<'_>,
+    account: AccountId,
+    bytes: Option<u64>,
+) -> Result<(), TransitionError> {
     identity::require_account(step, account)?;
     let Some(bytes) = bytes else {
         step.delete(Column::Buckets, keys::account_quota(account));
@@ -104,7 +107,8 @@ pub(super) fn set(step: &mut Step<'_>, account: AccountId, bytes: Option<u64>) -
     Ok(())
 }
 
-/// Updates the total of the bucket's account, if it has one, after the bucket went from `before` to `after` bytes.
+/// Updates the running total of the bucket's account, if it has one, after the bucket's usage changed from
+/// `before` to `after` bytes.
 pub(crate) fn count(
     step: &mut Step<'_>,
     bucket: BucketId,
@@ -127,7 +131,7 @@ pub(crate) fn count(
 }
 
 /// Rejects a write that added bytes, which are already counted, if the account is now over its quota.
-pub(crate) fn check(step: &Step<'_>, account: AccountId) -> Result<(), Stop> {
+pub(crate) fn check(step: &Step<'_>, account: AccountId) -> Result<(), TransitionError> {
     if step.level >= LIMITS_LEVEL
         && quota(step, account)?.is_some_and(|row| row.stored > u128::from(row.quota))
     {

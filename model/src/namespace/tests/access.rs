@@ -1,11 +1,11 @@
-//! Users' policies, and access control lists of buckets and versions.
+//! User policies, and the ACLs of buckets and versions.
 
 use super::world::{ROOT, World, key};
 use crate::command::SessionCommand;
 use crate::ids::{UserId, VersionId, VersionName};
 use crate::limits::USER_POLICY_BYTES_MAX;
 use crate::namespace::keys;
-use crate::namespace::request::{Actor, Body, BucketRef, Seen, SetObjectTags};
+use crate::namespace::request::{Actor, Body, BucketRef, ObservedVersion, SetObjectTags};
 use crate::namespace::rows::{
     BucketAccess, BucketRow, CannedAcl, ObjectOwnership, PublicAccessBlock, UserPolicy, UserRow,
 };
@@ -33,7 +33,7 @@ fn create(name: &str, policy: UserPolicy) -> SessionCommand {
 }
 
 #[test]
-fn a_policy_that_changes_is_told_to_whoever_decided_under_the_old_one() {
+fn policy_change_rejects_requests_authorized_under_old_policy() {
     let mut world = World::new();
     let document = UserPolicy::Document("{}".to_owned());
     let Reply::User(alice) = world.submit(create("alice", document.clone())) else {
@@ -43,7 +43,11 @@ fn a_policy_that_changes_is_told_to_whoever_decided_under_the_old_one() {
     assert_eq!(before.policy, document);
     let set = |policy| SessionCommand::SetUserPolicy { user: alice, policy };
     world.done(set(document));
-    assert_eq!(user(&world, alice), before, "no change, no new version");
+    assert_eq!(
+        user(&world, alice),
+        before,
+        "setting the same policy must not increment the settings version"
+    );
     world.done(set(UserPolicy::None));
     let after = user(&world, alice);
     assert_eq!(after.policy, UserPolicy::None);
@@ -53,22 +57,25 @@ fn a_policy_that_changes_is_told_to_whoever_decided_under_the_old_one() {
         user: alice,
         settings_version: before.settings_version,
     };
-    let refused = world.refused(SessionCommand::FinalizeObject(finalize));
-    assert_eq!(refused, Rejection::StaleSettings);
-    let nobody = SessionCommand::SetUserPolicy {
+    let rejection = world.rejected(SessionCommand::FinalizeObject(finalize));
+    assert_eq!(rejection, Rejection::StaleSettings);
+    let unknown_user = SessionCommand::SetUserPolicy {
         user: UserId(9999),
         policy: UserPolicy::None,
     };
-    assert_eq!(world.refused(nobody), Rejection::NoSuchUser);
+    assert_eq!(world.rejected(unknown_user), Rejection::NoSuchUser);
 }
 
 #[test]
-fn policies_are_bounded() {
+fn rejects_empty_or_oversized_policy() {
     let mut world = World::new();
     for bytes in [0, USER_POLICY_BYTES_MAX + 1] {
         let policy = UserPolicy::Document("p".repeat(bytes));
-        let refused = world.refused(create("bob", policy));
-        assert!(matches!(refused, Rejection::Invalid(_)), "{bytes}: {refused:?}");
+        let rejection = world.rejected(create("bob", policy));
+        assert!(
+            matches!(rejection, Rejection::Invalid(_)),
+            "{bytes}: {rejection:?}"
+        );
     }
     let longest = UserPolicy::Document("p".repeat(USER_POLICY_BYTES_MAX));
     let Reply::User(bob) = world.submit(create("bob", longest)) else {
@@ -76,11 +83,11 @@ fn policies_are_bounded() {
     };
     let policy = UserPolicy::Document(String::new());
     let set = SessionCommand::SetUserPolicy { user: bob, policy };
-    assert!(matches!(world.refused(set), Rejection::Invalid(_)));
+    assert!(matches!(world.rejected(set), Rejection::Invalid(_)));
 }
 
 #[test]
-fn a_buckets_access_is_a_setting() {
+fn changing_bucket_access_increments_settings_version() {
     let mut world = World::new();
     let before = bucket(&world);
     let access = BucketAccess {
@@ -100,7 +107,7 @@ fn a_buckets_access_is_a_setting() {
     let after = bucket(&world);
     assert_eq!(after.access, access);
     assert!(after.settings_version > before.settings_version);
-    assert_eq!(world.refused(set), Rejection::StaleSettings);
+    assert_eq!(world.rejected(set), Rejection::StaleSettings);
     let again = SessionCommand::SetBucketAccess {
         actor: ROOT,
         bucket: BucketRef {
@@ -110,11 +117,15 @@ fn a_buckets_access_is_a_setting() {
         access,
     };
     world.done(again);
-    assert_eq!(bucket(&world), after, "no change, no new version");
+    assert_eq!(
+        bucket(&world),
+        after,
+        "setting the same access must not increment the settings version"
+    );
 }
 
 #[test]
-fn a_versions_list_is_changed_in_place_and_only_of_that_version() {
+fn sets_acl_in_place_only_on_the_requested_version() {
     let mut world = World::new();
     let mut finalize = world.finalize("key", 1, Body::Empty);
     finalize.metadata.acl = CannedAcl::PublicRead;
@@ -135,11 +146,11 @@ fn a_versions_list_is_changed_in_place_and_only_of_that_version() {
         random: version.random ^ 1,
         ..version
     };
-    let to_none = set("other", None);
+    let on_missing_key = set("other", None);
     let to_other = set("key", Some(VersionName::Id(other)));
     let to_current = set("key", None);
-    assert_eq!(world.refused(to_none), Rejection::NoSuchKey);
-    assert_eq!(world.refused(to_other), Rejection::NoSuchVersion);
+    assert_eq!(world.rejected(on_missing_key), Rejection::NoSuchKey);
+    assert_eq!(world.rejected(to_other), Rejection::NoSuchVersion);
     assert_eq!(acl(&world), CannedAcl::PublicRead);
     assert!(
         matches!(world.submit(to_current), Reply::Changed { version: changed, .. } if changed == version)
@@ -148,7 +159,7 @@ fn a_versions_list_is_changed_in_place_and_only_of_that_version() {
 }
 
 #[test]
-fn what_was_decided_by_what_was_seen_holds_while_it_is_so() {
+fn rejects_change_if_observed_version_or_tags_are_stale() {
     let mut world = World::new();
     let mut finalize = world.finalize("key", 1, Body::Empty);
     finalize.metadata.tags = vec![("grape".to_owned(), "merlot".to_owned())];
@@ -161,7 +172,7 @@ fn what_was_decided_by_what_was_seen_holds_while_it_is_so() {
         ..version
     };
     let seen = |version, tags: &[(String, String)]| {
-        Some(Seen {
+        Some(ObservedVersion {
             version,
             tags: tags.to_vec(),
         })
@@ -192,7 +203,7 @@ fn what_was_decided_by_what_was_seen_holds_while_it_is_so() {
     ];
     let good = [set_acl(seen(version, &tags)), set_tags(seen(version, &tags))];
     for command in stale {
-        assert_eq!(world.refused(command), Rejection::StaleSettings);
+        assert_eq!(world.rejected(command), Rejection::StaleSettings);
     }
     for command in good {
         assert!(matches!(world.submit(command), Reply::Changed { .. }));

@@ -4,9 +4,9 @@ use super::world::{MIB, World};
 use crate::command::{Command, SessionCommand};
 use crate::ids::AccountId;
 use crate::namespace::rows::Versioning;
-use crate::namespace::tenant_limits::{LimitsAnswer, LimitsCommand, LimitsQuery};
+use crate::namespace::tenant_limits::{LimitsCommand, LimitsQuery, LimitsResponse};
 use crate::namespace::{FEATURES_LEVEL, LIMITS_LEVEL};
-use crate::query::{Answer, Query};
+use crate::query::{Query, QueryResponse};
 use crate::rejection::{IdentityProblem, LimitProblem, Rejection};
 use crate::reply::Reply;
 use crate::signature::PublicKey;
@@ -35,30 +35,30 @@ fn put(world: &mut World, key: &str, bytes: u64) -> SessionCommand {
 }
 
 #[test]
-fn data_from_before_the_upgrade_counts() {
+fn counts_data_stored_before_upgrade() {
     let mut world = World::new();
     raise(&mut world, FEATURES_LEVEL);
     world.put("old", 1, 3000);
     world.bucket = world.make_bucket("second");
     let upload = world.upload("parts");
     world.part("parts", upload, 1, 1, 2000);
-    let early = world.refused(set_quota(AccountId::FIRST, Some(6000)));
+    let early = world.rejected(set_quota(AccountId::FIRST, Some(6000)));
     assert!(early.to_string().contains("upgrade finalize"), "{early}");
 
     raise(&mut world, LIMITS_LEVEL);
     world.done(set_quota(AccountId::FIRST, Some(6000)));
-    let usage = LimitsAnswer::AccountUsage(vec![(AccountId::FIRST, 5000, Some(6000))]);
+    let usage = LimitsResponse::AccountUsage(vec![(AccountId::FIRST, 5000, Some(6000))]);
     assert_eq!(
-        world.ask(&Query::Limits(LimitsQuery::AccountUsage)),
-        Answer::Limits(Box::new(usage))
+        world.query(&Query::Limits(LimitsQuery::AccountUsage)),
+        QueryResponse::Limits(Box::new(usage))
     );
     let too_large = put(&mut world, "new", 1001);
-    assert_eq!(world.refused(too_large), EXCEEDED);
+    assert_eq!(world.rejected(too_large), EXCEEDED);
     world.put("new", 1, 1000);
 }
 
 #[test]
-fn every_write_that_adds_bytes_is_rejected_above_the_quota() {
+fn rejects_every_write_that_adds_bytes_over_quota() {
     let mut world = World::upgraded();
     world.put("a", 1, MIB);
     let upload = world.upload("parts");
@@ -74,10 +74,10 @@ fn every_write_that_adds_bytes_is_rejected_above_the_quota() {
         SessionCommand::CopyPart(world.copy_part(("a", 0, MIB), ("parts", upload), 2, 2)),
     ];
     for write in writes {
-        assert_eq!(world.refused(write), EXCEEDED);
+        assert_eq!(world.rejected(write), EXCEEDED);
     }
 
-    // These add nothing.
+    // These writes add no bytes.
     world.put("a", 2, MIB);
     world.put("empty", 3, 0);
     world.complete("parts", upload, &[part], 4);
@@ -85,7 +85,7 @@ fn every_write_that_adds_bytes_is_rejected_above_the_quota() {
     // An overwritten version still counts.
     world.set_versioning(Versioning::Enabled);
     let overwrite = put(&mut world, "a", 1);
-    assert_eq!(world.refused(overwrite), EXCEEDED);
+    assert_eq!(world.rejected(overwrite), EXCEEDED);
     world.done(set_quota(AccountId::FIRST, None));
     world.put("a", 5, 1);
 }
@@ -103,10 +103,10 @@ fn deletes_and_aborted_uploads_free_quota() {
 }
 
 #[test]
-fn an_unknown_account_gets_no_quota() {
-    let refused = World::upgraded().refused(set_quota(AccountId(9), Some(1)));
+fn rejects_quota_for_unknown_account() {
+    let rejection = World::upgraded().rejected(set_quota(AccountId(9), Some(1)));
     assert!(
-        matches!(refused, Rejection::Identity(IdentityProblem::Missing(_))),
-        "{refused}"
+        matches!(rejection, Rejection::Identity(IdentityProblem::Missing(_))),
+        "{rejection}"
     );
 }

@@ -8,12 +8,12 @@ use crate::cluster_time::WallTime;
 use crate::command::{Command, SessionCommand};
 use crate::fat::query;
 use crate::fat::reservation::NewReservation;
-use crate::fat::rows::{Bounds, ClassRow};
+use crate::fat::rows::{ClassRow, PlacementConstraints};
 use crate::ids::{UserId, VendorId};
-use crate::namespace::lifecycle::{BucketLifecycle, LifecycleCommand, Rule, When};
+use crate::namespace::lifecycle::{ActionTime, BucketLifecycle, LifecycleCommand, Rule};
 use crate::namespace::request::{Actor, Body};
 use crate::namespace::rows::{BucketAccess, Metadata, ROOT_USER, UserPolicy, Versioning};
-use crate::query::{Answer, Query};
+use crate::query::{Query, QueryResponse};
 use crate::rejection::{AdminProblem, ClassUse, Rejection};
 use crate::reply::Reply;
 use crate::store::Column;
@@ -81,7 +81,7 @@ fn reserve(owner: UserId, class: &str) -> SessionCommand {
 }
 
 #[test]
-fn deletes_a_user_only_when_it_owns_nothing_and_rejects_its_late_requests() {
+fn deletes_user_only_if_it_owns_nothing_and_rejects_its_late_requests() {
     let mut world = World::upgraded();
     let rows_before = world.keys(Column::Users);
     let create = SessionCommand::CreateUser {
@@ -91,8 +91,8 @@ fn deletes_a_user_only_when_it_owns_nothing_and_rejects_its_late_requests() {
         sealed_secret: key(),
     };
     world.submit(create.clone());
-    let Answer::AccessKey(Some((_, row))) = world.ask(&Query::AccessKey("AKIA1".to_owned())) else {
-        panic!("no user")
+    let QueryResponse::AccessKey(Some((_, row))) = world.query(&Query::AccessKey("AKIA1".to_owned())) else {
+        panic!("the access key should resolve to a user")
     };
     let user = row.user;
     let create_bucket = SessionCommand::CreateBucket {
@@ -108,7 +108,7 @@ fn deletes_a_user_only_when_it_owns_nothing_and_rejects_its_late_requests() {
     let delete = admin(AdminCommand::DeleteUser(user));
     world.submit(create_bucket.clone());
     let Reply::Reservation(reservation) = world.submit(reserve(user, "STANDARD")) else {
-        panic!("no reservation")
+        panic!("expected a Reservation reply")
     };
 
     let example = "hers".to_owned();
@@ -126,16 +126,16 @@ fn deletes_a_user_only_when_it_owns_nothing_and_rejects_its_late_requests() {
     world.done(delete.clone());
 
     assert_eq!(world.keys(Column::Users), rows_before);
-    assert_eq!(world.refused(create_bucket), Rejection::StaleSettings);
-    assert_eq!(world.refused(reserve(user, "STANDARD")), Rejection::NoSuchUser);
-    assert_eq!(world.refused(delete), Rejection::NoSuchUser);
+    assert_eq!(world.rejected(create_bucket), Rejection::StaleSettings);
+    assert_eq!(world.rejected(reserve(user, "STANDARD")), Rejection::NoSuchUser);
+    assert_eq!(world.rejected(delete), Rejection::NoSuchUser);
     assert!(matches!(world.submit(create), Reply::User(new) if new != user));
     let root = admin(AdminCommand::DeleteUser(ROOT_USER));
     assert_eq!(world.submit(root), refusal(AdminProblem::RootUser));
 }
 
 #[test]
-fn keeps_a_class_for_an_old_version_or_a_lifecycle_rule() {
+fn keeps_class_used_by_noncurrent_version_or_lifecycle_rule() {
     let mut world = with_class(COLD);
     put_cold(&mut world, "kept");
     world.set_versioning(Versioning::Enabled);
@@ -143,7 +143,7 @@ fn keeps_a_class_for_an_old_version_or_a_lifecycle_rule() {
     assert_in_use(&mut world, object("kept"));
 
     let rule = Rule {
-        transitions: vec![(When::Days(1), COLD.to_owned())],
+        transitions: vec![(ActionTime::Days(1), COLD.to_owned())],
         ..Rule::default()
     };
     let configure = LifecycleCommand::Configure {
@@ -160,7 +160,7 @@ fn keeps_a_class_for_an_old_version_or_a_lifecycle_rule() {
 }
 
 #[test]
-fn deletes_a_class_after_its_reservation_upload_and_lease_have_ended() {
+fn deletes_class_after_its_reservation_upload_and_lease_end() {
     let mut world = with_class(COLD);
     let create_upload = SessionCommand::CreateUpload {
         actor: ROOT,
@@ -206,13 +206,13 @@ fn deletes_a_class_after_its_reservation_upload_and_lease_have_ended() {
 }
 
 #[test]
-fn a_write_behind_the_cursor_prevents_the_deletion() {
+fn write_behind_scan_cursor_prevents_class_deletion() {
     let mut world = with_class(COLD);
-    world.checked = false;
+    world.checks_invariants = false;
     for number in 0..=ROWS_PER_STEP {
         world.put(&format!("m{number}"), 1, 0);
     }
-    world.checked = true;
+    world.checks_invariants = true;
     let system_rows = world.keys(Column::System);
     assert_eq!(delete_class(&mut world, COLD), SCANNING);
     put_cold(&mut world, "a");
@@ -220,14 +220,14 @@ fn a_write_behind_the_cursor_prevents_the_deletion() {
 
     world.delete("a");
     assert_eq!(delete_class(&mut world, COLD), SCANNING);
-    // A write in another class leaves the cursor where it is.
+    // A write in another class does not reset the cursor.
     world.put("b", 1, 0);
     assert_eq!(delete_class(&mut world, COLD), DELETED);
     assert_eq!(world.keys(Column::System), system_rows);
 }
 
 #[test]
-fn default_and_built_in_classes_stay() {
+fn rejects_deleting_default_and_built_in_classes() {
     let mut world = with_class("GLACIER");
     assert_eq!(
         delete_class(&mut world, "STANDARD"),
@@ -239,7 +239,7 @@ fn default_and_built_in_classes_stay() {
 }
 
 #[test]
-fn updates_change_only_what_they_name() {
+fn class_update_changes_only_specified_fields() {
     let mut world = with_class(COLD);
     let mut update = |changes: Vec<ClassChange>| {
         let reply = world.submit(admin(AdminCommand::UpdateClass(COLD.to_owned(), changes)));
@@ -259,9 +259,9 @@ fn updates_change_only_what_they_name() {
     let expected = ClassRow {
         name: COLD.to_owned(),
         copies: 5,
-        bounds: Bounds {
+        bounds: PlacementConstraints {
             regions,
-            ..Bounds::default()
+            ..PlacementConstraints::default()
         },
         settings_version: first.settings_version + 1,
         ..class()
@@ -270,7 +270,7 @@ fn updates_change_only_what_they_name() {
     let (reply, unchanged) = update(vec![ClassChange::Copies(1)]);
     assert!(
         matches!(reply, Reply::Refused(Rejection::Invalid(_))),
-        "below the write quorum: {reply:?}"
+        "fewer copies than the write quorum must be rejected: {reply:?}"
     );
     assert_eq!(unchanged, expected);
     assert_eq!(

@@ -1,4 +1,4 @@
-//! The largest legal commands fit a log entry, and small ones are small.
+//! Checks that the largest valid commands fit in a log entry, and that typical commands stay small.
 
 use super::world::{CHUNK, World, etag, key};
 use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
@@ -57,7 +57,7 @@ fn largest_class() -> (String, u64) {
     ("c".repeat(NAME_BYTES_MAX), u64::MAX)
 }
 
-/// Metadata of the greatest number of pairs: names of one byte without values.
+/// Returns metadata with the maximum number of pairs: one-byte names with empty values.
 fn largest_metadata() -> Metadata {
     let pairs = |bytes| vec![("m".to_owned(), String::new()); bytes];
     Metadata {
@@ -68,7 +68,7 @@ fn largest_metadata() -> Metadata {
     }
 }
 
-/// Tags of the greatest number, each of the most characters of the most bytes.
+/// Returns the maximum number of tags, each of the maximum length and made of four-byte characters.
 fn largest_tags() -> Vec<(String, String)> {
     let tag = |index: usize| {
         let key = char::from_digit(u32::try_from(index).unwrap(), 36).unwrap();
@@ -93,7 +93,7 @@ fn largest_finalize(world: &World, body: Body) -> FinalizeObject {
 }
 
 #[test]
-fn the_largest_commands_fit_a_log_entry() {
+fn largest_commands_fit_in_a_log_entry() {
     let world = World::new();
     let every_chunk = chunks(CHUNKS_PER_SLICE, COPIES_MAX, &"d".repeat(NAME_BYTES_MAX));
     let slice = SessionCommand::Slice(SliceCommand {
@@ -157,7 +157,7 @@ fn the_largest_commands_fit_a_log_entry() {
 }
 
 #[test]
-fn a_finalize_of_one_chunk_is_small() {
+fn single_chunk_finalize_is_small() {
     let world = World::new();
     for copies in [1, 2, 3] {
         let body = Body::Chunks {

@@ -1,4 +1,4 @@
-//! Buckets.
+//! Creating, deleting and listing buckets, and their documents and quotas.
 
 use super::world::{ROOT, World};
 use crate::cluster_time::WallTime;
@@ -8,7 +8,7 @@ use crate::limits::BUCKET_DOCUMENT_BYTES_MAX;
 use crate::namespace::bucket::{self, Totals};
 use crate::namespace::request::{Actor, Body};
 use crate::namespace::rows::{BucketAccess, BucketDocumentKind, Quota, ROOT_USER};
-use crate::query::{Answer, Query};
+use crate::query::{Query, QueryResponse};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
 use crate::store::Column;
@@ -31,40 +31,40 @@ fn delete(world: &World) -> SessionCommand {
 }
 
 #[test]
-fn a_name_is_taken_until_its_bucket_is_deleted_and_never_leads_to_the_old_one() {
+fn name_is_reusable_after_deletion_and_gets_a_new_bucket_id() {
     let mut world = World::new();
     let old = world.bucket;
     let exists = Rejection::BucketExists {
         bucket: old.bucket,
         creator: ROOT_USER,
     };
-    assert_eq!(world.refused(create("first")), exists);
+    assert_eq!(world.rejected(create("first")), exists);
     let command = delete(&world);
     world.done(command.clone());
-    assert_eq!(world.refused(command), Rejection::NoSuchBucket);
+    assert_eq!(world.rejected(command), Rejection::NoSuchBucket);
     assert_eq!(world.count(Column::Buckets), 0);
     let new = world.make_bucket("first");
     assert_ne!(new.bucket, old.bucket);
     let stale = world.finalize("key", 1, Body::Empty);
     assert_eq!(
-        world.refused(SessionCommand::FinalizeObject(stale)),
+        world.rejected(SessionCommand::FinalizeObject(stale)),
         Rejection::NoSuchBucket
     );
 }
 
 #[test]
-fn a_bucket_with_objects_or_open_uploads_is_not_deleted() {
+fn rejects_deleting_bucket_with_objects_or_open_uploads() {
     let mut world = World::new();
     world.make_bucket("second");
     world.put("key", 1, 10);
     let command = delete(&world);
-    assert_eq!(world.refused(command.clone()), Rejection::BucketNotEmpty);
+    assert_eq!(world.rejected(command.clone()), Rejection::BucketNotEmpty);
     world.delete("key");
     let upload = world.upload("key");
-    assert_eq!(world.refused(command.clone()), Rejection::BucketNotEmpty);
+    assert_eq!(world.rejected(command.clone()), Rejection::BucketNotEmpty);
     let part = world.part("key", upload, 1, 1, 10);
     world.complete("key", upload, &[part], 2);
-    assert_eq!(world.refused(command.clone()), Rejection::BucketNotEmpty);
+    assert_eq!(world.rejected(command.clone()), Rejection::BucketNotEmpty);
     world.delete("key");
     let upload = world.upload("key");
     let abort = world.abort("key", upload);
@@ -73,20 +73,20 @@ fn a_bucket_with_objects_or_open_uploads_is_not_deleted() {
     if let SessionCommand::DeleteBucket { bucket, .. } = &mut stale {
         bucket.settings_version += 1;
     }
-    assert_eq!(world.refused(stale), Rejection::StaleSettings);
+    assert_eq!(world.rejected(stale), Rejection::StaleSettings);
     world.done(command);
-    world.drain();
+    world.collect_garbage();
     world.assert_nothing_stored();
 }
 
 #[test]
-fn documents_are_kept_raise_the_settings_version_and_go_with_their_bucket() {
+fn documents_increment_settings_version_and_are_deleted_with_bucket() {
     let mut world = World::upgraded();
     let name = "first";
     let read = |world: &World, kind| {
         let bucket = world.bucket.bucket;
-        match world.ask(&Query::BucketDocument { bucket, kind }) {
-            Answer::BucketDocument(document) => document,
+        match world.query(&Query::BucketDocument { bucket, kind }) {
+            QueryResponse::BucketDocument(document) => document,
             other => panic!("{other:?}"),
         }
     };
@@ -98,19 +98,23 @@ fn documents_are_kept_raise_the_settings_version_and_go_with_their_bucket() {
         assert_eq!(
             world.bucket_named(name).0,
             world.bucket,
-            "nothing was there to delete"
+            "deleting a missing document must not change the settings version"
         );
         let set = world.document(kind, Some(&text));
         world.done(set.clone());
-        assert_eq!(world.refused(set), Rejection::StaleSettings);
+        assert_eq!(world.rejected(set), Rejection::StaleSettings);
         assert_eq!(read(&world, kind), Some(text.clone()));
-        let (changed, judged) = world.bucket_named(name);
+        let (changed, documents) = world.bucket_named(name);
         assert!(changed.settings_version > world.bucket.settings_version);
-        assert_eq!(judged.contains(&(kind, text.clone())), kind.is_judged_by());
+        assert_eq!(documents.contains(&(kind, text.clone())), kind.affects_requests());
         world.bucket = changed;
         let again = world.document(kind, Some(&text));
         world.done(again);
-        assert_eq!(world.bucket_named(name).0, changed, "it was there already");
+        assert_eq!(
+            world.bucket_named(name).0,
+            changed,
+            "setting the same document must not change the settings version"
+        );
     }
     let stale = world.bucket;
     let delete_one = world.document(BucketDocumentKind::Cors, None);
@@ -123,11 +127,11 @@ fn documents_are_kept_raise_the_settings_version_and_go_with_their_bucket() {
     world.done(command);
     assert_eq!(world.count(Column::Buckets), 0);
     let gone = world.document(BucketDocumentKind::Cors, Some("x"));
-    assert_eq!(world.refused(gone), Rejection::NoSuchBucket);
+    assert_eq!(world.rejected(gone), Rejection::NoSuchBucket);
 }
 
 #[test]
-fn documents_are_bounded() {
+fn rejects_empty_or_oversized_document() {
     let mut world = World::new();
     for (bytes, fits) in [
         (0, false),
@@ -141,24 +145,24 @@ fn documents_are_bounded() {
             world.bucket = world.bucket_named("first").0;
         } else {
             assert!(
-                matches!(world.refused(set), Rejection::Invalid(_)),
+                matches!(world.rejected(set), Rejection::Invalid(_)),
                 "{bytes} bytes"
             );
         }
     }
-    let nobody = Actor {
+    let unknown_user = Actor {
         user: UserId(77),
         settings_version: 1,
     };
     let mut command = world.document(BucketDocumentKind::Policy, None);
     if let SessionCommand::SetBucketDocument { actor, .. } = &mut command {
-        *actor = nobody;
+        *actor = unknown_user;
     }
-    assert_eq!(world.refused(command), Rejection::StaleSettings);
+    assert_eq!(world.rejected(command), Rejection::StaleSettings);
 }
 
 #[test]
-fn a_quota_is_not_gone_beyond_and_what_is_beyond_it_may_shrink() {
+fn enforces_quota_but_allows_usage_over_quota_to_shrink() {
     let mut world = World::new();
     world.put("a", 1, 3000);
     let set = |world: &mut World, bytes, objects| {
@@ -169,7 +173,11 @@ fn a_quota_is_not_gone_beyond_and_what_is_beyond_it_may_shrink() {
         assert!(now.settings_version > world.bucket.settings_version);
         world.bucket = now;
         world.done(SessionCommand::SetBucketQuota { bucket, quota });
-        assert_eq!(world.bucket_named("first").0, now, "it was so already");
+        assert_eq!(
+            world.bucket_named("first").0,
+            now,
+            "setting the same quota must not change the settings version"
+        );
     };
     let try_put = |world: &mut World, key: &str, bytes| {
         let body = world.body(bytes);
@@ -183,34 +191,50 @@ fn a_quota_is_not_gone_beyond_and_what_is_beyond_it_may_shrink() {
     set(&mut world, Some(4000), None);
     assert!(try_put(&mut world, "b", 1000));
     assert!(!try_put(&mut world, "c", 1));
-    assert!(try_put(&mut world, "c", 0), "an empty object takes no bytes");
-    assert!(try_put(&mut world, "a", 3000), "in place of as much");
+    assert!(try_put(&mut world, "c", 0), "an empty object uses no bytes");
+    assert!(
+        try_put(&mut world, "a", 3000),
+        "an overwrite of the same size is allowed"
+    );
     assert!(!try_put(&mut world, "a", 3001));
     set(&mut world, Some(100), Some(3));
-    assert!(try_put(&mut world, "a", 2999), "less than before");
-    assert!(!try_put(&mut world, "d", 0), "one object more");
+    assert!(
+        try_put(&mut world, "a", 2999),
+        "an overwrite that shrinks the usage is allowed"
+    );
+    assert!(
+        !try_put(&mut world, "d", 0),
+        "another object exceeds the object quota"
+    );
     let upload = world.upload("e");
     let too_much = world.chunked(10);
     let part = world.finalize_part("e", upload, 1, 1, too_much);
-    assert_eq!(world.refused(part), Rejection::QuotaExceeded, "parts count too");
+    assert_eq!(
+        world.rejected(part),
+        Rejection::QuotaExceeded,
+        "parts count against the quota too"
+    );
     set(&mut world, Some(1 << 20), Some(3));
     let part = world.part("e", upload, 1, 1, 10);
-    assert_eq!((world.usage().part_bytes, world.usage().held_bytes()), (10, 4009));
+    assert_eq!(
+        (world.usage().part_bytes, world.usage().total_bytes()),
+        (10, 4009)
+    );
     let slice = world.complete_slice("e", upload, None, &[part], true);
     let Reply::Manifest { manifest, .. } = world.submit(slice) else {
-        panic!("no manifest");
+        panic!("expected a Manifest reply");
     };
     let complete = SessionCommand::CompleteUpload(world.complete_upload("e", upload, manifest, 2));
-    assert_eq!(world.refused(complete), Rejection::QuotaExceeded);
+    assert_eq!(world.rejected(complete), Rejection::QuotaExceeded);
     let copy = SessionCommand::CopyObject(world.copy("a", "f"));
-    assert_eq!(world.refused(copy), Rejection::QuotaExceeded);
+    assert_eq!(world.rejected(copy), Rejection::QuotaExceeded);
     assert!(world.delete("a"));
     assert!(world.delete("b"));
     set(&mut world, Some(5), None);
     let complete = SessionCommand::CompleteUpload(world.complete_upload("e", upload, manifest, 2));
     assert!(
         matches!(world.submit(complete), Reply::Stored { .. }),
-        "there is room now, and the bytes were there already"
+        "the object quota allows it now, and the bytes were already counted"
     );
     assert_eq!((world.usage().part_bytes, world.usage().bytes), (0, 10));
     let upload = world.upload("f");
@@ -218,16 +242,20 @@ fn a_quota_is_not_gone_beyond_and_what_is_beyond_it_may_shrink() {
     world.part("f", upload, 1, 1, 20);
     let abort = world.abort("f", upload);
     world.done(abort);
-    assert_eq!(world.usage().held_bytes(), 10, "what is aborted counts no longer");
+    assert_eq!(
+        world.usage().total_bytes(),
+        10,
+        "the parts of an aborted upload must not count"
+    );
     let gone = SessionCommand::SetBucketQuota {
         bucket: BucketId(77),
         quota: Quota::default(),
     };
-    assert_eq!(world.refused(gone), Rejection::NoSuchBucket);
+    assert_eq!(world.rejected(gone), Rejection::NoSuchBucket);
 }
 
 #[test]
-fn buckets_are_added_up_by_what_is_used_of_their_quotas() {
+fn totals_group_buckets_by_quota_utilization() {
     let mut world = World::new();
     world.put("a", 1, 899);
     let count = |world: &mut World, bytes, objects| {
@@ -255,24 +283,24 @@ fn buckets_are_added_up_by_what_is_used_of_their_quotas() {
 }
 
 #[test]
-fn names_are_bounded_and_buckets_are_counted() {
+fn limits_bucket_name_length_and_bucket_count() {
     let mut world = World::new();
     for name in ["", &"b".repeat(64)] {
-        assert!(matches!(world.refused(create(name)), Rejection::Invalid(_)));
+        assert!(matches!(world.rejected(create(name)), Rejection::Invalid(_)));
     }
     let count = crate::namespace::keys::bucket_count(ROOT_USER);
     let full = crate::limits::BUCKETS_PER_USER.to_be_bytes().to_vec();
-    world.checked = false;
+    world.checks_invariants = false;
     world.rows.apply([crate::store::Change {
         column: Column::Buckets,
         key: count,
         value: Some(full.into()),
     }]);
-    assert_eq!(world.refused(create("another")), Rejection::TooManyBuckets);
+    assert_eq!(world.rejected(create("another")), Rejection::TooManyBuckets);
 }
 
 #[test]
-fn buckets_are_listed_by_name_in_pages() {
+fn lists_buckets_by_name_in_pages() {
     let mut world = World::new();
     for name in ["b", "a", "ab", "c"] {
         world.make_bucket(name);
@@ -283,8 +311,10 @@ fn buckets_are_listed_by_name_in_pages() {
             after: after.map(str::to_owned),
             limit,
         };
-        match world.ask(&query) {
-            Answer::Buckets(rows, more) => (rows.into_iter().map(|row| row.name).collect::<Vec<_>>(), more),
+        match world.query(&query) {
+            QueryResponse::Buckets(rows, more) => {
+                (rows.into_iter().map(|row| row.name).collect::<Vec<_>>(), more)
+            }
             other => panic!("{other:?}"),
         }
     };
@@ -312,7 +342,7 @@ fn buckets_are_listed_by_name_in_pages() {
 }
 
 #[test]
-fn the_objects_of_a_user_are_found_bucket_by_bucket() {
+fn lists_objects_of_a_user_across_buckets() {
     let mut world = World::new();
     world.put("a", 1, 0);
     world.put("b", 2, 10);
@@ -328,7 +358,7 @@ fn the_objects_of_a_user_are_found_bucket_by_bucket() {
                 after,
                 limit,
             };
-            let Answer::UserObjects(page, next) = world.ask(&query) else {
+            let QueryResponse::UserObjects(page, next) = world.query(&query) else {
                 panic!()
             };
             found.extend(page.into_iter().map(|(bucket, key, _)| format!("{bucket}/{key}")));
@@ -339,11 +369,14 @@ fn the_objects_of_a_user_are_found_bucket_by_bucket() {
         }
         assert_eq!(found, ["first/a", "first/b", "zebra/c"], "limit {limit}");
     }
-    let nobody = Query::UserObjects {
+    let unknown_user = Query::UserObjects {
         user: UserId(9),
         after: None,
         limit: 9,
     };
-    assert_eq!(world.ask(&nobody), Answer::UserObjects(Vec::new(), None));
+    assert_eq!(
+        world.query(&unknown_user),
+        QueryResponse::UserObjects(Vec::new(), None)
+    );
     assert!(matches!(world.submit(create("last")), Reply::Bucket(_)));
 }

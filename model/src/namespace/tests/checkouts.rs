@@ -1,10 +1,10 @@
-//! Objects that their users take back: what leaves, what stays, and who signed for it.
+//! Checkouts: which copies are deleted, which are kept, and which vendors sign deletion receipts.
 
 use super::world::{CHUNK, ROOT, World};
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::command::{Command, SessionCommand};
-use crate::fat::query::{self, ErasePermit};
-use crate::fat::rows::{CheckoutCounts, CheckoutId, CheckoutPlace, CheckoutRow, ErasureReceipt};
+use crate::fat::query::{self, DeletionPermit};
+use crate::fat::rows::{CheckoutCounts, CheckoutId, CheckoutLocation, CheckoutRow, DeletionReceipt};
 use crate::fat::{checkout, keys};
 use crate::ids::{CopyId, UserId, VendorId, VersionId, VersionName};
 use crate::limits::{CHECKOUT_COPIES_PER_BATCH, CHECKOUT_KEPT_MS};
@@ -20,10 +20,14 @@ const KEY: &str = "wine";
 const ID: CheckoutId = CheckoutId(7 << 100);
 
 fn version(world: &World) -> VersionId {
-    world.object(KEY).expect("it is there").version.version
+    world
+        .object(KEY)
+        .expect("the object should exist")
+        .version
+        .version
 }
 
-fn release_of(world: &World, version: VersionId, id: CheckoutId) -> CheckOut {
+fn checkout_command(world: &World, version: VersionId, id: CheckoutId) -> CheckOut {
     CheckOut {
         actor: ROOT,
         bucket: world.bucket,
@@ -35,9 +39,9 @@ fn release_of(world: &World, version: VersionId, id: CheckoutId) -> CheckOut {
     }
 }
 
-fn release(world: &mut World) {
-    let release = release_of(world, version(world), ID);
-    world.done(SessionCommand::CheckOut(release));
+fn check_out(world: &mut World) {
+    let check_out = checkout_command(world, version(world), ID);
+    world.done(SessionCommand::CheckOut(check_out));
 }
 
 fn row(world: &World) -> CheckoutRow {
@@ -46,22 +50,23 @@ fn row(world: &World) -> CheckoutRow {
         .expect("remembered")
 }
 
-fn drain(world: &mut World) {
-    let permit = ErasePermit::ALL;
+fn collect_garbage(world: &mut World) {
+    let permit = DeletionPermit::ALL;
     while world.run(&Command::DrainReleases { permit }) == (Reply::Progress { more: true }) {}
 }
 
-/// A vendor erases what it is told to, and signs.
-fn erase(world: &mut World, vendor: u64) {
+/// Has a vendor carry out all its deletion orders and sign receipts for them.
+fn delete_copies(world: &mut World, vendor: u64) {
     let vendor = VendorId(vendor);
     loop {
-        let most = CHECKOUT_COPIES_PER_BATCH;
-        let orders = query::erase_orders(&world.rows, vendor, &ErasePermit::ALL, most).expect("readable");
+        let limit = CHECKOUT_COPIES_PER_BATCH;
+        let orders =
+            query::deletion_orders(&world.rows, vendor, &DeletionPermit::ALL, limit).expect("readable");
         if orders.is_empty() {
             return;
         }
         let copies: Vec<CopyId> = orders.iter().map(|(_, copy)| *copy).collect();
-        let receipt = ErasureReceipt {
+        let receipt = DeletionReceipt {
             copies,
             signature: Signature(Bytes::from_static(&[8; 64])),
         };
@@ -75,84 +80,90 @@ fn erase(world: &mut World, vendor: u64) {
 }
 
 fn finish(world: &mut World) {
-    drain(world);
-    (1..=3).for_each(|vendor| erase(world, vendor));
+    collect_garbage(world);
+    (1..=3).for_each(|vendor| delete_copies(world, vendor));
 }
 
-/// Copies that vendors held, signed for, and that nobody signs for.
+/// Returns the number of copies that vendors held, that they signed for, and that will never be signed for.
 fn copies(row: &CheckoutRow) -> (u64, u64, u64) {
     let sum = |of: fn(&crate::fat::rows::CheckoutVendor) -> u64| row.vendors.iter().map(of).sum();
     (sum(|it| it.copies), sum(|it| it.signed), sum(|it| it.forgotten))
 }
 
-fn refused(world: &mut World, release: CheckOut) -> Rejection {
-    world.refused(SessionCommand::CheckOut(release))
+fn rejection(world: &mut World, command: CheckOut) -> Rejection {
+    world.rejected(SessionCommand::CheckOut(command))
 }
 
 #[test]
-fn every_vendor_that_held_a_copy_signs_for_it() {
+fn every_vendor_with_a_copy_signs_a_deletion_receipt() {
     let mut world = World::upgraded();
     world.put(KEY, 1, 70 * CHUNK);
-    release(&mut world);
+    check_out(&mut world);
     assert!(world.object(KEY).is_none());
-    let begun = row(&world);
+    let initial = row(&world);
     assert_eq!(
-        (begun.place, begun.open, begun.shared_bytes),
-        (CheckoutPlace::Vendors, 1, 0)
+        (initial.place, initial.open, initial.shared_bytes),
+        (CheckoutLocation::Vendors, 1, 0)
     );
-    drain(&mut world);
+    collect_garbage(&mut world);
     assert_eq!(copies(&row(&world)), (140, 0, 0));
-    erase(&mut world, 1);
-    let some = row(&world);
+    delete_copies(&mut world, 1);
+    let partial = row(&world);
     assert!(
-        some.open == 1 && some.vendors[0].signed == some.vendors[0].copies,
-        "{some:?}"
+        partial.open == 1 && partial.vendors[0].signed == partial.vendors[0].copies,
+        "{partial:?}"
     );
     finish(&mut world);
     let done = row(&world);
     assert_eq!((done.open, copies(&done)), (0, (140, 140, 0)));
-    let answer = query::checkout(&world.rows, ID, None)
+    let response = query::checkout(&world.rows, ID, None)
         .expect("readable")
         .expect("known");
-    let named: usize = answer.receipts.iter().map(|receipt| receipt.places.len()).sum();
-    assert_eq!((named, answer.vendors.len(), answer.next), (140, 3, None));
+    let named: usize = response.receipts.iter().map(|receipt| receipt.places.len()).sum();
+    assert_eq!((named, response.vendors.len(), response.next), (140, 3, None));
     assert_eq!(world.count(Column::Chunks), 0);
 }
 
 #[test]
-fn the_same_release_again_changes_nothing_and_another_s_is_refused() {
+fn repeated_checkout_is_idempotent_and_rejected_for_another_user() {
     let mut world = World::upgraded();
     let version = world.put(KEY, 1, CHUNK);
-    release(&mut world);
-    let again = release_of(&world, version, ID);
+    check_out(&mut world);
+    let again = checkout_command(&world, version, ID);
     world.put(KEY, 2, CHUNK);
     world.done(SessionCommand::CheckOut(again.clone()));
-    assert!(world.object(KEY).is_some(), "what was written since stays");
+    assert!(
+        world.object(KEY).is_some(),
+        "a version written after the checkout must be kept"
+    );
     let other = Actor {
         user: UserId(9),
         ..ROOT
     };
-    let stranger = CheckOut {
+    let by_other_user = CheckOut {
         actor: other,
         ..again.clone()
     };
-    assert!(matches!(refused(&mut world, stranger), Rejection::Invalid(_)));
+    assert!(matches!(
+        rejection(&mut world, by_other_user),
+        Rejection::Invalid(_)
+    ));
     let another = CheckOut {
         id: CheckoutId(1),
         ..again
     };
-    assert_eq!(refused(&mut world, another), Rejection::NoSuchVersion);
+    assert_eq!(rejection(&mut world, another), Rejection::NoSuchVersion);
 }
 
 #[test]
-fn an_offer_that_has_run_out_releases_nothing() {
+fn expired_offer_deletes_nothing() {
     let mut world = World::upgraded();
     let version = world.put(KEY, 1, CHUNK);
     world.run(&Command::Tick {
         to: ClusterTime(1001),
     });
-    let late = release_of(&world, version, ID);
-    assert!(matches!(refused(&mut world, late), Rejection::Invalid(_)));
+    let late = checkout_command(&world, version, ID);
+    assert!(matches!(rejection(&mut world, late), Rejection::Invalid(_)));
     assert!(world.object(KEY).is_some());
     assert_eq!(
         checkout::counts(&world.rows).expect("readable"),
@@ -161,27 +172,34 @@ fn an_offer_that_has_run_out_releases_nothing() {
 }
 
 #[test]
-fn bytes_that_a_copy_refers_to_stay_and_nobody_waits_for_them() {
+fn checkout_completes_without_deleting_bytes_shared_with_a_copy() {
     let mut world = World::upgraded();
     for bytes in [100, 3 * CHUNK] {
         world.put(KEY, 1, bytes);
         let copy = world.copy(KEY, "copy");
         world.stored(SessionCommand::CopyObject(copy));
         let id = CheckoutId(u128::from(bytes));
-        let release = release_of(&world, version(&world), id);
-        world.done(SessionCommand::CheckOut(release));
+        let command = checkout_command(&world, version(&world), id);
+        world.done(SessionCommand::CheckOut(command));
         finish(&mut world);
         let done = checkout::get(&world.rows, id).expect("readable").expect("known");
         assert_eq!(
             (done.open, done.shared_bytes, copies(&done)),
             (0, bytes, (0, 0, 0))
         );
-        assert_eq!(world.object("copy").expect("it stays").version.bytes, bytes);
+        assert_eq!(
+            world
+                .object("copy")
+                .expect("the copy should still exist")
+                .version
+                .bytes,
+            bytes
+        );
     }
 }
 
 #[test]
-fn of_an_object_of_parts_those_stay_that_others_refer_to() {
+fn multipart_checkout_keeps_parts_that_other_uploads_reference() {
     let mut world = World::upgraded();
     let upload = world.upload(KEY);
     let parts: Vec<_> = (1..=3)
@@ -191,8 +209,8 @@ fn of_an_object_of_parts_those_stay_that_others_refer_to() {
     let upload = world.upload("copy");
     let command = world.copy_part((KEY, 0, 10 * CHUNK), ("copy", upload), 1, 1);
     world.done(SessionCommand::CopyPart(command));
-    release(&mut world);
-    assert_eq!(row(&world).open, 1, "the manifest");
+    check_out(&mut world);
+    assert_eq!(row(&world).open, 1, "the manifest should still be open");
     finish(&mut world);
     let done = row(&world);
     assert_eq!(
@@ -202,7 +220,7 @@ fn of_an_object_of_parts_those_stay_that_others_refer_to() {
 }
 
 #[test]
-fn an_object_that_refers_to_a_blob_twice_leaves_nothing_of_it() {
+fn checkout_deletes_blob_that_the_object_references_twice() {
     let mut world = World::upgraded();
     world.put("source", 1, 20 * CHUNK);
     let upload = world.upload(KEY);
@@ -216,39 +234,39 @@ fn an_object_that_refers_to_a_blob_twice_leaves_nothing_of_it() {
     world.complete(KEY, upload, &parts, 1);
     world.delete("source");
     finish(&mut world);
-    release(&mut world);
+    check_out(&mut world);
     finish(&mut world);
     let done = row(&world);
     assert_eq!((done.open, done.shared_bytes, copies(&done)), (0, 0, (40, 40, 0)));
 }
 
 #[test]
-fn one_version_goes_and_the_others_stay() {
+fn checkout_deletes_only_the_named_version() {
     let mut world = World::upgraded();
     world.set_versioning(Versioning::Enabled);
     let old = world.put(KEY, 1, CHUNK);
     let new = world.put(KEY, 2, CHUNK);
-    let command = release_of(&world, old, ID);
+    let command = checkout_command(&world, old, ID);
     world.done(SessionCommand::CheckOut(command));
     assert_eq!(row(&world).name, Some(VersionName::Id(old)));
     assert_eq!(version(&world), new);
     world.delete(KEY);
-    let command = release_of(&world, new, CheckoutId(2));
+    let command = checkout_command(&world, new, CheckoutId(2));
     world.done(SessionCommand::CheckOut(command));
     assert_eq!((world.usage().versions, world.usage().delete_markers), (0, 1));
 }
 
 #[test]
-fn what_lies_in_the_table_has_no_vendors() {
+fn checkout_of_inline_object_involves_no_vendors() {
     let mut world = World::upgraded();
     for (bytes, place) in [
-        (0, CheckoutPlace::Nowhere),
-        (100, CheckoutPlace::Table),
-        (4000, CheckoutPlace::Table),
+        (0, CheckoutLocation::Nowhere),
+        (100, CheckoutLocation::Table),
+        (4000, CheckoutLocation::Table),
     ] {
         world.put(KEY, 1, bytes);
         let id = CheckoutId(u128::from(bytes));
-        let command = release_of(&world, version(&world), id);
+        let command = checkout_command(&world, version(&world), id);
         world.done(SessionCommand::CheckOut(command));
         let done = checkout::get(&world.rows, id).expect("readable").expect("known");
         assert_eq!((done.place, done.open, done.vendors.len()), (place, 0, 0));
@@ -256,34 +274,34 @@ fn what_lies_in_the_table_has_no_vendors() {
 }
 
 #[test]
-fn a_vendor_that_is_removed_for_good_signs_nothing_and_nobody_waits_for_it() {
+fn checkout_completes_without_receipts_from_revoked_vendor() {
     let mut world = World::upgraded();
     world.put(KEY, 1, 9 * CHUNK);
-    release(&mut world);
-    drain(&mut world);
+    check_out(&mut world);
+    collect_garbage(&mut world);
     let vendor = VendorId(2);
     assert_eq!(world.run(&Command::RevokeVendor { vendor }), Reply::Done);
     while world.run(&Command::SweepVendor { vendor }) == (Reply::Progress { more: true }) {}
-    erase(&mut world, 1);
-    erase(&mut world, 3);
+    delete_copies(&mut world, 1);
+    delete_copies(&mut world, 3);
     let done = row(&world);
     assert_eq!((done.open, copies(&done)), (0, (18, 12, 6)));
     assert_eq!(done.vendors[1].forgotten, 6);
 }
 
 #[test]
-fn releases_are_forgotten_in_time_and_late_receipts_do_no_harm() {
+fn checkout_records_expire_and_late_receipts_are_harmless() {
     let mut world = World::upgraded();
     for (id, bytes) in [(1, 2 * CHUNK), (2, 600 * CHUNK)] {
         world.put(KEY, 1, bytes);
-        let command = release_of(&world, version(&world), CheckoutId(id));
+        let command = checkout_command(&world, version(&world), CheckoutId(id));
         world.done(SessionCommand::CheckOut(command));
-        drain(&mut world);
+        collect_garbage(&mut world);
         if id == 1 {
-            (1..=3).for_each(|vendor| erase(&mut world, vendor));
+            (1..=3).for_each(|vendor| delete_copies(&mut world, vendor));
         }
     }
-    erase(&mut world, 1);
+    delete_copies(&mut world, 1);
     assert_eq!(
         world.run(&Command::ForgetCheckouts),
         Reply::Progress { more: false }
@@ -304,7 +322,7 @@ fn releases_are_forgotten_in_time_and_late_receipts_do_no_harm() {
 }
 
 #[test]
-fn what_is_deleted_otherwise_keeps_no_receipts() {
+fn ordinary_delete_stores_no_receipts() {
     let mut world = World::upgraded();
     world.put(KEY, 1, 3 * CHUNK);
     world.delete(KEY);

@@ -1,4 +1,4 @@
-//! Copies: the same bytes under another key, kept as long as anybody refers to them.
+//! Server-side copies share the source's bytes, which are kept for as long as any version refers to them.
 
 use super::world::{CHUNK, World, etag};
 use crate::codec::encode;
@@ -17,12 +17,12 @@ fn copy(world: &mut World, from: &str, to: &str) {
 }
 
 #[test]
-fn a_copy_outlives_its_source_and_the_last_one_takes_the_bytes_along() {
+fn copy_outlives_source_and_last_delete_frees_the_data() {
     for bytes in [0, 1, 4096, CHUNK + 1, 70 * CHUNK] {
         let mut world = World::new();
         world.put(FROM, 1, bytes);
         let chunks = world.count(Column::Chunks);
-        // What a version held gets a row of its own when it is another's too.
+        // Inline data moves from the version's row into a row of its own once it is shared.
         let inlined = usize::from((1..=4096).contains(&bytes));
         copy(&mut world, FROM, TO);
         copy(&mut world, TO, "third");
@@ -33,8 +33,8 @@ fn a_copy_outlives_its_source_and_the_last_one_takes_the_bytes_along() {
         );
         for gone in [FROM, "third"] {
             assert!(world.delete(gone));
-            world.drain();
-            let left = world.object(TO).expect("the copy stays").version;
+            world.collect_garbage();
+            let left = world.object(TO).expect("the copy should still exist").version;
             assert_eq!((left.bytes, left.etag), (bytes, etag(1)));
             assert_eq!(
                 (world.count(Column::Inline), world.count(Column::Chunks)),
@@ -42,14 +42,14 @@ fn a_copy_outlives_its_source_and_the_last_one_takes_the_bytes_along() {
             );
         }
         assert!(world.delete(TO));
-        world.drain();
+        world.collect_garbage();
         world.assert_nothing_stored();
         assert_eq!(world.usage(), BucketUsageRow::default());
     }
 }
 
 #[test]
-fn a_copy_of_a_great_multipart_object_is_a_small_command() {
+fn copying_large_multipart_object_is_a_small_command() {
     let mut world = World::new();
     let upload = world.upload(FROM);
     let parts: Vec<_> = (1..=40)
@@ -66,15 +66,15 @@ fn a_copy_of_a_great_multipart_object_is_a_small_command() {
     world.stored(SessionCommand::CopyObject(command));
     assert!(world.changes.len() < 10, "{} rows changed", world.changes.len());
     assert!(world.delete(FROM));
-    world.drain();
+    world.collect_garbage();
     assert_eq!(world.count(Column::Chunks), 800);
     assert!(world.delete(TO));
-    world.drain();
+    world.collect_garbage();
     world.assert_nothing_stored();
 }
 
 #[test]
-fn a_copy_to_itself_changes_headers_and_nothing_else() {
+fn self_copy_changes_only_metadata() {
     let mut world = World::new();
     for bytes in [0, 100, CHUNK] {
         world.put(FROM, 1, bytes);
@@ -93,47 +93,47 @@ fn a_copy_to_itself_changes_headers_and_nothing_else() {
         assert_eq!((world.usage().objects, world.usage().bytes), (1, bytes));
     }
     assert!(world.delete(FROM));
-    world.drain();
+    world.collect_garbage();
     world.assert_nothing_stored();
 }
 
 #[test]
-fn what_the_copy_replaces_is_released() {
+fn replaced_object_is_garbage_collected() {
     let mut world = World::new();
     world.put(TO, 1, 3 * CHUNK);
     world.put(FROM, 2, CHUNK);
     copy(&mut world, FROM, TO);
-    world.drain();
+    world.collect_garbage();
     assert_eq!(world.count(Column::Chunks), 1);
-    // The copy of a copy over its own source: all three referred to one blob in turn.
+    // Copy the copy back over its source. All three versions have referred to the same blob.
     copy(&mut world, TO, FROM);
-    world.drain();
+    world.collect_garbage();
     let (from, to) = (world.object(FROM).expect("from"), world.object(TO).expect("to"));
     assert_eq!(from.version.content, to.version.content);
     assert!(matches!(to.version.content, Content::Shared(_)));
 }
 
 #[test]
-fn a_copy_is_of_the_version_that_was_read_or_of_none() {
+fn rejects_copy_if_source_changed_after_it_was_read() {
     let mut world = World::new();
     world.put(FROM, 1, 100);
     let stale = world.copy(FROM, TO);
     world.put(FROM, 2, 100);
     assert_eq!(
-        world.refused(SessionCommand::CopyObject(stale)),
+        world.rejected(SessionCommand::CopyObject(stale)),
         Rejection::SourceChanged
     );
     let gone = world.copy(FROM, TO);
     assert!(world.delete(FROM));
     assert_eq!(
-        world.refused(SessionCommand::CopyObject(gone)),
+        world.rejected(SessionCommand::CopyObject(gone)),
         Rejection::SourceChanged
     );
     assert!(world.object(TO).is_none());
 }
 
 #[test]
-fn conditions_are_on_the_target() {
+fn conditions_apply_to_the_destination() {
     let mut world = World::new();
     world.put(FROM, 1, 100);
     world.put(TO, 2, 100);
@@ -143,20 +143,20 @@ fn conditions_are_on_the_target() {
         if_none_match: Some(EtagMatch::Any),
     };
     assert_eq!(
-        world.refused(SessionCommand::CopyObject(only_new)),
+        world.rejected(SessionCommand::CopyObject(only_new)),
         Rejection::PreconditionFailed
     );
-    let mut on_the_known = world.copy(FROM, TO);
-    on_the_known.conditions = Conditions {
+    let mut if_etag_matches = world.copy(FROM, TO);
+    if_etag_matches.conditions = Conditions {
         if_match: Some(EtagMatch::OneOf(vec![etag(2).to_string()])),
         if_none_match: None,
     };
-    world.stored(SessionCommand::CopyObject(on_the_known));
+    world.stored(SessionCommand::CopyObject(if_etag_matches));
     assert_eq!(world.object(TO).expect("copied").version.etag, etag(1));
 }
 
 #[test]
-fn a_copy_between_buckets_counts_in_the_other() {
+fn cross_bucket_copy_counts_in_destination_bucket() {
     let mut world = World::new();
     world.put(FROM, 1, CHUNK);
     let other = world.make_bucket("second");
@@ -169,6 +169,6 @@ fn a_copy_between_buckets_counts_in_the_other() {
     assert!(world.delete(TO));
     world.bucket = first;
     assert!(world.delete(FROM));
-    world.drain();
+    world.collect_garbage();
     world.assert_nothing_stored();
 }

@@ -1,11 +1,11 @@
-//! What is stored only in a cluster whose upgrade has been finalized.
+//! Features that are available only after the cluster's upgrade has been finalized.
 
 use super::world::{World, etag, listed};
 use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
 use crate::codec::FORMAT_LEVEL;
 use crate::command::{Command, SessionCommand};
 use crate::limits::{EXTENTS_PER_PAGE, OBJECT_BYTES_MAX, PART_BYTES_MAX, PARTS_PER_UPLOAD};
-use crate::namespace::request::{EtagMatch, ObjectLook};
+use crate::namespace::request::{EtagMatch, ExpectedAttributes};
 use crate::namespace::rows::Metadata;
 use crate::rejection::Rejection;
 use crate::reply::Reply;
@@ -28,71 +28,71 @@ fn finalize_upgrade(world: &mut World) {
 }
 
 #[track_caller]
-fn check_needs_upgrade(refused: &Rejection) {
-    let Rejection::Invalid(why) = refused else {
-        panic!("{refused:?}")
+fn check_needs_upgrade(rejection: &Rejection) {
+    let Rejection::Invalid(message) = rejection else {
+        panic!("{rejection:?}")
     };
-    assert!(why.contains("ullage admin upgrade finalize"), "{why}");
+    assert!(message.contains("ullage admin upgrade finalize"), "{message}");
 }
 
 #[test]
-fn deletes_that_look_at_size_and_time_need_a_finalized_upgrade() {
+fn delete_conditions_on_size_and_time_require_finalized_upgrade() {
     let mut world = World::new();
     world.put("key", 7_900, 5);
-    let delete = |world: &World, key: &str, look: ObjectLook| {
+    let delete = |world: &World, key: &str, attributes: ExpectedAttributes| {
         let mut delete = world.deletion(key, None);
-        delete.conditions.if_match = Some(EtagMatch::Like(Box::new(look)));
+        delete.conditions.if_match = Some(EtagMatch::Like(Box::new(attributes)));
         SessionCommand::DeleteObject(delete)
     };
-    let look = |bytes, modified_seconds| ObjectLook {
+    let attributes = |bytes, modified_seconds| ExpectedAttributes {
         bytes,
         modified_seconds,
-        ..ObjectLook::default()
+        ..ExpectedAttributes::default()
     };
-    let by_size = delete(&world, "key", look(Some(5), None));
-    check_needs_upgrade(&world.refused(by_size));
+    let by_size = delete(&world, "key", attributes(Some(5), None));
+    check_needs_upgrade(&world.rejected(by_size));
     finalize_upgrade(&mut world);
     let tag = |of| Some(vec![etag(of).to_string()]);
     for wrong in [
-        look(Some(4), None),
-        look(None, Some(8)),
-        look(Some(5), Some(6)),
-        ObjectLook {
+        attributes(Some(4), None),
+        attributes(None, Some(8)),
+        attributes(Some(5), Some(6)),
+        ExpectedAttributes {
             etags: tag(1),
-            ..look(Some(5), Some(7))
+            ..attributes(Some(5), Some(7))
         },
     ] {
         let delete = delete(&world, "key", wrong.clone());
-        assert_eq!(world.refused(delete), Rejection::PreconditionFailed, "{wrong:?}");
+        assert_eq!(world.rejected(delete), Rejection::PreconditionFailed, "{wrong:?}");
     }
-    let there = ObjectLook {
+    let must_exist = ExpectedAttributes {
         exists: true,
-        ..look(Some(5), None)
+        ..attributes(Some(5), None)
     };
-    let missing = delete(&world, "absent", there);
-    assert_eq!(world.refused(missing), Rejection::NoSuchKey);
-    let mut existed = |key: &str, look| {
-        let delete = delete(&world, key, look);
+    let missing = delete(&world, "absent", must_exist);
+    assert_eq!(world.rejected(missing), Rejection::NoSuchKey);
+    let mut existed = |key: &str, attributes| {
+        let delete = delete(&world, key, attributes);
         match world.submit(delete) {
             Reply::Deleted { existed, .. } => existed,
             other => panic!("{other:?}"),
         }
     };
-    assert!(!existed("absent", look(Some(5), Some(7))));
-    let right = ObjectLook {
+    assert!(!existed("absent", attributes(Some(5), Some(7))));
+    let right = ExpectedAttributes {
         exists: true,
         etags: tag(7_900),
-        ..look(Some(5), Some(7))
+        ..attributes(Some(5), Some(7))
     };
     assert!(existed("key", right));
     assert!(world.object("key").is_none());
 }
 
-/// Objects of more than 5 TiB, up to all parts of the greatest size.
+/// Covers objects over 5 TiB, up to the maximum number of parts of the maximum size.
 #[test]
-fn the_largest_objects_need_a_finalized_upgrade() {
+fn largest_objects_require_finalized_upgrade() {
     let mut world = World::new();
-    world.checked = false;
+    world.checks_invariants = false;
     world.put("part", 1, PART_BYTES_MAX);
     let upload = world.upload("whole");
     for number in 1..=PARTS_PER_UPLOAD {
@@ -106,28 +106,28 @@ fn the_largest_objects_need_a_finalized_upgrade() {
             let last = parts.last().is_some_and(|part| part.number == PARTS_PER_UPLOAD);
             let slice = world.complete_slice("whole", upload, manifest, parts, last);
             match world.submit(slice) {
-                Reply::Manifest { manifest: made, .. } => manifest = Some(made),
-                Reply::Refused(refused) => return Err((parts[0].number, refused)),
+                Reply::Manifest { manifest: built, .. } => manifest = Some(built),
+                Reply::Refused(rejection) => return Err((parts[0].number, rejection)),
                 other => panic!("{other:?}"),
             }
         }
         Ok(manifest.expect("parts"))
     };
     // 1024 parts are 5 TiB.
-    let refused = build(&mut world).unwrap_err();
-    assert!(matches!(refused, (1025, Rejection::Size(_))), "{refused:?}");
+    let rejection = build(&mut world).unwrap_err();
+    assert!(matches!(rejection, (1025, Rejection::Size(_))), "{rejection:?}");
     finalize_upgrade(&mut world);
     let manifest = build(&mut world).unwrap();
     let complete = world.complete_upload("whole", upload, manifest, 2);
     world.stored(SessionCommand::CompleteUpload(complete));
-    let whole = world.object("whole").expect("an object").version;
+    let whole = world.object("whole").expect("the object should exist").version;
     assert_eq!(whole.bytes, OBJECT_BYTES_MAX);
     assert_eq!(whole.bytes >> 30, 50_000);
     world.check();
 }
 
 #[test]
-fn later_checksums_need_a_finalized_upgrade() {
+fn newer_checksum_algorithms_require_finalized_upgrade() {
     let mut world = World::new();
     let checksum = |algorithm, bytes| {
         Some(Checksum {
@@ -164,22 +164,22 @@ fn later_checksums_need_a_finalized_upgrade() {
     world.stored(known);
     for (algorithm, bytes) in later {
         let finalize = of_object(&mut world, checksum(algorithm, bytes));
-        check_needs_upgrade(&world.refused(finalize));
+        check_needs_upgrade(&world.rejected(finalize));
         let create = of_upload(&world, algorithm);
-        check_needs_upgrade(&world.refused(create));
+        check_needs_upgrade(&world.rejected(create));
     }
     finalize_upgrade(&mut world);
     for (algorithm, bytes) in later {
         let finalize = of_object(&mut world, checksum(algorithm, bytes));
         world.stored(finalize);
-        let found = world.object("key").expect("an object").version;
+        let found = world.object("key").expect("the object should exist").version;
         assert_eq!(
             (found.etag, found.checksum),
             (etag(1), checksum(algorithm, bytes))
         );
         let wrong = of_object(&mut world, checksum(algorithm, bytes + 1));
         assert!(
-            matches!(world.refused(wrong), Rejection::Invalid(_)),
+            matches!(world.rejected(wrong), Rejection::Invalid(_)),
             "{algorithm:?}"
         );
         let create = of_upload(&world, algorithm);

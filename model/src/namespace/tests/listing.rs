@@ -1,4 +1,4 @@
-//! Listing against a naive lister over a sorted map.
+//! Compares listings with a naive implementation over a sorted map.
 
 use super::world::{World, etag};
 use crate::cluster_time::WallTime;
@@ -31,7 +31,7 @@ fn live(key: &str) -> LiveRow {
     }
 }
 
-/// The keys in `BUCKET`, between two buckets whose keys must never show.
+/// Returns a table with `keys` in `BUCKET`, between two other buckets whose keys must never be listed.
 fn table<'a>(keys: impl IntoIterator<Item = &'a String>) -> Memory {
     let mut rows = Memory::default();
     let mut add = |bucket, key: &str| {
@@ -52,7 +52,7 @@ fn table<'a>(keys: impl IntoIterator<Item = &'a String>) -> Memory {
     rows
 }
 
-/// What the listing must be, made from all keys.
+/// Computes the expected listing from all keys.
 fn naive(keys: &BTreeSet<String>, request: &ListRequest) -> ListReply {
     let mut entries: Vec<(String, bool)> = Vec::new();
     for key in keys {
@@ -95,7 +95,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, cases: 2000, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_listing_is_what_a_naive_one_is(
+    fn listing_matches_naive_implementation(
         keys in collection::btree_set(text(1..6), 0..40),
         prefix in text(0..3),
         delimiter in text(0..3),
@@ -108,7 +108,7 @@ proptest! {
     }
 
     #[test]
-    fn pages_give_each_entry_exactly_once(
+    fn pagination_returns_each_entry_exactly_once(
         keys in collection::btree_set(text(1..6), 0..40),
         prefix in text(0..2),
         delimiter in text(0..2),
@@ -133,15 +133,15 @@ proptest! {
     }
 }
 
-/// Counts the rows that scans show.
-struct Counting {
-    below: Memory,
+/// Counts the rows that scans visit.
+struct RowCounter {
+    inner: Memory,
     rows: Cell<usize>,
 }
 
-impl Read for Counting {
+impl Read for RowCounter {
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        self.below.get(column, key)
+        self.inner.get(column, key)
     }
 
     fn scan(
@@ -151,7 +151,7 @@ impl Read for Counting {
         direction: Direction,
         visit: &mut Visit<'_>,
     ) -> Result<(), StoreError> {
-        self.below.scan(column, range, direction, &mut |key, value| {
+        self.inner.scan(column, range, direction, &mut |key, value| {
             self.rows.set(self.rows.get() + 1);
             visit(key, value)
         })
@@ -159,12 +159,12 @@ impl Read for Counting {
 }
 
 #[test]
-fn a_listing_looks_at_one_row_for_each_entry_and_one_beyond() {
+fn listing_reads_one_row_per_entry_plus_one() {
     let keys: Vec<String> = (0..50)
         .flat_map(|folder| (0..100).map(move |key| format!("{folder:02}/{key:02}")))
         .collect();
-    let rows = Counting {
-        below: table(&keys),
+    let rows = RowCounter {
+        inner: table(&keys),
         rows: Cell::new(0),
     };
     let mut request = ListRequest {
@@ -192,7 +192,7 @@ fn a_listing_looks_at_one_row_for_each_entry_and_one_beyond() {
 }
 
 #[test]
-fn what_is_stored_is_listed_and_what_is_deleted_is_not() {
+fn lists_stored_keys_and_omits_deleted_keys() {
     let mut world = World::new();
     let keys = ["a", "a\0", "a\0b", "a/b", "b"];
     for (tag, key) in keys.into_iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Listing uploads against a naive lister.
+//! Compares upload listings with a naive implementation.
 
 use super::world::World;
 use crate::ids::{UploadId, UploadRef};
@@ -9,7 +9,7 @@ use proptest::{collection, prop_assert, prop_assert_eq, sample};
 
 const KEYS: [&str; 9] = ["a", "a\0", "a\0b", "a/", "a/b", "a/b/c", "ab", "b/a", "ä/x"];
 
-/// What the listing must be, made from all open uploads, sorted.
+/// Computes the expected listing from the sorted list of all open uploads.
 fn naive(open: &[(String, UploadId)], request: &UploadsRequest) -> UploadsReply {
     let mut entries: Vec<(String, Option<UploadId>)> = Vec::new();
     for (key, upload) in open {
@@ -28,7 +28,8 @@ fn naive(open: &[(String, UploadId)], request: &UploadsRequest) -> UploadsReply 
         }
     }
     if let Some((after, upload)) = &request.after {
-        // After one upload: later ones of its key too. After a key or a prefix: neither any more.
+        // A cursor with an upload id keeps the later uploads of the same key. A cursor with only a key or
+        // prefix excludes it entirely.
         entries.retain(|(entry, id)| {
             entry > after || (entry == after && upload.is_some() && id.is_some() && id > upload)
         });
@@ -43,7 +44,7 @@ fn naive(open: &[(String, UploadId)], request: &UploadsRequest) -> UploadsReply 
             None => common_prefixes.push(entry),
         }
     }
-    // Rows are compared by their ids, see `check`.
+    // The test compares only the ids of the rows.
     UploadsReply {
         uploads: uploads.into_iter().map(row).collect(),
         common_prefixes,
@@ -73,7 +74,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, cases: 60, ..ProptestConfig::default() })]
 
     #[test]
-    fn pages_of_uploads_are_what_a_naive_lister_says(
+    fn upload_pages_match_naive_implementation(
         begun in collection::vec(sample::select(KEYS.to_vec()), 0..12),
         aborted in collection::vec(sample::select(KEYS.to_vec()), 0..2),
         prefix in sample::select(vec!["", "a", "a/", "a\0", "c"]),
@@ -81,8 +82,8 @@ proptest! {
         limit in 1..5_usize,
     ) {
         let mut world = World::new();
-        world.checked = false;
-        // Another bucket's uploads never show.
+        world.checks_invariants = false;
+        // Another bucket's uploads must never be listed.
         let mine = world.bucket;
         world.bucket = world.make_bucket("other");
         world.upload("a/b");
@@ -120,6 +121,6 @@ proptest! {
                 None => return Ok(()),
             }
         }
-        prop_assert!(false, "the listing does not end");
+        prop_assert!(false, "the listing did not terminate");
     }
 }

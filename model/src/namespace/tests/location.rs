@@ -1,14 +1,14 @@
-//! Where bytes are: ranges, pages, and sources that are going away.
+//! Locating an object's bytes: ranges, pages, and sources that are being deleted.
 
 use super::world::{CHUNK, MIB, World, covered, key};
 use crate::command::Command;
-use crate::fat::query::ErasePermit;
+use crate::fat::query::DeletionPermit;
 use crate::ids::BlobId;
-use crate::limits::{HELD_BYTES_MAX, LOCATE_PAGE_CHUNKS, PART_BYTES_MIN};
-use crate::namespace::lookup::{ByteRange, Found, LocateSource, LocatedSpan, PageSize, SpanPlace};
+use crate::limits::{IN_ROW_BYTES_MAX, LOCATE_PAGE_CHUNKS, PART_BYTES_MIN};
+use crate::namespace::lookup::{ByteRange, LocateSource, LocatedSpan, ObjectLookup, PageSize, SpanLocation};
 use crate::namespace::query;
 use crate::namespace::rows::{BlobStorage, Content, Extent};
-use crate::query::{Answer, Query};
+use crate::query::{Query, QueryResponse};
 use crate::reply::Reply;
 use crate::store::Column;
 
@@ -17,8 +17,8 @@ const ALL: PageSize = PageSize(64);
 fn spans(world: &World, key: &str, range: ByteRange, page: PageSize) -> Vec<LocatedSpan> {
     let found = query::object(&world.rows, world.bucket.bucket, key, None, Some((range, page)));
     match found.expect("readable") {
-        Found::Object(found) => found.spans,
-        other => panic!("not stored: {other:?}"),
+        ObjectLookup::Object(found) => found.spans,
+        other => panic!("expected an object, got {other:?}"),
     }
 }
 
@@ -32,8 +32,8 @@ fn locate(world: &World, source: &LocateSource, offset: u64, bytes: u64) -> Vec<
         offset,
         bytes,
     };
-    match world.ask(&query) {
-        Answer::Located(spans) => spans,
+    match world.query(&query) {
+        QueryResponse::Located(spans) => spans,
         other => panic!("{other:?}"),
     }
 }
@@ -42,11 +42,14 @@ fn source_of(world: &World, key: &str) -> LocateSource {
     match world.object(key).expect("stored").version.content {
         Content::Single(extent) => LocateSource::Extent(extent),
         Content::Manifest(manifest) => LocateSource::Manifest(manifest),
-        Content::Empty | Content::Shared(_) | Content::Held(..) => panic!("a put with bytes has its own"),
+        Content::Empty | Content::Shared(_) | Content::Held(..) => {
+            panic!("expected a single extent or a manifest")
+        }
     }
 }
 
-/// Reads `range` as a gateway does, page by page, and checks that every byte of it is located, in place.
+/// Reads `range` page by page, as a gateway does, and checks that every byte is located at the right
+/// position.
 fn check(world: &World, key: &str, range: ByteRange, first: u64, bytes: u64, page: PageSize) {
     let mut found = spans(world, key, range, page);
     let mut at = first + covered(first, &found);
@@ -55,19 +58,19 @@ fn check(world: &World, key: &str, range: ByteRange, first: u64, bytes: u64, pag
     while at < end {
         let more = locate(world, &source_of(world, key), at, end - at);
         let got = covered(at, &more);
-        assert!(got > 0, "{at} of {end} is nowhere");
+        assert!(got > 0, "no location for byte {at} of {end}");
         at += got;
         found.extend(more);
     }
     assert_eq!(at, end);
     for span in &found {
-        if let SpanPlace::Chunk { index, offset, row } = &span.place {
+        if let SpanLocation::Chunk { index, offset, row } = &span.place {
             assert!(offset + span.bytes <= row.plaintext_bytes);
             assert!(u64::from(*index) * CHUNK + offset < span.extent.blob_bytes);
             let rest = span.offset - (u64::from(*index) * CHUNK + offset);
             assert!(
                 rest.is_multiple_of(MIB),
-                "a span of {key} at {} is elsewhere",
+                "the span of {key} at {} has the wrong chunk position",
                 span.offset
             );
         }
@@ -75,7 +78,7 @@ fn check(world: &World, key: &str, range: ByteRange, first: u64, bytes: u64, pag
 }
 
 #[test]
-fn ranges_are_cut_to_the_object() {
+fn clamps_ranges_to_object_size() {
     let mut world = World::new();
     let size = 3 * CHUNK + 7;
     world.put("empty", 1, 0);
@@ -106,7 +109,7 @@ fn ranges_are_cut_to_the_object() {
 }
 
 #[test]
-fn pages_are_bounded_and_go_on_where_the_last_one_ended() {
+fn pages_are_bounded_and_contiguous() {
     let mut world = World::new();
     let size = 200 * CHUNK + 1;
     world.put("key", 1, size);
@@ -130,7 +133,7 @@ fn pages_are_bounded_and_go_on_where_the_last_one_ended() {
 }
 
 #[test]
-fn manifests_are_located_across_extents_and_pages() {
+fn locates_manifest_across_extents_and_pages() {
     let mut world = World::new();
     let upload = world.upload("key");
     let mut manifest = None;
@@ -139,8 +142,8 @@ fn manifests_are_located_across_extents_and_pages() {
         let bytes = PART_BYTES_MIN + u64::from(number % 3) * CHUNK;
         size += bytes;
         let part = world.part("key", upload, number, 1, bytes);
-        world.checked = false;
-        // Uneven pages: one, two or three extents each come from slices of as many parts.
+        world.checks_invariants = false;
+        // The slices below have one, two or three parts, which gives manifest pages of uneven size.
         let _ = part;
     }
     for slice in [vec![1], vec![2, 3], vec![4, 5, 6], vec![7], vec![8, 9]] {
@@ -170,32 +173,33 @@ fn manifests_are_located_across_extents_and_pages() {
 }
 
 #[test]
-fn a_source_that_went_away_is_answered_as_empty() {
+fn deleted_source_returns_no_spans() {
     let mut world = World::new();
     world.put("single", 1, 2 * CHUNK);
     world.put("inline", 2, 1000);
     let upload = world.upload("parts");
     let part = world.part("parts", upload, 1, 1, 2 * CHUNK);
     world.complete("parts", upload, &[part], 1);
-    world.drain();
+    world.collect_garbage();
     let sources = ["single", "inline", "parts"].map(|key| source_of(&world, key));
     for key in ["single", "inline", "parts"] {
         world.delete(key);
     }
-    // Released, but not erased: a reader that came before may go on.
+    // The objects are queued for garbage collection but not collected yet, so a read that started earlier can
+    // continue.
     assert_eq!(covered(0, &locate(&world, &sources[0], 0, 2 * CHUNK)), 2 * CHUNK);
     assert_eq!(covered(0, &locate(&world, &sources[2], 0, 2 * CHUNK)), 2 * CHUNK);
     world.run(&Command::DrainReleases {
-        permit: ErasePermit::ALL,
+        permit: DeletionPermit::ALL,
     });
-    world.drain();
+    world.collect_garbage();
     for source in &sources {
         assert_eq!(locate(&world, source, 0, 10), []);
     }
 }
 
 #[test]
-fn extents_that_cannot_be_are_nowhere() {
+fn invalid_extents_return_no_spans() {
     let world = World::new();
     let extent = Extent {
         blob: BlobId::default(),
@@ -217,9 +221,9 @@ fn extents_that_cannot_be_are_nowhere() {
 }
 
 #[test]
-fn the_smallest_bytes_lie_with_their_version_and_others_in_a_row_of_their_own() {
-    let held = HELD_BYTES_MAX as u64 - 16;
-    for (size, rows) in [(1, 0), (held, 0), (held + 1, 1)] {
+fn stores_tiny_objects_in_version_row_and_larger_ones_in_inline_row() {
+    let max_in_row = IN_ROW_BYTES_MAX as u64 - 16;
+    for (size, rows) in [(1, 0), (max_in_row, 0), (max_in_row + 1, 1)] {
         let mut world = World::new();
         world.put("key", 1, size);
         assert_eq!(world.count(Column::Inline), rows, "{size} bytes");
@@ -227,14 +231,14 @@ fn the_smallest_bytes_lie_with_their_version_and_others_in_a_row_of_their_own() 
         let version = world.object("key").expect("stored").version;
         assert!(
             matches!(version.content, Content::Single(_)),
-            "what is told has no bytes"
+            "the returned version row must not contain the inline data"
         );
         assert!(version.content.is_inlined());
     }
 }
 
 #[test]
-fn bytes_that_lie_with_their_version_come_whole_whatever_is_asked_for() {
+fn data_in_version_row_is_returned_whole_for_any_range() {
     let mut world = World::new();
     world.put("key", 1, 100);
     for range in [
@@ -247,7 +251,7 @@ fn bytes_that_lie_with_their_version_come_whole_whatever_is_asked_for() {
     ] {
         let found = spans(&world, "key", range, ALL);
         assert_eq!((found.len(), covered(0, &found)), (1, 100), "{range:?}");
-        assert!(matches!(found[0].place, SpanPlace::Inline(_)));
+        assert!(matches!(found[0].place, SpanLocation::Inline(_)));
     }
     assert_eq!(spans(&world, "key", from(0, 9), PageSize(0)), []);
     assert!(world.object("key").expect("stored").spans.is_empty());

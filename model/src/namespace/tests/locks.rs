@@ -1,9 +1,9 @@
-//! Retentions under clocks that are right and wrong.
+//! Object lock retention with correct and incorrect clocks.
 
 use super::world::{ROOT, World};
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::command::{Command, SessionCommand};
-use crate::fat::account::DAY_MS;
+use crate::fat::ledger::DAY_MS;
 use crate::ids::{VersionId, VersionName};
 use crate::namespace::bucket;
 use crate::namespace::lock::{
@@ -15,7 +15,7 @@ use crate::rejection::{LockProblem, Rejection};
 use crate::reply::Reply;
 use crate::retention::Mode;
 
-/// A version that is retained for a day, and the date at which that ends.
+/// Creates a version that is retained for one day, and returns it with its retain-until date.
 fn retained() -> (World, VersionId, WallTime) {
     let mut world = World::upgraded();
     world.set_versioning(Versioning::Enabled);
@@ -28,9 +28,13 @@ fn retained() -> (World, VersionId, WallTime) {
         lock,
     }));
     let row = bucket::by_index(&world.rows, &world.bucket.bucket.0.to_be_bytes());
-    world.bucket.settings_version = row.expect("the bucket").settings_version;
+    world.bucket.settings_version = row.expect("the bucket should exist").settings_version;
     let version = world.put("deed", 1, 10);
-    let stored = world.object("deed").expect("the object").version.modified;
+    let stored = world
+        .object("deed")
+        .expect("the object should exist")
+        .version
+        .modified;
     (world, version, WallTime(stored.0 + DAY_MS))
 }
 
@@ -46,7 +50,7 @@ fn is_deleted(world: &mut World, version: VersionId, now: WallTime) -> bool {
     }
 }
 
-fn pass_time(world: &mut World, to_ms: u64) {
+fn advance_time(world: &mut World, to_ms: u64) {
     world.run(&Command::Tick {
         to: ClusterTime(to_ms),
     });
@@ -54,27 +58,29 @@ fn pass_time(world: &mut World, to_ms: u64) {
 }
 
 #[test]
-fn a_retention_ends_when_its_date_has_come_and_its_time_has_passed() {
+fn retention_expires_only_when_wall_clock_and_cluster_time_have_passed() {
     let (mut world, version, until) = retained();
-    pass_time(&mut world, DAY_MS - CLUSTER_TIME_LAG_MS - 1);
+    advance_time(&mut world, DAY_MS - CLUSTER_TIME_LAG_MS - 1);
     assert!(!is_deleted(&mut world, version, WallTime(u64::MAX)));
-    pass_time(&mut world, DAY_MS - CLUSTER_TIME_LAG_MS);
+    advance_time(&mut world, DAY_MS - CLUSTER_TIME_LAG_MS);
     assert!(!is_deleted(&mut world, version, WallTime(until.0 - 1)));
     assert!(is_deleted(&mut world, version, until));
 }
 
 #[test]
-fn setting_it_again_under_a_clock_that_is_ahead_does_not_shorten_it() {
+fn setting_retention_again_from_a_fast_clock_does_not_shorten_it() {
     let (mut world, version, until) = retained();
     let ahead = WallTime(until.0 + DAY_MS);
-    for (wanted, is_taken) in [
+    for (new_mode, is_accepted) in [
         (Some(Mode::Compliance), true),
         (Some(Mode::Governance), false),
         (None, false),
     ] {
-        let change =
-            LockChange::Retention(wanted.map(|mode| Retention::new(mode, ahead)), Removal::at(ahead));
-        let asked = ChangeLock {
+        let change = LockChange::Retention(
+            new_mode.map(|mode| Retention::new(mode, ahead)),
+            Removal::at(ahead),
+        );
+        let request = ChangeLock {
             actor: ROOT,
             bucket: world.bucket,
             key: "deed".to_owned(),
@@ -82,8 +88,8 @@ fn setting_it_again_under_a_clock_that_is_ahead_does_not_shorten_it() {
             seen: None,
             change,
         };
-        let reply = world.submit(SessionCommand::Lock(LockCommand::Change(asked)));
-        assert_eq!(matches!(reply, Reply::Changed { .. }), is_taken, "{reply:?}");
+        let reply = world.submit(SessionCommand::Lock(LockCommand::Change(request)));
+        assert_eq!(matches!(reply, Reply::Changed { .. }), is_accepted, "{reply:?}");
         assert!(!is_deleted(&mut world, version, WallTime(u64::MAX)));
     }
 }

@@ -1,21 +1,22 @@
-//! Which objects have chunks of which no copy can be read.
+//! Finding objects that have a chunk with no readable copy.
 
 use super::world::{CHUNK, World};
 use crate::command::Command;
 use crate::fat::damage::DamagedCopy;
-use crate::fat::rows::CopyPlace;
+use crate::fat::rows::ChunkLocation;
 use crate::ids::{CopyId, VendorId};
 use crate::namespace::rows::Versioning;
-use crate::query::{Answer, Query};
+use crate::query::{Query, QueryResponse};
 use crate::reply::Reply;
 use crate::store::Column;
 
-/// All copies of chunk `index` of the `nth` blob that was stored are lost.
+/// Reports all copies of chunk `index` of the `nth` stored blob as lost.
 fn lose(world: &mut World, nth: u64, index: u32) {
     for vendor in (1..=3).map(VendorId) {
         let (copies, _) = crate::fat::query::copies(&world.rows, vendor, None, usize::MAX).expect("readable");
-        let here = |place: &CopyPlace| place.blob.counter == nth && place.index == index;
-        let copies: Vec<(CopyId, CopyPlace)> = copies.into_iter().filter(|(_, place)| here(place)).collect();
+        let here = |place: &ChunkLocation| place.blob.counter == nth && place.index == index;
+        let copies: Vec<(CopyId, ChunkLocation)> =
+            copies.into_iter().filter(|(_, place)| here(place)).collect();
         let copies = copies
             .into_iter()
             .map(|(copy, _)| DamagedCopy { copy, lost: true });
@@ -30,8 +31,8 @@ fn lose(world: &mut World, nth: u64, index: u32) {
 fn lost(world: &World, limit: usize) -> Vec<String> {
     let (mut found, mut after) = (Vec::new(), None);
     for _ in 0..100 {
-        let Answer::UserObjects(page, next) = world.ask(&Query::LostObjects { after, limit }) else {
-            panic!("another answer")
+        let QueryResponse::UserObjects(page, next) = world.query(&Query::LostObjects { after, limit }) else {
+            panic!("expected a UserObjects response")
         };
         found.extend(page.into_iter().map(|(bucket, key, _)| format!("{bucket}/{key}")));
         after = next;
@@ -39,11 +40,11 @@ fn lost(world: &World, limit: usize) -> Vec<String> {
             return found;
         }
     }
-    panic!("no end with limit {limit}")
+    panic!("the listing did not terminate with limit {limit}")
 }
 
 #[test]
-fn objects_that_have_lost_chunks_are_named_and_no_others() {
+fn lists_exactly_the_objects_with_lost_chunks() {
     let mut world = World::upgraded();
     world.put("whole", 1, 3 * CHUNK);
     world.put("broken", 2, 3 * CHUNK);
@@ -70,6 +71,10 @@ fn objects_that_have_lost_chunks_are_named_and_no_others() {
     }
     world.set_versioning(Versioning::Enabled);
     world.put("broken", 5, CHUNK);
-    assert_eq!(lost(&world, 9).len(), 3, "the old version is still there");
+    assert_eq!(
+        lost(&world, 9).len(),
+        3,
+        "the noncurrent version should still be listed"
+    );
     assert!(world.count(Column::Chunks) > 0);
 }

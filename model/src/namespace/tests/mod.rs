@@ -1,4 +1,4 @@
-//! Tests of the namespace, all through `decide`: each command is followed by a check of every invariant.
+//! Tests of the namespace. All commands go through `decide`, and every invariant is checked after each one.
 
 mod access;
 mod account_quota;
@@ -7,6 +7,8 @@ mod bounds;
 mod buckets;
 mod checkouts;
 mod copies;
+mod counter_limits;
+mod garbage_collection;
 mod levels;
 mod listing;
 mod listing_uploads;
@@ -16,8 +18,6 @@ mod lost;
 mod objects;
 mod parts;
 mod reference_model;
-mod releases;
-mod sums;
 mod tags;
 mod unreadable;
 mod uploads;

@@ -27,7 +27,7 @@ fn if_match(etags: &[String]) -> Conditions {
 }
 
 #[test]
-fn objects_of_every_kind_are_stored_replaced_and_deleted_without_a_trace() {
+fn stores_replaces_and_deletes_objects_of_every_size_without_leaks() {
     let sizes = [0, 1, 4096, 4097, CHUNK, CHUNK + 1, 70 * CHUNK + 5];
     let mut world = World::new();
     let mut tag = 0;
@@ -49,12 +49,12 @@ fn objects_of_every_kind_are_stored_replaced_and_deleted_without_a_trace() {
     assert!(world.delete("key"));
     assert!(!world.delete("key"));
     assert_eq!(world.usage(), crate::namespace::rows::BucketUsageRow::default());
-    world.drain();
+    world.collect_garbage();
     world.assert_nothing_stored();
 }
 
 #[test]
-fn a_single_body_is_owned_by_its_version_and_has_no_blob_row() {
+fn unshared_blob_is_owned_by_its_version_and_has_no_blob_row() {
     let mut world = World::new();
     world.put("key", 1, 66 * CHUNK);
     let version = world.object("key").expect("stored").version;
@@ -67,7 +67,7 @@ fn a_single_body_is_owned_by_its_version_and_has_no_blob_row() {
 }
 
 #[test]
-fn conditions_are_decided_on_the_current_version() {
+fn evaluates_conditions_against_current_version() {
     let mut world = World::new();
     let none_match = Conditions {
         if_match: None,
@@ -111,7 +111,7 @@ fn conditions_are_decided_on_the_current_version() {
     );
 
     let wrong = delete(&world, "key", if_match(&[etag(9).to_string()]));
-    assert_eq!(world.refused(wrong), Rejection::PreconditionFailed);
+    assert_eq!(world.rejected(wrong), Rejection::PreconditionFailed);
     let right = delete(&world, "key", mine.clone());
     let deleted = Reply::Deleted {
         existed: true,
@@ -120,11 +120,11 @@ fn conditions_are_decided_on_the_current_version() {
     };
     assert_eq!(world.submit(right), deleted);
     let gone = delete(&world, "key", mine);
-    assert_eq!(world.refused(gone), Rejection::NoSuchKey);
+    assert_eq!(world.rejected(gone), Rejection::NoSuchKey);
 }
 
 #[test]
-fn what_was_decided_under_other_settings_is_refused() {
+fn rejects_commands_based_on_stale_settings() {
     let mut world = World::new();
     let mut finalize = world.finalize("key", 1, Body::Empty);
     finalize.bucket = BucketRef {
@@ -132,13 +132,13 @@ fn what_was_decided_under_other_settings_is_refused() {
         settings_version: 0,
     };
     assert_eq!(
-        world.refused(SessionCommand::FinalizeObject(finalize)),
+        world.rejected(SessionCommand::FinalizeObject(finalize)),
         Rejection::NoSuchBucket
     );
     let mut finalize = world.finalize("key", 1, Body::Empty);
     finalize.bucket.settings_version += 1;
     assert_eq!(
-        world.refused(SessionCommand::FinalizeObject(finalize)),
+        world.rejected(SessionCommand::FinalizeObject(finalize)),
         Rejection::StaleSettings
     );
     let mut finalize = world.finalize("key", 1, Body::Empty);
@@ -147,13 +147,13 @@ fn what_was_decided_under_other_settings_is_refused() {
         settings_version: 0,
     };
     assert_eq!(
-        world.refused(SessionCommand::FinalizeObject(finalize)),
+        world.rejected(SessionCommand::FinalizeObject(finalize)),
         Rejection::StaleSettings
     );
     let mut finalize = world.finalize("key", 1, Body::Empty);
     finalize.class = "FROZEN".to_owned();
     let class = Rejection::NoSuchClass("FROZEN".to_owned());
-    assert_eq!(world.refused(SessionCommand::FinalizeObject(finalize)), class);
+    assert_eq!(world.rejected(SessionCommand::FinalizeObject(finalize)), class);
     let body = world.chunked(CHUNK);
     let Body::Chunks { blob, chunks, .. } = body else {
         panic!()
@@ -164,14 +164,14 @@ fn what_was_decided_under_other_settings_is_refused() {
     }
     let finalize = world.finalize("key", 1, body);
     assert_eq!(
-        world.refused(SessionCommand::FinalizeObject(finalize)),
+        world.rejected(SessionCommand::FinalizeObject(finalize)),
         Rejection::StaleSettings
     );
     assert_eq!(world.count(Column::Live), 0);
 }
 
 #[test]
-fn inlining_keeps_to_cap_and_budget_and_an_overwrite_gives_its_bytes_back() {
+fn inlining_respects_cap_and_budget_and_overwrite_frees_budget() {
     let mut world = World::new();
     let settings = |cap_bytes, budget_bytes| {
         Command::SetInline(InlineRow {
@@ -183,108 +183,108 @@ fn inlining_keeps_to_cap_and_budget_and_an_overwrite_gives_its_bytes_back() {
     world.run(&settings(100, 150));
     let too_long = world.inline(101);
     let finalize = world.finalize("a", 1, too_long);
-    let refused = world.refused(SessionCommand::FinalizeObject(finalize));
-    assert!(matches!(refused, Rejection::NotInlined(_)));
+    let rejection = world.rejected(SessionCommand::FinalizeObject(finalize));
+    assert!(matches!(rejection, Rejection::NotInlined(_)));
     world.put("a", 1, 100);
     let over = world.inline(51);
     let finalize = world.finalize("b", 1, over);
-    let refused = world.refused(SessionCommand::FinalizeObject(finalize));
-    assert!(matches!(refused, Rejection::NotInlined(_)));
-    // The same key may be overwritten in a full budget.
+    let rejection = world.rejected(SessionCommand::FinalizeObject(finalize));
+    assert!(matches!(rejection, Rejection::NotInlined(_)));
+    // An existing key can be overwritten even when the budget is full.
     world.put("b", 2, 50);
     world.put("a", 3, 99);
     world.put("a", 3, 100);
     world.run(&settings(0, 150));
     let off = world.inline(1);
     let finalize = world.finalize("c", 1, off);
-    let refused = world.refused(SessionCommand::FinalizeObject(finalize));
-    assert!(matches!(refused, Rejection::NotInlined(_)));
+    let rejection = world.rejected(SessionCommand::FinalizeObject(finalize));
+    assert!(matches!(rejection, Rejection::NotInlined(_)));
     assert!(world.delete("a") && world.delete("b"));
     world.assert_nothing_stored();
 }
 
 #[test]
-fn slices_come_in_order_and_their_blob_is_finalized_whole() {
+fn slices_must_be_in_order_and_finalize_must_cover_whole_blob() {
     let mut world = World::new();
     let blob = world.blob();
     let out_of_order =
         |rejection: Rejection| assert!(matches!(rejection, Rejection::Blob(..)), "{rejection}");
     let chunks = world.chunk_rows(2 * CHUNK);
     let early = world.slice(blob, 2, chunks.clone());
-    out_of_order(world.refused(early));
+    out_of_order(world.rejected(early));
     let first = world.slice(blob, 0, chunks.clone());
     world.done(first.clone());
-    out_of_order(world.refused(first));
+    out_of_order(world.rejected(first));
     let more = world.chunk_rows(CHUNK);
     let gap = world.slice(blob, 3, more.clone());
-    out_of_order(world.refused(gap));
+    out_of_order(world.rejected(gap));
     let mut other_length = world.slice(blob, 2, more);
     if let SessionCommand::Slice(slice) = &mut other_length {
         slice.chunk_bytes = 2 * CHUNK;
     }
-    out_of_order(world.refused(other_length));
+    out_of_order(world.rejected(other_length));
     let foreign = BlobId {
         session: SessionId(world.session.0 + 1),
         counter: 1,
     };
     let more = world.chunk_rows(CHUNK);
     let foreign = world.slice(foreign, 0, more);
-    out_of_order(world.refused(foreign));
+    out_of_order(world.rejected(foreign));
 
-    // A short chunk ends the blob; the finalize may come without any.
+    // A short chunk ends the blob. The finalize command may then have no chunks.
     let short = world.chunk_rows(5);
     let last = world.slice(blob, 2, short);
     world.done(last);
-    let behind = world.chunk_rows(CHUNK);
-    let behind = world.slice(blob, 3, behind);
-    out_of_order(world.refused(behind));
+    let after_end = world.chunk_rows(CHUNK);
+    let after_end = world.slice(blob, 3, after_end);
+    out_of_order(world.rejected(after_end));
     for (first, bytes) in [(2, 2 * CHUNK + 5), (3, 2 * CHUNK + 6)] {
         let body = world.last_chunks(blob, first, Vec::new(), bytes);
         let wrong = world.finalize("key", 1, body);
-        out_of_order(world.refused(SessionCommand::FinalizeObject(wrong)));
+        out_of_order(world.rejected(SessionCommand::FinalizeObject(wrong)));
     }
     let body = world.last_chunks(blob, 3, Vec::new(), 2 * CHUNK + 5);
     let finalize = world.finalize("key", 1, body);
     world.stored(SessionCommand::FinalizeObject(finalize));
     assert_eq!(world.count(Column::Blobs), 0);
-    // The name is taken now.
+    // The blob id cannot be reused.
     let again = world.chunk_rows(CHUNK);
     let again = world.slice(blob, 0, again);
-    out_of_order(world.refused(again));
+    out_of_order(world.rejected(again));
     let again = world.chunk_rows(CHUNK);
     let body = world.last_chunks(blob, 0, again, CHUNK);
     let again = world.finalize("other", 1, body);
-    out_of_order(world.refused(SessionCommand::FinalizeObject(again)));
+    out_of_order(world.rejected(SessionCommand::FinalizeObject(again)));
 }
 
 #[test]
 fn abandoned_blobs_leave_nothing_behind() {
     let mut world = World::new();
-    let (given_up, left_over) = (world.blob(), world.blob());
-    for blob in [given_up, left_over] {
+    let (abandoned, left_over) = (world.blob(), world.blob());
+    for blob in [abandoned, left_over] {
         let chunks = world.chunk_rows(3 * CHUNK);
         let slice = world.slice(blob, 0, chunks);
         world.done(slice);
     }
-    world.done(SessionCommand::AbandonBlob { blob: given_up });
-    world.done(SessionCommand::AbandonBlob { blob: given_up });
+    world.done(SessionCommand::AbandonBlob { blob: abandoned });
+    world.done(SessionCommand::AbandonBlob { blob: abandoned });
     let session = world.session;
     world.run(&Command::EndSession { session });
     assert_eq!(
         world.run(&Command::AbandonStep { session }),
         Reply::Progress { more: false }
     );
-    world.drain();
+    world.collect_garbage();
     world.assert_nothing_stored();
 }
 
 #[test]
-fn malformed_bodies_are_refused() {
+fn rejects_malformed_bodies() {
     let mut world = World::new();
     let blob = world.blob();
     let mut check = |body: Body| {
         let finalize = world.finalize("key", 1, body);
-        let rejection = world.refused(SessionCommand::FinalizeObject(finalize));
+        let rejection = world.rejected(SessionCommand::FinalizeObject(finalize));
         assert!(
             matches!(rejection, Rejection::Invalid(_) | Rejection::Blob(..)),
             "{rejection}"
@@ -316,38 +316,38 @@ fn malformed_bodies_are_refused() {
 }
 
 #[test]
-fn keys_and_metadata_are_bounded() {
+fn limits_key_and_metadata_size() {
     let mut world = World::new();
     for key in ["", &"k".repeat(1025)] {
         let finalize = world.finalize(key, 1, Body::Empty);
-        let refused = world.refused(SessionCommand::FinalizeObject(finalize));
-        assert!(matches!(refused, Rejection::Invalid(_)));
+        let rejection = world.rejected(SessionCommand::FinalizeObject(finalize));
+        assert!(matches!(rejection, Rejection::Invalid(_)));
     }
     world.put(&"k".repeat(1024), 1, 0);
     let mut finalize = world.finalize("key", 1, Body::Empty);
     finalize.metadata.user = vec![("name".to_owned(), "v".repeat(2044))];
     world.stored(SessionCommand::FinalizeObject(finalize.clone()));
     finalize.metadata.user.push(("a".to_owned(), String::new()));
-    let refused = world.refused(SessionCommand::FinalizeObject(finalize.clone()));
-    assert!(matches!(refused, Rejection::Size(_)));
+    let rejection = world.rejected(SessionCommand::FinalizeObject(finalize.clone()));
+    assert!(matches!(rejection, Rejection::Size(_)));
     finalize.metadata.user = vec![(String::new(), String::new())];
-    let refused = world.refused(SessionCommand::FinalizeObject(finalize));
-    assert!(matches!(refused, Rejection::Invalid(_)));
+    let rejection = world.rejected(SessionCommand::FinalizeObject(finalize));
+    assert!(matches!(rejection, Rejection::Invalid(_)));
 }
 
 /// Counts reads of columns that are not hot.
-struct Counting<'a, R> {
-    below: &'a R,
+struct ReadCounter<'a, R> {
+    inner: &'a R,
     gets: RefCell<Vec<Column>>,
     scans: RefCell<Vec<Column>>,
 }
 
-impl<R: Read> Read for Counting<'_, R> {
+impl<R: Read> Read for ReadCounter<'_, R> {
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         if !column.is_hot() {
             self.gets.borrow_mut().push(column);
         }
-        self.below.get(column, key)
+        self.inner.get(column, key)
     }
 
     fn scan(
@@ -358,28 +358,28 @@ impl<R: Read> Read for Counting<'_, R> {
         visit: &mut Visit<'_>,
     ) -> Result<(), StoreError> {
         self.scans.borrow_mut().push(column);
-        self.below.scan(column, range, direction, visit)
+        self.inner.scan(column, range, direction, visit)
     }
 }
 
-/// (reads, rows written) of columns that are not hot. Copies are left out of both: how many there are is the
-/// class's matter.
+/// Returns (reads, rows written) for columns that are not hot. Copy rows are excluded from both, because
+/// their number depends on the class.
 fn cost(world: &World, sequence: u64, body: Body) -> (usize, usize) {
     let put = SessionCommand::FinalizeObject(world.finalize("key", 9, body));
     let (reads, scans, rows) = command_cost(world, sequence, put);
-    assert_eq!(scans, 0, "a scan");
+    assert_eq!(scans, 0, "a PUT must not scan");
     (reads, rows)
 }
 
-/// (reads, scans, rows written) of a command that is not refused, as [`cost`] counts them.
+/// Returns (reads, scans, rows written) for a command that succeeds, counted as in [`cost`].
 pub fn command_cost(world: &World, sequence: u64, command: SessionCommand) -> (usize, usize, usize) {
     let command = Command::InSession {
         session: world.session,
         sequence,
         command,
     };
-    let counting = Counting {
-        below: &world.rows,
+    let counting = ReadCounter {
+        inner: &world.rows,
         gets: RefCell::default(),
         scans: RefCell::default(),
     };
@@ -400,18 +400,19 @@ pub fn command_cost(world: &World, sequence: u64, command: SessionCommand) -> (u
 }
 
 #[test]
-fn a_small_put_costs_at_most_three_reads_and_four_rows() {
+fn small_put_costs_at_most_three_reads_and_four_row_writes() {
     let mut world = World::new();
     let (inline, chunks) = (world.inline(100), world.chunked(MIB));
-    // Outcome, version, whether a blob is new. Written: live, version, chunk.
+    // Reads: the outcome, the version, and the check that the blob is new. Writes: the live row, the version
+    // and the chunk.
     assert_eq!(cost(&world, 500, inline.clone()), (2, 2));
     assert_eq!(cost(&world, 500, chunks.clone()), (3, 3));
     world.put("key", 1, 100);
-    // Replacing: the version is written over.
+    // An overwrite reuses the version row.
     assert_eq!(cost(&world, 500, inline.clone()), (2, 2));
     assert_eq!(cost(&world, 500, chunks.clone()), (3, 3));
     world.put("key", 1, MIB);
-    // And the blob released.
+    // Overwriting a chunked object also queues its blob for garbage collection.
     assert_eq!(cost(&world, 500, inline), (2, 3));
     assert_eq!(cost(&world, 500, chunks), (3, 4));
 }

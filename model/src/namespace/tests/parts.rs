@@ -1,4 +1,4 @@
-//! Parts of objects, and parts that are copies of other objects' bytes.
+//! The parts of multipart objects, including parts that are copied from other objects.
 
 use super::world::{CHUNK, MIB, World, covered, listed};
 use crate::checksum::Etag;
@@ -6,11 +6,11 @@ use crate::codec::encode;
 use crate::command::{Command, SessionCommand};
 use crate::ids::UploadRef;
 use crate::limits::{EXTENTS_PER_PAGE, EXTENTS_PER_PART, PART_BYTES_MAX, PART_BYTES_MIN};
-use crate::namespace::lookup::{ByteRange, Found, LocatedPart, LocatedSpan, PageSize, SpanPlace};
+use crate::namespace::lookup::{ByteRange, LocatedPart, LocatedSpan, ObjectLookup, PageSize, SpanLocation};
 use crate::namespace::query;
 use crate::namespace::request::ListedPart;
 use crate::namespace::rows::{Content, ObjectPart};
-use crate::query::{Answer, Query};
+use crate::query::{Query, QueryResponse};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
 use crate::store::Column;
@@ -18,7 +18,7 @@ use crate::store::Column;
 const FROM: &str = "from";
 const TO: &str = "to";
 
-/// Makes an object of parts of these lengths.
+/// Creates a multipart object with parts of these lengths.
 fn multipart(world: &mut World, key: &str, parts: &[u64]) {
     let upload = world.upload(key);
     let parts: Vec<_> = (1..)
@@ -28,7 +28,8 @@ fn multipart(world: &mut World, key: &str, parts: &[u64]) {
     complete(world, key, upload, &parts);
 }
 
-/// Completes as a gateway does: slice by slice, each going on where the one before stopped.
+/// Completes an upload slice by slice, as a gateway does. Each slice continues where the previous one
+/// stopped. Returns the number of slices.
 fn complete(world: &mut World, key: &str, upload: UploadRef, parts: &[ListedPart]) -> usize {
     let (mut taken, mut manifest, mut slices) = (0, None, 0);
     while taken < parts.len() {
@@ -39,7 +40,7 @@ fn complete(world: &mut World, key: &str, upload: UploadRef, parts: &[ListedPart
             parts: known,
         } = world.submit(slice)
         else {
-            panic!("no manifest");
+            panic!("expected a Manifest reply");
         };
         assert!(!known.is_empty());
         taken += known.len();
@@ -54,22 +55,22 @@ fn complete(world: &mut World, key: &str, upload: UploadRef, parts: &[ListedPart
 fn part(world: &World, key: &str, number: u32) -> Option<LocatedPart> {
     let range = Some((ByteRange::Part(number), PageSize(64)));
     let found = query::object(&world.rows, world.bucket.bucket, key, None, range).expect("readable");
-    let Found::Object(found) = found else {
-        panic!("not stored")
+    let ObjectLookup::Object(found) = found else {
+        panic!("the object should exist")
     };
     if let Some(part) = &found.part {
         let located = covered(part.part.offset, &found.spans);
         assert!(located == part.part.bytes || found.spans.len() == 64);
     } else {
-        // Only what comes whole anyway.
-        let inlined = |span: &LocatedSpan| matches!(span.place, SpanPlace::Inline(_));
+        // Without a matching part, only inline data is returned, because it is always returned whole.
+        let inlined = |span: &LocatedSpan| matches!(span.place, SpanLocation::Inline(_));
         assert!(found.spans.iter().all(inlined));
     }
     found.part
 }
 
 #[test]
-fn each_part_is_found_by_its_number() {
+fn finds_each_part_by_number() {
     let mut world = World::new();
     let lengths = [5 * MIB, 9 * MIB, 5 * MIB, 1];
     multipart(&mut world, FROM, &lengths);
@@ -95,36 +96,36 @@ fn each_part_is_found_by_its_number() {
 }
 
 #[test]
-fn what_was_not_made_of_parts_is_its_own_first_part() {
+fn non_multipart_object_is_its_own_part_one() {
     let mut world = World::new();
     for bytes in [0, 10, CHUNK + 1] {
         world.put(FROM, 1, bytes);
-        let whole = part(&world, FROM, 1).expect("the whole");
+        let whole = part(&world, FROM, 1).expect("part 1 should be the whole object");
         assert_eq!((whole.part.offset, whole.part.bytes, whole.of), (0, bytes, None));
         assert_eq!(part(&world, FROM, 2), None);
     }
     multipart(&mut world, FROM, &[0]);
-    let empty = part(&world, FROM, 1).expect("a part without bytes");
+    let empty = part(&world, FROM, 1).expect("the empty part should exist");
     assert_eq!((empty.part.bytes, empty.of), (0, Some(1)));
     assert_eq!(part(&world, FROM, 2), None);
 }
 
 #[test]
-fn parts_are_listed_page_by_page_across_rows() {
+fn lists_parts_in_pages_across_rows() {
     let mut world = World::new();
-    world.checked = false;
+    world.checks_invariants = false;
     let count = EXTENTS_PER_PAGE + 44;
     multipart(&mut world, FROM, &vec![PART_BYTES_MIN; count]);
     world.check();
     let Content::Manifest(manifest) = world.object(FROM).expect("stored").version.content else {
-        panic!("no manifest")
+        panic!("the object should have a manifest")
     };
-    let page = |after, limit| match world.ask(&Query::ObjectParts {
+    let page = |after, limit| match world.query(&Query::ObjectParts {
         manifest,
         after,
         limit,
     }) {
-        Answer::ObjectParts(parts, of) => {
+        QueryResponse::ObjectParts(parts, of) => {
             assert_eq!(of as usize, count);
             parts
         }
@@ -148,19 +149,19 @@ fn parts_are_listed_page_by_page_across_rows() {
     }
     assert_eq!(page(0, usize::MAX).len(), count);
     assert_eq!(page(0, 0).len() + page(u32::MAX, 10).len(), 0);
-    world.checked = true;
+    world.checks_invariants = true;
     assert!(world.delete(FROM));
-    world.drain();
+    world.collect_garbage();
     world.assert_nothing_stored();
 }
 
 #[test]
-fn copied_parts_refer_to_the_source_and_outlive_it() {
+fn copied_parts_share_source_data_and_outlive_source() {
     let mut world = World::new();
     multipart(&mut world, FROM, &[6 * MIB, 6 * MIB, 6 * MIB]);
     let chunks = world.count(Column::Chunks);
     let upload = world.upload(TO);
-    // Ranges that begin and end within parts; in turn they are the whole.
+    // These ranges have their boundaries inside the source's parts, and together cover the whole object.
     let mut first = 0;
     for (number, bytes) in [(1, 5 * MIB + 1), (2, 8 * MIB), (3, 5 * MIB - 1)] {
         let part = world.copy_part((FROM, first, bytes), (TO, upload), number, u64::from(number));
@@ -177,7 +178,7 @@ fn copied_parts_refer_to_the_source_and_outlive_it() {
     }
     assert_eq!(first, 18 * MIB);
     assert!(world.delete(FROM));
-    world.drain();
+    world.collect_garbage();
     assert_eq!(world.count(Column::Chunks), chunks);
     complete(
         &mut world,
@@ -185,19 +186,19 @@ fn copied_parts_refer_to_the_source_and_outlive_it() {
         upload,
         &[listed(1, 1), listed(2, 2), listed(3, 3)],
     );
-    world.drain();
+    world.collect_garbage();
     assert_eq!(world.count(Column::Chunks), chunks);
     for (number, bytes) in [(1, 5 * MIB + 1), (2, 8 * MIB), (3, 5 * MIB - 1)] {
         let located = part(&world, TO, number).expect("there");
         assert_eq!((located.part.bytes, located.of), (bytes, Some(3)));
     }
     assert!(world.delete(TO));
-    world.drain();
+    world.collect_garbage();
     world.assert_nothing_stored();
 }
 
 #[test]
-fn a_part_is_copied_of_an_object_that_was_put_and_of_itself() {
+fn copies_part_from_plain_object_and_from_the_destination_itself() {
     let mut world = World::new();
     world.put(FROM, 1, 3 * CHUNK);
     world.put("empty", 2, 0);
@@ -209,21 +210,21 @@ fn a_part_is_copied_of_an_object_that_was_put_and_of_itself() {
     let nothing = world.copy_part(("empty", 0, 0), (TO, upload), 2, 2);
     world.done(SessionCommand::CopyPart(nothing));
     complete(&mut world, TO, upload, &[listed(1, 1)]);
-    // The object grows out of itself.
+    // Build a new version of the object from its own bytes.
     let upload = world.upload(TO);
     let again = world.copy_part((TO, 0, 1), (TO, upload), 1, 3);
     world.done(SessionCommand::CopyPart(again));
     complete(&mut world, TO, upload, &[listed(1, 3)]);
     assert!(world.delete(FROM) && world.delete("empty"));
-    world.drain();
+    world.collect_garbage();
     assert_eq!(world.count(Column::Chunks), 3);
     assert!(world.delete(TO));
-    world.drain();
+    world.collect_garbage();
     world.assert_nothing_stored();
 }
 
 #[test]
-fn what_cannot_be_copied_into_a_part_is_refused_and_changes_nothing() {
+fn rejects_invalid_part_copies_without_changes() {
     let mut world = World::new();
     world.put("inlined", 1, 100);
     world.put(FROM, 2, 2 * CHUNK);
@@ -245,31 +246,34 @@ fn what_cannot_be_copied_into_a_part_is_refused_and_changes_nothing() {
         composite,
     ];
     for wrong in invalid {
-        let refused = world.refused(SessionCommand::CopyPart(wrong.clone()));
-        assert!(matches!(refused, Rejection::Invalid(_)), "{wrong:?}: {refused:?}");
+        let rejection = world.rejected(SessionCommand::CopyPart(wrong.clone()));
+        assert!(
+            matches!(rejection, Rejection::Invalid(_)),
+            "{wrong:?}: {rejection:?}"
+        );
     }
-    let refused = world.refused(SessionCommand::CopyPart(elsewhere));
-    assert_eq!(refused, Rejection::NoSuchUpload);
+    let rejection = world.rejected(SessionCommand::CopyPart(elsewhere));
+    assert_eq!(rejection, Rejection::NoSuchUpload);
     world.put(FROM, 3, CHUNK);
-    let refused = world.refused(SessionCommand::CopyPart(stale));
-    assert_eq!(refused, Rejection::SourceChanged);
+    let rejection = world.rejected(SessionCommand::CopyPart(stale));
+    assert_eq!(rejection, Rejection::SourceChanged);
     assert!(matches!(
         world.object(FROM).expect("stored").version.content,
         Content::Single(_)
     ));
 }
 
-/// An object of so many extents in parts of about the least length.
-fn of_extents(world: &mut World, key: &str, extents: usize) {
+/// Creates an object with this many extents, using parts of the minimum size.
+fn create_with_extents(world: &mut World, key: &str, extents: usize) {
     multipart(world, key, &vec![PART_BYTES_MIN; extents]);
 }
 
 #[test]
-fn a_part_has_bounded_extents_and_so_has_an_upload() {
+fn limits_extents_per_part_and_per_upload() {
     let mut world = World::new();
-    world.checked = false;
-    of_extents(&mut world, FROM, EXTENTS_PER_PART + 1);
-    // Its parts copied askew: two extents for each.
+    world.checks_invariants = false;
+    create_with_extents(&mut world, FROM, EXTENTS_PER_PART + 1);
+    // Copy the parts at an offset of one byte, so that each has two extents.
     let count = EXTENTS_PER_PART as u64 / 2 + 1;
     let upload = world.upload("askew");
     let mut parts = Vec::new();
@@ -284,17 +288,17 @@ fn a_part_has_bounded_extents_and_so_has_an_upload() {
     let upload = world.upload(TO);
     let too_many = world.copy_part(("askew", 0, count * PART_BYTES_MIN), (TO, upload), 1, 1);
     assert_eq!(
-        world.refused(SessionCommand::CopyPart(too_many)),
+        world.rejected(SessionCommand::CopyPart(too_many)),
         Rejection::TooManyExtents
     );
     assert!(world.delete("askew"));
-    // The longest part, begun within one of its source.
+    // A part of the maximum size that starts in the middle of a source part.
     let long = PART_BYTES_MAX;
     for number in 1..=2 {
-        let most = world.copy_part((FROM, 1, long), (TO, upload), number, u64::from(number));
-        world.done(SessionCommand::CopyPart(most));
+        let largest = world.copy_part((FROM, 1, long), (TO, upload), number, u64::from(number));
+        world.done(SessionCommand::CopyPart(largest));
     }
-    // Over itself: as many are let go as are taken.
+    // Replacing a part with itself drops as many extents as it adds.
     let again = world.copy_part((FROM, 1, long), (TO, upload), 2, 2);
     world.done(SessionCommand::CopyPart(again));
     world.check();
@@ -317,10 +321,10 @@ fn a_part_has_bounded_extents_and_so_has_an_upload() {
     let slices = complete(&mut world, TO, upload, &parts);
     assert_eq!(slices, parts.len());
     world.check();
-    let found = part(&world, TO, 29).expect("the last");
+    let found = part(&world, TO, 29).expect("the last part should exist");
     assert_eq!((found.part.offset, found.part.bytes), (28 * long, long));
     assert!(world.delete(FROM) && world.delete(TO));
-    world.drain();
+    world.collect_garbage();
     world.check();
     world.assert_nothing_stored();
 }

@@ -1,6 +1,6 @@
-//! Random commands against a map of key to versions, while versioning is switched on and off: what is answered, what
-//! is stored, what listings show, and that nothing is left when everything was deleted. All invariants are checked
-//! after each command.
+//! Runs random commands against a reference model, a map from key to versions, while versioning is enabled
+//! and suspended. Compares the replies, the stored state and the listings, and checks that nothing is left
+//! after everything is deleted. All invariants are checked after each command.
 
 mod compare;
 mod quota;
@@ -8,12 +8,12 @@ mod quota;
 use super::world::{MIB, ROOT, World, etag, listed};
 use crate::checksum::Etag;
 use crate::command::{Command, SessionCommand};
-use crate::fat::query::ErasePermit;
+use crate::fat::query::DeletionPermit;
 use crate::ids::{BlobId, UploadRef, VersionId, VersionName};
 use crate::limits::PART_BYTES_MIN;
 use crate::namespace::request::{Body, Conditions, CopySource, DeleteObject, EtagMatch, SetObjectTags};
 use crate::namespace::rows::{BucketDocumentKind, Quota, Versioning};
-use crate::query::{Answer, Query};
+use crate::query::{Query, QueryResponse};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
 use crate::store::Column;
@@ -35,22 +35,23 @@ enum Condition {
 enum Op {
     Put(&'static str, u64, Condition),
     Delete(&'static str, Condition),
-    /// Replaces the tags of a version, or of what is current.
+    /// Replaces the tags of a named version or of the current one.
     Tag(&'static str, sample::Index, u8),
     DeleteVersion(&'static str, sample::Index),
-    /// From, to.
+    /// (source key, destination key, condition).
     Copy(&'static str, &'static str, Condition),
     CopyVersion(&'static str, sample::Index, &'static str),
     SetVersioning(Versioning),
     SetQuota(Quota),
     CreateUpload(&'static str),
     Part(sample::Index, u32, u64),
-    /// From, tenths of the source before the range and in it, upload, number.
+    /// (source key, start and length of the range in tenths of the source, upload, part number).
     CopyPart(&'static str, u8, u8, sample::Index, u32),
-    /// Parts are listed by the bits of a mask; completed, or left with a manifest half made.
+    /// The mask selects the parts to list. The flag determines whether the upload is completed or left with
+    /// an unfinished manifest.
     Complete(sample::Index, u8, Condition, bool),
     Abort(sample::Index),
-    /// Sets a document of the bucket's settings, or deletes it.
+    /// Sets or deletes a bucket settings document.
     Document(BucketDocumentKind, Option<&'static str>),
     Slice(u64),
     AbandonBlob(sample::Index),
@@ -105,14 +106,14 @@ fn op() -> impl Strategy<Value = Op> {
 struct Upload {
     key: &'static str,
     name: UploadRef,
-    /// (tag, bytes) by number.
+    /// (tag, bytes) by part number.
     parts: BTreeMap<u32, (u64, u64)>,
     open: bool,
 }
 
-/// A version, or a delete marker.
+/// A version or delete marker in the reference model.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Kept {
+struct ModelEntry {
     name: VersionName,
     id: VersionId,
     object: Option<(Etag, u64)>,
@@ -120,13 +121,13 @@ struct Kept {
 
 const KEYS: [&str; 3] = ["a", "a\0", "ä/b"];
 
-/// What must be stored.
+/// The expected state.
 struct Model {
     world: World,
     versioning: Versioning,
     /// By key, newest first.
-    keys: BTreeMap<&'static str, Vec<Kept>>,
-    /// Tags of versions that have some.
+    keys: BTreeMap<&'static str, Vec<ModelEntry>>,
+    /// The tags of the versions that have any.
     tags: BTreeMap<VersionId, Vec<(String, String)>>,
     uploads: Vec<Upload>,
     documents: BTreeMap<BucketDocumentKind, &'static str>,
@@ -156,23 +157,23 @@ impl Model {
     }
 
     fn current(&self, key: &str) -> Option<(Etag, u64)> {
-        self.keys[key].first().and_then(|kept| kept.object)
+        self.keys[key].first().and_then(|entry| entry.object)
     }
 
-    /// Puts what a command made in front of a key's versions.
-    fn keep(&mut self, key: &'static str, id: VersionId, object: Option<(Etag, u64)>) -> VersionName {
-        let kept = self.keys.entry(key).or_default();
+    /// Adds a new entry as the newest of a key.
+    fn add_entry(&mut self, key: &'static str, id: VersionId, object: Option<(Etag, u64)>) -> VersionName {
+        let existing = self.keys.entry(key).or_default();
         let name = if self.versioning == Versioning::Enabled {
             VersionName::Id(id)
         } else {
-            kept.retain(|kept| kept.name != VersionName::Null);
+            existing.retain(|existing| existing.name != VersionName::Null);
             VersionName::Null
         };
-        kept.insert(0, Kept { name, id, object });
+        existing.insert(0, ModelEntry { name, id, object });
         name
     }
 
-    /// The condition as sent, and the refusal that must follow.
+    /// Returns the conditions to send and the expected rejection, if any.
     fn condition(&self, key: &str, condition: Condition) -> (Conditions, Option<Rejection>) {
         let stored = self.current(key).map(|(etag, _)| etag.to_string());
         let current = EtagMatch::OneOf(vec![stored.clone().unwrap_or_default()]);
@@ -200,16 +201,17 @@ impl Model {
         (conditions, refusal)
     }
 
-    /// Submits a command that stores (etag, bytes) under `key` unless it must be refused. Answers whether it did.
+    /// Submits a command that stores (etag, bytes) under `key` unless a rejection is expected. Returns
+    /// whether the object was stored.
     fn store(
         &mut self,
         key: &'static str,
-        to_be: (Etag, u64),
+        object: (Etag, u64),
         refusal: Option<Rejection>,
         command: SessionCommand,
     ) -> bool {
         let refusal = refusal.or_else(|| {
-            self.exceeds(key, to_be, &command)
+            self.exceeds(key, object, &command)
                 .then_some(Rejection::QuotaExceeded)
         });
         match (self.world.submit(command), refusal) {
@@ -219,9 +221,9 @@ impl Model {
                 },
                 None,
             ) => {
-                assert_eq!(etag, to_be.0);
-                let kept = self.keep(key, version, Some(to_be));
-                assert_eq!(name, (self.versioning != Versioning::Off).then_some(kept));
+                assert_eq!(etag, object.0);
+                let new_name = self.add_entry(key, version, Some(object));
+                assert_eq!(name, (self.versioning != Versioning::Off).then_some(new_name));
                 true
             }
             (Reply::Refused(got), Some(expected)) => {
@@ -281,10 +283,10 @@ impl Model {
             Op::NewSession => self.new_session(),
             Op::DrainStep => {
                 self.world.run(&Command::DrainReleases {
-                    permit: ErasePermit::ALL,
+                    permit: DeletionPermit::ALL,
                 });
             }
-            Op::Drain => self.world.drain(),
+            Op::Drain => self.world.collect_garbage(),
         }
     }
 
@@ -307,7 +309,7 @@ impl Model {
             .map(|n| (n.to_string(), self.tag.to_string()))
             .collect();
         let named = self.any_version(key, version);
-        let (version, kept) = if named.id == VersionId::default() {
+        let (version, entry) = if named.id == VersionId::default() {
             (None, self.keys[key].first().copied())
         } else {
             (Some(named.name), Some(named))
@@ -320,9 +322,9 @@ impl Model {
             seen: None,
             tags: tags.clone(),
         }));
-        let expected = match (kept, version) {
+        let expected = match (entry, version) {
             (
-                Some(Kept {
+                Some(ModelEntry {
                     id,
                     name,
                     object: Some(_),
@@ -347,30 +349,30 @@ impl Model {
         copy.conditions = conditions;
         let source = self.current(from);
         let refusal = refusal.or(source.is_none().then_some(Rejection::SourceChanged));
-        let to_be = source.unwrap_or((etag(0), 0));
-        self.store(to, to_be, refusal, SessionCommand::CopyObject(copy));
+        let object = source.unwrap_or((etag(0), 0));
+        self.store(to, object, refusal, SessionCommand::CopyObject(copy));
     }
 
-    /// Copies any version, or what is none.
+    /// Copies an arbitrary version, which may be a delete marker or may not exist.
     fn copy_version(&mut self, from: &'static str, version: sample::Index, to: &'static str) {
-        let kept = self.any_version(from, version);
-        let copy = self.world.copy_of(from, CopySource::Named(kept.id), to);
-        let refusal = kept.object.is_none().then_some(Rejection::SourceChanged);
-        let to_be = kept.object.unwrap_or((etag(0), 0));
-        self.store(to, to_be, refusal, SessionCommand::CopyObject(copy));
+        let entry = self.any_version(from, version);
+        let copy = self.world.copy_of(from, CopySource::Named(entry.id), to);
+        let refusal = entry.object.is_none().then_some(Rejection::SourceChanged);
+        let object = entry.object.unwrap_or((etag(0), 0));
+        self.store(to, object, refusal, SessionCommand::CopyObject(copy));
     }
 
-    /// Any version or delete marker of a key, or one that it has not.
-    fn any_version(&self, key: &str, version: sample::Index) -> Kept {
+    /// Picks a version or delete marker of a key, or a nonexistent version.
+    fn any_version(&self, key: &str, version: sample::Index) -> ModelEntry {
         let id = VersionId::default();
-        let absent = Kept {
+        let absent = ModelEntry {
             name: VersionName::Id(id),
             id,
             object: None,
         };
-        let kept = &self.keys[key];
-        let at = version.index(kept.len() + 1);
-        kept.get(at).copied().unwrap_or(absent)
+        let entries = &self.keys[key];
+        let at = version.index(entries.len() + 1);
+        entries.get(at).copied().unwrap_or(absent)
     }
 
     fn delete(&mut self, key: &'static str, condition: Condition) {
@@ -393,7 +395,7 @@ impl Model {
             }
             Versioning::Enabled | Versioning::Suspended => {
                 let order = self.world.at.index;
-                Some(self.keep(key, VersionId { order, random }, None))
+                Some(self.add_entry(key, VersionId { order, random }, None))
             }
         };
         let expected = Reply::Deleted {
@@ -404,18 +406,18 @@ impl Model {
         assert_eq!(reply, expected);
     }
 
-    /// Deletes any version, or one that is not there, for good.
+    /// Permanently deletes an arbitrary version, which may not exist.
     fn delete_version(&mut self, key: &'static str, version: sample::Index) {
-        let kept = self.any_version(key, version);
+        let entry = self.any_version(key, version);
         let versions = self.keys.entry(key).or_default();
         let before = versions.len();
-        versions.retain(|other| other.name != kept.name);
+        versions.retain(|other| other.name != entry.name);
         let existed = versions.len() < before;
-        let delete = self.world.deletion(key, Some(kept.name));
+        let delete = self.world.deletion(key, Some(entry.name));
         let expected = Reply::Deleted {
             existed,
-            version: Some(kept.name),
-            delete_marker: existed && kept.object.is_none(),
+            version: Some(entry.name),
+            delete_marker: existed && entry.object.is_none(),
         };
         assert_eq!(self.world.submit(SessionCommand::DeleteObject(delete)), expected);
     }
@@ -435,9 +437,9 @@ impl Model {
             .world
             .finalize_part(upload.key, upload.name, number, tag, body);
         if !upload.open {
-            assert_eq!(self.world.refused(part), Rejection::NoSuchUpload);
+            assert_eq!(self.world.rejected(part), Rejection::NoSuchUpload);
         } else if self.exceeds_with_part(index, number, bytes) {
-            assert_eq!(self.world.refused(part), Rejection::QuotaExceeded);
+            assert_eq!(self.world.rejected(part), Rejection::QuotaExceeded);
         } else {
             self.world.done(part);
             self.uploads[index].parts.insert(number, (tag, bytes));
@@ -464,7 +466,7 @@ impl Model {
         let part = self
             .world
             .copy_part((from, first, bytes), (key, name), number, tag);
-        // Parts are never inlined, and neither is what is made of them.
+        // Parts are never stored inline, and neither are multipart objects.
         let inlined =
             source.is_some_and(|(etag, bytes)| matches!(etag, Etag::Md5(_)) && (1..=4096).contains(&bytes));
         let exceeds = self.exceeds_with_part(index, number, bytes);
@@ -506,25 +508,25 @@ impl Model {
             .find(|(_, _, bytes)| *bytes < PART_BYTES_MIN);
         if let Some(&(number, _, bytes)) = short {
             assert_eq!(
-                self.world.refused(slice),
+                self.world.rejected(slice),
                 Rejection::PartTooSmall { number, bytes }
             );
             return;
         }
         let Reply::Manifest { manifest, .. } = self.world.submit(slice) else {
-            panic!("no manifest");
+            panic!("expected a Manifest reply");
         };
         if !whole {
             return;
         }
         let tag = self.tag();
         let mut complete = self.world.complete_upload(key, name, manifest, tag);
-        let count = u32::try_from(parts.len()).expect("a few");
+        let count = u32::try_from(parts.len()).expect("the part count fits in a u32");
         complete.etag = Etag::Multipart([7; 16], count);
         let (conditions, refusal) = self.condition(key, condition);
         complete.conditions = conditions;
-        let to_be = (complete.etag, parts.iter().map(|(_, _, bytes)| bytes).sum());
-        let stored = self.store(key, to_be, refusal, SessionCommand::CompleteUpload(complete));
+        let object = (complete.etag, parts.iter().map(|(_, _, bytes)| bytes).sum());
+        let stored = self.store(key, object, refusal, SessionCommand::CompleteUpload(complete));
         self.uploads[index].open = !stored;
     }
 
@@ -538,7 +540,7 @@ impl Model {
         if std::mem::replace(&mut upload.open, false) {
             self.world.done(abort);
         } else {
-            assert_eq!(self.world.refused(abort), Rejection::NoSuchUpload);
+            assert_eq!(self.world.rejected(abort), Rejection::NoSuchUpload);
         }
     }
 
@@ -553,7 +555,7 @@ impl Model {
         assert_eq!(
             now == self.world.bucket,
             before == document,
-            "settings change when a document does"
+            "the settings version must change exactly when a document does"
         );
         self.world.bucket = now;
     }
@@ -566,28 +568,28 @@ impl Model {
         self.world.open_session();
     }
 
-    /// What is stored is what must be.
+    /// Checks that the stored state matches the model.
     fn compare(&self) {
         for kind in BucketDocumentKind::ALL {
             let bucket = self.world.bucket.bucket;
-            let stored = self.world.ask(&Query::BucketDocument { bucket, kind });
+            let stored = self.world.query(&Query::BucketDocument { bucket, kind });
             let expected = self.documents.get(&kind).map(|text| (*text).to_owned());
-            assert_eq!(stored, Answer::BucketDocument(expected));
+            assert_eq!(stored, QueryResponse::BucketDocument(expected));
         }
         for (key, versions) in &self.keys {
-            self.compare_found(key, None, versions.first());
-            for kept in versions {
-                self.compare_found(key, Some(kept.name), Some(kept));
-                if kept.name == VersionName::Null {
-                    self.compare_found(key, Some(VersionName::Id(kept.id)), None);
+            self.compare_lookup(key, None, versions.first());
+            for entry in versions {
+                self.compare_lookup(key, Some(entry.name), Some(entry));
+                if entry.name == VersionName::Null {
+                    self.compare_lookup(key, Some(VersionName::Id(entry.id)), None);
                 }
             }
-            if !versions.iter().any(|kept| kept.name == VersionName::Null) {
-                self.compare_found(key, Some(VersionName::Null), None);
+            if !versions.iter().any(|entry| entry.name == VersionName::Null) {
+                self.compare_lookup(key, Some(VersionName::Null), None);
             }
         }
         self.compare_listings();
-        assert_eq!(self.world.usage(), self.counted());
+        assert_eq!(self.world.usage(), self.expected_usage());
     }
 
     /// Deletes everything.
@@ -599,19 +601,19 @@ impl Model {
             }
         }
         for (key, versions) in std::mem::take(&mut self.keys) {
-            for kept in versions {
-                let delete = self.world.deletion(key, Some(kept.name));
+            for entry in versions {
+                let delete = self.world.deletion(key, Some(entry.name));
                 let reply = self.world.submit(SessionCommand::DeleteObject(delete));
                 assert!(matches!(reply, Reply::Deleted { existed: true, .. }));
             }
         }
         self.new_session();
-        self.world.drain();
+        self.world.collect_garbage();
         self.world.assert_nothing_stored();
         let remembered = self.world.keys(Column::Uploads);
         assert!(
             remembered.iter().all(|key| key[0] == b'u' || key[0] == b'd'),
-            "parts are left"
+            "part rows were not deleted"
         );
     }
 }
@@ -620,7 +622,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, cases: 150, ..ProptestConfig::default() })]
 
     #[test]
-    fn objects_are_what_a_map_says(ops in collection::vec(op(), 1..50)) {
+    fn objects_match_reference_model(ops in collection::vec(op(), 1..50)) {
         let mut model = Model::new();
         for op in ops {
             model.apply(op);

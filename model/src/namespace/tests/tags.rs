@@ -1,4 +1,4 @@
-//! Tags of objects: set with them, changed afterwards, bounded.
+//! Object tags: setting them on upload, changing them later, and their limits.
 
 use super::world::{ROOT, World};
 use crate::command::SessionCommand;
@@ -35,7 +35,7 @@ fn stored_tags(world: &World) -> Vec<(String, String)> {
 }
 
 #[test]
-fn tags_are_replaced_as_a_whole_and_nothing_else_is() {
+fn setting_tags_replaces_all_tags_and_nothing_else() {
     let mut world = World::new();
     let body = world.body(5);
     let mut finalize = world.finalize(KEY, 1, body);
@@ -47,7 +47,11 @@ fn tags_are_replaced_as_a_whole_and_nothing_else_is() {
     for new in [tags(&[("c", "3")]), Vec::new()] {
         let command = set(&world, None, new.clone());
         assert_eq!(world.submit(command), changed(version));
-        assert_eq!(world.changes.len() - 1, 1, "the version, and the outcome");
+        assert_eq!(
+            world.changes.len() - 1,
+            1,
+            "only the version row and the outcome should change"
+        );
         let mut after = world.object(KEY).expect("stored").version;
         assert_eq!(std::mem::take(&mut after.metadata.tags), new);
         let mut same = before.clone();
@@ -57,14 +61,14 @@ fn tags_are_replaced_as_a_whole_and_nothing_else_is() {
 }
 
 #[test]
-fn only_the_version_that_is_named_is_changed() {
+fn changes_tags_only_of_the_named_version() {
     let mut world = World::new();
     let command = set(&world, None, tags(&[("a", "1")]));
-    assert_eq!(world.refused(command), Rejection::NoSuchKey);
+    assert_eq!(world.rejected(command), Rejection::NoSuchKey);
     let old = world.put(KEY, 1, 5);
     let new = world.put(KEY, 2, 5);
     let command = set(&world, Some(VersionName::Id(old)), tags(&[("a", "1")]));
-    assert_eq!(world.refused(command), Rejection::NoSuchVersion);
+    assert_eq!(world.rejected(command), Rejection::NoSuchVersion);
     assert_eq!(stored_tags(&world), []);
     let command = set(&world, Some(VersionName::Null), tags(&[("a", "1")]));
     assert_eq!(world.submit(command), changed(new));
@@ -72,7 +76,7 @@ fn only_the_version_that_is_named_is_changed() {
 }
 
 #[test]
-fn tags_out_of_bounds_change_nothing() {
+fn rejects_invalid_tags_without_changes() {
     let mut world = World::new();
     world.put(KEY, 1, 5);
     let many: Vec<(String, String)> = (0..=TAGS_PER_OBJECT)
@@ -89,14 +93,14 @@ fn tags_out_of_bounds_change_nothing() {
     ] {
         let command = set(&world, None, wrong.clone());
         assert!(
-            matches!(world.refused(command), Rejection::Invalid(_)),
+            matches!(world.rejected(command), Rejection::Invalid(_)),
             "{wrong:?}"
         );
         let body = world.body(5);
         let mut finalize = world.finalize(KEY, 2, body);
         finalize.metadata.tags = wrong;
-        let refused = world.refused(SessionCommand::FinalizeObject(finalize));
-        assert!(matches!(refused, Rejection::Invalid(_)));
+        let rejection = world.rejected(SessionCommand::FinalizeObject(finalize));
+        assert!(matches!(rejection, Rejection::Invalid(_)));
     }
     assert_eq!(stored_tags(&world), []);
     let command = set(&world, None, many[1..].to_vec());

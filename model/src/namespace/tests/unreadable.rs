@@ -11,16 +11,17 @@ use crate::namespace::{class_usage, objects};
 use crate::reply::Reply;
 use std::collections::BTreeMap;
 
-/// Checks the count of chunks and the listed objects with every page size. A key with `!` is lost.
+/// Checks the count of unreadable chunks and the listed objects at every page size. A `!` suffix marks a key
+/// as lost.
 fn assert_unreadable(world: &World, chunks: u64, keys: &[&str]) {
     let offline = Offline::read(&world.rows).unwrap();
     for limit in 1..12 {
-        let (mut counted, mut position) = (0, Some(Position::default()));
+        let (mut total, mut position) = (0, Some(Position::default()));
         while let Some(from) = position {
             let (found, next) = offline.count_unreadable(&world.rows, from, limit).unwrap();
-            (counted, position) = (counted + found, next);
+            (total, position) = (total + found, next);
         }
-        assert_eq!(counted, chunks, "limit {limit}");
+        assert_eq!(total, chunks, "limit {limit}");
         let (mut listed, mut after) = (Vec::new(), None);
         loop {
             let (page, next) = objects::unreadable(&world.rows, after.as_ref(), limit).unwrap();
@@ -53,9 +54,9 @@ fn damage_all_copies(world: &mut World, vendor: u64) {
 }
 
 #[test]
-fn finds_each_chunk_once_whose_good_copies_are_all_offline() {
+fn counts_each_chunk_with_only_offline_copies_once() {
     let mut world = World::upgraded();
-    // The world places chunks on these pairs of vendors in turn.
+    // `World` places chunks on these pairs of vendors in turn.
     for key in ["at-2-3", "at-3-1", "at-1-2"] {
         world.put(key, 1, CHUNK);
     }
@@ -89,12 +90,12 @@ fn finds_each_chunk_once_whose_good_copies_are_all_offline() {
 }
 
 #[test]
-fn a_class_is_in_use_until_its_last_chunk_is_deleted() {
+fn class_is_in_use_until_its_last_chunk_is_deleted() {
     let mut world = World::upgraded();
     world.put("deleted", 1, 3 * CHUNK);
     world.put("kept", 2, CHUNK);
     world.delete("deleted");
-    world.drain();
+    world.collect_garbage();
     let search = |world: &World| {
         let (mut found, mut after) = (BTreeMap::new(), None);
         loop {
@@ -108,7 +109,7 @@ fn a_class_is_in_use_until_its_last_chunk_is_deleted() {
     assert!(evidence.uses(&world.rows, "STANDARD").unwrap());
     assert!(!evidence.uses(&world.rows, "GLACIER").unwrap());
     world.delete("kept");
-    world.drain();
+    world.collect_garbage();
     assert!(!evidence.uses(&world.rows, "STANDARD").unwrap());
     assert!(search(&world).is_empty());
 }

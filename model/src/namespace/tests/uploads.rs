@@ -1,15 +1,15 @@
-//! Multipart uploads: parts, complete, abort, and what each does to the others.
+//! Multipart uploads: uploading parts, completing and aborting, and how these interact.
 
 use super::world::{CHUNK, MIB, ROOT, World, etag, listed, multipart_etag};
 use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, Etag};
 use crate::cluster_time::ClusterTime;
 use crate::command::{Command, SessionCommand};
-use crate::fat::query::ErasePermit;
+use crate::fat::query::DeletionPermit;
 use crate::ids::{ManifestId, UploadRef};
 use crate::limits::{COMPLETED_UPLOAD_KEPT_MS, EXTENTS_PER_PAGE, PART_BYTES_MIN, PARTS_PER_UPLOAD};
 use crate::namespace::request::{Body, Conditions, EtagMatch, ListedPart};
 use crate::namespace::rows::{Content, UploadState};
-use crate::query::{Answer, Query};
+use crate::query::{Query, QueryResponse};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
 use crate::store::Column;
@@ -23,8 +23,8 @@ fn upload_state(world: &World, upload: UploadRef) -> Option<UploadState> {
         key: KEY.to_owned(),
         upload,
     };
-    match world.ask(&query) {
-        Answer::Upload(row) => row.map(|row| row.state),
+    match world.query(&query) {
+        QueryResponse::Upload(row) => row.map(|row| row.state),
         other => panic!("{other:?}"),
     }
 }
@@ -37,7 +37,7 @@ fn two_parts(world: &mut World, upload: UploadRef) -> Vec<ListedPart> {
 }
 
 #[test]
-fn an_upload_is_completed_once_and_answers_the_same_again() {
+fn completing_an_upload_is_idempotent() {
     let mut world = World::new();
     world.put(KEY, 5, 10);
     let upload = world.upload(KEY);
@@ -64,14 +64,14 @@ fn an_upload_is_completed_once_and_answers_the_same_again() {
         other => panic!("{other:?}"),
     }
     let abort = world.abort(KEY, upload);
-    assert_eq!(world.refused(abort), Rejection::NoSuchUpload);
+    assert_eq!(world.rejected(abort), Rejection::NoSuchUpload);
     let late = world.finalize_part(KEY, upload, 2, 4, Body::Empty);
-    assert_eq!(world.refused(late), Rejection::NoSuchUpload);
-    world.drain();
-    // The manifest keeps the blobs when the parts are gone.
+    assert_eq!(world.rejected(late), Rejection::NoSuchUpload);
+    world.collect_garbage();
+    // The manifest keeps the blobs alive after the parts are garbage-collected.
     assert_eq!((world.count(Column::Chunks), world.count(Column::Blobs)), (6, 2));
     assert!(world.delete(KEY));
-    world.drain();
+    world.collect_garbage();
     world.assert_nothing_stored();
     assert!(matches!(
         upload_state(&world, upload),
@@ -80,7 +80,7 @@ fn an_upload_is_completed_once_and_answers_the_same_again() {
 }
 
 #[test]
-fn a_completed_upload_is_forgotten_in_time() {
+fn completed_upload_row_expires() {
     let mut world = World::new();
     world.run(&Command::Tick {
         to: ClusterTime(1000),
@@ -88,7 +88,7 @@ fn a_completed_upload_is_forgotten_in_time() {
     let upload = world.upload(KEY);
     let part = world.part(KEY, upload, 1, 1, 0);
     world.complete(KEY, upload, &[part], 1);
-    world.drain();
+    world.collect_garbage();
     let due = 1000 + COMPLETED_UPLOAD_KEPT_MS;
     world.run(&Command::Tick {
         to: ClusterTime(due - 1),
@@ -99,14 +99,14 @@ fn a_completed_upload_is_forgotten_in_time() {
     world.open_session();
     let again = world.complete_upload(KEY, upload, ManifestId(1), 99);
     assert_eq!(
-        world.refused(SessionCommand::CompleteUpload(again)),
+        world.rejected(SessionCommand::CompleteUpload(again)),
         Rejection::NoSuchUpload
     );
     assert!(world.object(KEY).is_some());
 }
 
 #[test]
-fn an_aborted_upload_is_gone_at_once_and_drained() {
+fn aborted_upload_disappears_immediately_and_is_garbage_collected() {
     let mut world = World::new();
     for complete in [false, true] {
         let upload = world.upload(KEY);
@@ -116,21 +116,21 @@ fn an_aborted_upload_is_gone_at_once_and_drained() {
         }
         let abort = world.abort(KEY, upload);
         world.done(abort.clone());
-        assert_eq!(world.refused(abort), Rejection::NoSuchUpload);
+        assert_eq!(world.rejected(abort), Rejection::NoSuchUpload);
         assert_eq!(upload_state(&world, upload), None);
         assert_eq!(world.usage().uploads, 0);
         let late = world.finalize_part(KEY, upload, 2, 4, Body::Empty);
-        assert_eq!(world.refused(late), Rejection::NoSuchUpload);
+        assert_eq!(world.rejected(late), Rejection::NoSuchUpload);
         let slice = world.complete_slice(KEY, upload, None, &parts, true);
-        assert_eq!(world.refused(slice), Rejection::NoSuchUpload);
-        world.drain();
+        assert_eq!(world.rejected(slice), Rejection::NoSuchUpload);
+        world.collect_garbage();
         world.assert_nothing_stored();
         assert_eq!(world.count(Column::Uploads), 0);
     }
 }
 
 #[test]
-fn an_upload_is_found_only_by_its_whole_name() {
+fn upload_lookup_requires_matching_id_key_and_bucket() {
     let mut world = World::new();
     let upload = world.upload(KEY);
     let guessed = UploadRef {
@@ -138,20 +138,20 @@ fn an_upload_is_found_only_by_its_whole_name() {
         ..upload
     };
     let abort = world.abort(KEY, guessed);
-    assert_eq!(world.refused(abort), Rejection::NoSuchUpload);
+    assert_eq!(world.rejected(abort), Rejection::NoSuchUpload);
     let abort = world.abort("other", upload);
-    assert_eq!(world.refused(abort), Rejection::NoSuchUpload);
+    assert_eq!(world.rejected(abort), Rejection::NoSuchUpload);
     let first = world.bucket;
     world.bucket = world.make_bucket("second");
     let abort = world.abort(KEY, upload);
-    assert_eq!(world.refused(abort), Rejection::NoSuchUpload);
+    assert_eq!(world.rejected(abort), Rejection::NoSuchUpload);
     world.bucket = first;
     let abort = world.abort(KEY, upload);
     world.done(abort);
 }
 
 #[test]
-fn a_replaced_part_releases_its_bytes_and_makes_the_complete_start_again() {
+fn replacing_a_part_frees_its_data_and_restarts_completion() {
     let mut world = World::new();
     let upload = world.upload(KEY);
     let mut parts = two_parts(&mut world, upload);
@@ -159,77 +159,77 @@ fn a_replaced_part_releases_its_bytes_and_makes_the_complete_start_again() {
     parts[0] = world.part(KEY, upload, 1, 9, PART_BYTES_MIN + 1);
     let complete = world.complete_upload(KEY, upload, old, 3);
     assert_eq!(
-        world.refused(SessionCommand::CompleteUpload(complete)),
+        world.rejected(SessionCommand::CompleteUpload(complete)),
         Rejection::PartsChanged
     );
     let slice = world.complete_slice(KEY, upload, Some(old), &parts, true);
-    assert_eq!(world.refused(slice), Rejection::PartsChanged);
-    // The old part's bytes live as long as the old manifest refers to them.
-    world.drain();
+    assert_eq!(world.rejected(slice), Rejection::PartsChanged);
+    // The old part's data is kept for as long as the old manifest refers to it.
+    world.collect_garbage();
     assert_eq!(world.count(Column::Blobs), 3);
     let new = world.begin_complete(KEY, upload, &parts);
-    world.drain();
+    world.collect_garbage();
     assert_eq!(world.count(Column::Blobs), 2);
     let stale = world.complete_upload(KEY, upload, old, 3);
     assert_eq!(
-        world.refused(SessionCommand::CompleteUpload(stale)),
+        world.rejected(SessionCommand::CompleteUpload(stale)),
         Rejection::PartsChanged
     );
     let complete = world.complete_upload(KEY, upload, new, 3);
     world.stored(SessionCommand::CompleteUpload(complete));
-    world.drain();
+    world.collect_garbage();
     assert_eq!(
         world.object(KEY).expect("stored").version.bytes,
         PART_BYTES_MIN + 1 + 3 * CHUNK + 9
     );
     world.delete(KEY);
-    world.drain();
+    world.collect_garbage();
     world.assert_nothing_stored();
 }
 
 #[test]
-fn listed_parts_must_be_there_in_order_the_same_and_large_enough() {
+fn listed_parts_must_exist_be_ordered_match_and_meet_minimum_size() {
     let mut world = World::new();
     let upload = world.upload(KEY);
     let parts = two_parts(&mut world, upload);
     let small = world.part(KEY, upload, 8, 8, PART_BYTES_MIN - 1);
-    let mut refused = |parts: &[ListedPart], last| {
+    let mut rejection = |parts: &[ListedPart], last| {
         let slice = world.complete_slice(KEY, upload, None, parts, last);
-        world.refused(slice)
+        world.rejected(slice)
     };
-    assert!(matches!(refused(&[], true), Rejection::Invalid(_)));
+    assert!(matches!(rejection(&[], true), Rejection::Invalid(_)));
     assert_eq!(
-        refused(&[parts[1].clone(), parts[0].clone()], true),
+        rejection(&[parts[1].clone(), parts[0].clone()], true),
         Rejection::InvalidPartOrder
     );
     assert_eq!(
-        refused(&[parts[0].clone(), parts[0].clone()], true),
+        rejection(&[parts[0].clone(), parts[0].clone()], true),
         Rejection::InvalidPartOrder
     );
-    assert_eq!(refused(&[listed(0, 1)], true), Rejection::InvalidPartOrder);
-    assert_eq!(refused(&[listed(2, 1)], true), Rejection::InvalidPart(2));
-    assert_eq!(refused(&[listed(1, 2)], true), Rejection::InvalidPart(1));
+    assert_eq!(rejection(&[listed(0, 1)], true), Rejection::InvalidPartOrder);
+    assert_eq!(rejection(&[listed(2, 1)], true), Rejection::InvalidPart(2));
+    assert_eq!(rejection(&[listed(1, 2)], true), Rejection::InvalidPart(1));
     let checksummed = ListedPart {
         checksum: Some(Bytes::from_static(&[0; 4])),
         ..parts[0].clone()
     };
-    assert_eq!(refused(&[checksummed], true), Rejection::InvalidPart(1));
+    assert_eq!(rejection(&[checksummed], true), Rejection::InvalidPart(1));
     let too_small = Rejection::PartTooSmall {
         number: 8,
         bytes: PART_BYTES_MIN - 1,
     };
-    assert_eq!(refused(std::slice::from_ref(&small), false), too_small);
+    assert_eq!(rejection(std::slice::from_ref(&small), false), too_small);
     let after_small = world.part(KEY, upload, 9, 9, 1);
     let slice = world.complete_slice(KEY, upload, None, &[small.clone(), after_small], true);
-    assert_eq!(world.refused(slice), too_small);
+    assert_eq!(world.rejected(slice), too_small);
     world.complete(KEY, upload, &[parts[0].clone(), small], 3);
-    // Parts that were not listed go with the upload.
-    world.drain();
+    // Parts that were not listed are deleted with the upload.
+    world.collect_garbage();
     assert_eq!(world.count(Column::Blobs), 2);
 }
 
 #[test]
-fn checksums_of_parts_are_compared_where_the_client_lists_them() {
+fn verifies_part_checksums_that_the_client_lists() {
     let mut world = World::new();
     let upload = world.upload(KEY);
     let mut part = world.finalize_part(KEY, upload, 1, 1, Body::Empty);
@@ -248,7 +248,7 @@ fn checksums_of_parts_are_compared_where_the_client_lists_them() {
         ..listed(1, 1)
     };
     let wrong = world.complete_slice(KEY, upload, None, &[list(&[1, 2, 3, 5])], true);
-    assert_eq!(world.refused(wrong), Rejection::InvalidPart(1));
+    assert_eq!(world.rejected(wrong), Rejection::InvalidPart(1));
     let right = world.complete_slice(KEY, upload, None, &[list(&[1, 2, 3, 4])], true);
     match world.submit(right) {
         Reply::Manifest { parts, .. } => assert_eq!(parts, [(etag(1), Some(checksum), 0)]),
@@ -257,7 +257,7 @@ fn checksums_of_parts_are_compared_where_the_client_lists_them() {
 }
 
 #[test]
-fn a_complete_checks_conditions_and_sizes_and_needs_its_last_parts() {
+fn completion_checks_conditions_and_size_and_requires_final_slice() {
     let mut world = World::new();
     world.put(KEY, 5, 10);
     let upload = world.upload(KEY);
@@ -268,39 +268,39 @@ fn a_complete_checks_conditions_and_sizes_and_needs_its_last_parts() {
     };
     let early = world.complete_upload(KEY, upload, manifest, 3);
     assert!(matches!(
-        world.refused(SessionCommand::CompleteUpload(early)),
+        world.rejected(SessionCommand::CompleteUpload(early)),
         Rejection::Invalid(_)
     ));
     let slice = world.complete_slice(KEY, upload, Some(manifest), &parts[..1], true);
-    assert_eq!(world.refused(slice), Rejection::InvalidPartOrder);
+    assert_eq!(world.rejected(slice), Rejection::InvalidPartOrder);
     let slice = world.complete_slice(KEY, upload, Some(manifest), &parts[1..], true);
     assert!(matches!(world.submit(slice), Reply::Manifest { .. }));
     let more = world.part(KEY, upload, 7, 2, 3 * CHUNK + 9);
     let manifest = world.begin_complete(KEY, upload, &[parts[0].clone(), more]);
     let slice = world.complete_slice(KEY, upload, Some(manifest), &[listed(8, 1)], true);
-    assert!(matches!(world.refused(slice), Rejection::Invalid(_)));
+    assert!(matches!(world.rejected(slice), Rejection::Invalid(_)));
 
     let mut complete = world.complete_upload(KEY, upload, manifest, 3);
     complete.conditions = Conditions {
         if_match: None,
         if_none_match: Some(EtagMatch::Any),
     };
-    let refused = world.refused(SessionCommand::CompleteUpload(complete.clone()));
-    assert_eq!(refused, Rejection::PreconditionFailed);
+    let rejection = world.rejected(SessionCommand::CompleteUpload(complete.clone()));
+    assert_eq!(rejection, Rejection::PreconditionFailed);
     complete.conditions = Conditions {
         if_match: Some(EtagMatch::OneOf(vec![etag(5).to_string()])),
         if_none_match: None,
     };
     complete.expected_bytes = Some(1);
-    let refused = world.refused(SessionCommand::CompleteUpload(complete.clone()));
-    assert!(matches!(refused, Rejection::Size(_)));
+    let rejection = world.rejected(SessionCommand::CompleteUpload(complete.clone()));
+    assert!(matches!(rejection, Rejection::Size(_)));
     complete.expected_bytes = Some(PART_BYTES_MIN + 3 * CHUNK + 9);
     world.stored(SessionCommand::CompleteUpload(complete));
     assert_eq!(world.object(KEY).expect("stored").version.etag, multipart_etag(3));
 }
 
 #[test]
-fn an_upload_of_one_empty_part_becomes_an_empty_object() {
+fn upload_with_one_empty_part_becomes_empty_object() {
     let mut world = World::new();
     let upload = world.upload(KEY);
     let part = world.part(KEY, upload, 1, 1, 0);
@@ -308,31 +308,31 @@ fn an_upload_of_one_empty_part_becomes_an_empty_object() {
     let version = world.object(KEY).expect("stored").version;
     assert_eq!((version.bytes, version.content), (0, Content::Empty));
     world.delete(KEY);
-    world.drain();
+    world.collect_garbage();
     world.assert_nothing_stored();
 }
 
 #[test]
-fn parts_are_checked_before_they_are_taken() {
+fn rejects_invalid_parts() {
     let mut world = World::new();
     let upload = world.upload(KEY);
     for number in [0, PARTS_PER_UPLOAD + 1] {
         let part = world.finalize_part(KEY, upload, number, 1, Body::Empty);
-        assert!(matches!(world.refused(part), Rejection::Invalid(_)));
+        assert!(matches!(world.rejected(part), Rejection::Invalid(_)));
     }
     let inline = world.inline(10);
     let part = world.finalize_part(KEY, upload, 1, 1, inline);
-    assert!(matches!(world.refused(part), Rejection::Invalid(_)));
+    assert!(matches!(world.rejected(part), Rejection::Invalid(_)));
     let mut part = world.finalize_part(KEY, upload, 1, 1, Body::Empty);
     if let SessionCommand::FinalizePart(part) = &mut part {
         part.etag = Etag::Multipart([0; 16], 1);
     }
-    assert!(matches!(world.refused(part), Rejection::Invalid(_)));
+    assert!(matches!(world.rejected(part), Rejection::Invalid(_)));
     let mut part = world.finalize_part(KEY, upload, 1, 1, Body::Empty);
     if let SessionCommand::FinalizePart(part) = &mut part {
         part.actor.user = crate::ids::UserId(3);
     }
-    assert_eq!(world.refused(part), Rejection::StaleSettings);
+    assert_eq!(world.rejected(part), Rejection::StaleSettings);
     let missing = SessionCommand::CreateUpload {
         actor: ROOT,
         bucket: world.bucket,
@@ -344,13 +344,13 @@ fn parts_are_checked_before_they_are_taken() {
         now: crate::cluster_time::WallTime(0),
     };
     assert_eq!(
-        world.refused(missing),
+        world.rejected(missing),
         Rejection::NoSuchClass("FROZEN".to_owned())
     );
 }
 
 #[test]
-fn the_name_of_a_parts_blob_does_not_come_back_while_its_bytes_are_there() {
+fn blob_id_of_a_part_cannot_be_reused_while_its_data_exists() {
     let mut world = World::new();
     let upload = world.upload(KEY);
     let blob = world.blob();
@@ -362,19 +362,19 @@ fn the_name_of_a_parts_blob_does_not_come_back_while_its_bytes_are_there() {
     let first = part(&mut world, 1, CHUNK);
     world.done(first);
     let again = part(&mut world, 2, CHUNK);
-    assert!(matches!(world.refused(again), Rejection::Blob(..)));
+    assert!(matches!(world.rejected(again), Rejection::Blob(..)));
     world.part(KEY, upload, 1, 2, 0);
     let again = part(&mut world, 2, CHUNK);
-    assert!(matches!(world.refused(again), Rejection::Blob(..)));
+    assert!(matches!(world.rejected(again), Rejection::Blob(..)));
     world.run(&Command::DrainReleases {
-        permit: ErasePermit::ALL,
+        permit: DeletionPermit::ALL,
     });
     let again = part(&mut world, 2, CHUNK);
-    assert!(matches!(world.refused(again), Rejection::Blob(..)));
+    assert!(matches!(world.rejected(again), Rejection::Blob(..)));
 }
 
 #[test]
-fn parts_are_listed_in_pages() {
+fn lists_parts_in_pages() {
     let mut world = World::new();
     let upload = world.upload(KEY);
     for number in [1, 2, 300, 10_000] {
@@ -382,8 +382,10 @@ fn parts_are_listed_in_pages() {
     }
     let numbers = |upload, after, limit| {
         let query = Query::Parts { upload, after, limit };
-        match world.ask(&query) {
-            Answer::Parts(parts, more) => (parts.iter().map(|part| part.number).collect::<Vec<_>>(), more),
+        match world.query(&query) {
+            QueryResponse::Parts(parts, more) => {
+                (parts.iter().map(|part| part.number).collect::<Vec<_>>(), more)
+            }
             other => panic!("{other:?}"),
         }
     };
@@ -396,9 +398,9 @@ fn parts_are_listed_in_pages() {
 }
 
 #[test]
-fn the_largest_upload_is_completed_located_and_drained_in_bounded_commands() {
+fn largest_upload_is_completed_and_collected_in_bounded_commands() {
     let mut world = World::new();
-    world.checked = false;
+    world.checks_invariants = false;
     let upload = world.upload(KEY);
     let bytes = PART_BYTES_MIN;
     let parts: Vec<ListedPart> = (1..=PARTS_PER_UPLOAD)
@@ -421,7 +423,7 @@ fn the_largest_upload_is_completed_located_and_drained_in_bounded_commands() {
     assert_eq!(world.usage().bytes, bytes * u64::from(PARTS_PER_UPLOAD));
     world.delete(KEY);
     world.check();
-    world.drain();
+    world.collect_garbage();
     world.check();
     world.assert_nothing_stored();
 }

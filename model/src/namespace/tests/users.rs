@@ -5,7 +5,7 @@ use crate::command::SessionCommand;
 use crate::limits::LIST_PAGE_KEYS_MAX;
 use crate::namespace::request::{Actor, Body};
 use crate::namespace::rows::UserPolicy;
-use crate::query::{Answer, Query};
+use crate::query::{Query, QueryResponse};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
 
@@ -19,12 +19,13 @@ fn create(name: &str, access_key: &str) -> SessionCommand {
 }
 
 #[test]
-fn a_user_acts_until_its_settings_change() {
+fn user_requests_succeed_until_its_settings_change() {
     let mut world = World::new();
     let Reply::User(user) = world.submit(create("alice", "AKIA1")) else {
         panic!()
     };
-    let Answer::AccessKey(Some((row, alice))) = world.ask(&Query::AccessKey("AKIA1".to_owned())) else {
+    let QueryResponse::AccessKey(Some((row, alice))) = world.query(&Query::AccessKey("AKIA1".to_owned()))
+    else {
         panic!()
     };
     assert_eq!((row.user, alice.user, alice.name.as_str()), (user, user, "alice"));
@@ -38,13 +39,13 @@ fn a_user_acts_until_its_settings_change() {
         access_key: "AKIA1".to_owned(),
     };
     world.done(delete.clone());
-    assert_eq!(world.refused(delete), Rejection::NoSuchAccessKey);
+    assert_eq!(world.rejected(delete), Rejection::NoSuchAccessKey);
     assert_eq!(
-        world.ask(&Query::AccessKey("AKIA1".to_owned())),
-        Answer::AccessKey(None)
+        world.query(&Query::AccessKey("AKIA1".to_owned())),
+        QueryResponse::AccessKey(None)
     );
     assert_eq!(
-        world.refused(SessionCommand::FinalizeObject(finalize)),
+        world.rejected(SessionCommand::FinalizeObject(finalize)),
         Rejection::StaleSettings
     );
 }
@@ -56,11 +57,11 @@ fn names_and_access_keys_are_unique() {
         panic!()
     };
     assert_eq!(
-        world.refused(create("alice", "AKIA2")),
+        world.rejected(create("alice", "AKIA2")),
         Rejection::UserExists("alice".to_owned())
     );
     assert_eq!(
-        world.refused(create("bob", "AKIA1")),
+        world.rejected(create("bob", "AKIA1")),
         Rejection::UserExists("AKIA1".to_owned())
     );
     let Reply::User(bob) = world.submit(create("bob", "AKIA2")) else {
@@ -68,11 +69,11 @@ fn names_and_access_keys_are_unique() {
     };
     for (name, access_key) in [("", "AKIA3"), ("carol", "")] {
         assert!(matches!(
-            world.refused(create(name, access_key)),
+            world.rejected(create(name, access_key)),
             Rejection::Invalid(_)
         ));
     }
-    let Answer::Users(users) = world.ask(&Query::Users) else {
+    let QueryResponse::Users(users) = world.query(&Query::Users) else {
         panic!()
     };
     assert_eq!(
@@ -82,14 +83,14 @@ fn names_and_access_keys_are_unique() {
     let names = ["bob", "carol", "alice", "AKIA1", "ali", ""].map(str::to_owned);
     let known = [true, false, true, false, false, false];
     assert_eq!(
-        world.ask(&Query::UsersNamed(names.to_vec())),
-        Answer::UsersNamed(known.to_vec())
+        world.query(&Query::UsersNamed(names.to_vec())),
+        QueryResponse::UsersNamed(known.to_vec())
     );
     let too_many = vec!["bob".to_owned(); LIST_PAGE_KEYS_MAX + 1];
-    let Answer::UsersNamed(answered) = world.ask(&Query::UsersNamed(too_many)) else {
+    let QueryResponse::UsersNamed(results) = world.query(&Query::UsersNamed(too_many)) else {
         panic!()
     };
-    assert_eq!(answered.len(), LIST_PAGE_KEYS_MAX);
+    assert_eq!(results.len(), LIST_PAGE_KEYS_MAX);
     let keys = vec![("AKIA1".to_owned(), alice), ("AKIA2".to_owned(), bob)];
-    assert_eq!(world.ask(&Query::AccessKeys), Answer::AccessKeys(keys));
+    assert_eq!(world.query(&Query::AccessKeys), QueryResponse::AccessKeys(keys));
 }

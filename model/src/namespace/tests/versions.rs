@@ -1,4 +1,5 @@
-//! Versioning: what a key keeps, what becomes current when a version goes, what it costs, how versions are listed.
+//! Versioning: which versions a key keeps, which becomes current after a deletion, the cost of writes, and
+//! version listings.
 
 use super::objects::command_cost;
 use super::world::{MIB, ROOT, World, etag};
@@ -6,11 +7,11 @@ use crate::command::SessionCommand;
 use crate::ids::{VersionId, VersionName};
 use crate::limits::LIST_PAGE_KEYS_MAX;
 use crate::namespace::keys::{self, VersionKey};
-use crate::namespace::lookup::{Found, ListedVersion, VersionsReply, VersionsRequest};
+use crate::namespace::lookup::{ListedVersion, ObjectLookup, VersionsReply, VersionsRequest};
 use crate::namespace::request::{Conditions, CopySource, DeleteObject, EtagMatch};
 use crate::namespace::rows::Versioning::{Enabled, Off, Suspended};
 use crate::namespace::rows::{BucketUsageRow, Content};
-use crate::query::{Answer, Query};
+use crate::query::{Query, QueryResponse};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError, Visit};
@@ -25,18 +26,18 @@ fn delete(world: &mut World, key: &str, version: Option<VersionName>) -> (bool, 
             version,
             delete_marker,
         } => (existed, version, delete_marker),
-        other => panic!("not deleted: {other:?}"),
+        other => panic!("expected a Deleted reply, got {other:?}"),
     }
 }
 
-/// Deletes without a version and answers the delete marker's name.
-fn mark(world: &mut World, key: &str) -> VersionName {
+/// Deletes without a version id and returns the id of the delete marker.
+fn add_delete_marker(world: &mut World, key: &str) -> VersionName {
     let (_, version, delete_marker) = delete(world, key, None);
     assert!(delete_marker);
-    version.expect("a delete marker")
+    version.expect("the delete marker should have an id")
 }
 
-/// Entity tag of what is current.
+/// Returns the ETag of the current version.
 fn current(world: &World, key: &str) -> Option<String> {
     world.object(key).map(|found| found.version.etag.to_string())
 }
@@ -46,7 +47,7 @@ fn tag(of: u64) -> Option<String> {
 }
 
 #[test]
-fn versioning_is_a_setting_that_can_be_suspended_and_not_taken_away() {
+fn versioning_can_be_suspended_but_not_turned_off() {
     let mut world = World::new();
     let set = |world: &World, versioning| SessionCommand::SetVersioning {
         actor: ROOT,
@@ -54,28 +55,37 @@ fn versioning_is_a_setting_that_can_be_suspended_and_not_taken_away() {
         versioning,
     };
     let off = set(&world, Off);
-    assert!(matches!(world.refused(off), Rejection::Invalid(_)));
+    assert!(matches!(world.rejected(off), Rejection::Invalid(_)));
     let before = world.bucket;
     world.set_versioning(Enabled);
-    assert_ne!(world.bucket, before, "a change of settings");
+    assert_ne!(
+        world.bucket, before,
+        "enabling versioning must change the settings version"
+    );
     let again = world.bucket;
     world.set_versioning(Enabled);
-    assert_eq!(world.bucket, again, "no change");
+    assert_eq!(
+        world.bucket, again,
+        "enabling it again must not change the settings version"
+    );
     world.bucket = before;
     let stale = set(&world, Suspended);
-    assert_eq!(world.refused(stale), Rejection::StaleSettings);
+    assert_eq!(world.rejected(stale), Rejection::StaleSettings);
 }
 
 #[test]
-fn a_removed_delete_marker_brings_back_what_it_hid() {
+fn removing_delete_marker_restores_previous_version() {
     let mut world = World::new();
     world.put("key", 1, 10);
     world.set_versioning(Enabled);
     let second = world.put("key", 2, MIB);
-    let marker = mark(&mut world, "key");
-    let above = mark(&mut world, "key");
-    assert!(matches!(world.found("key", None), Found::DeleteMarker(row) if row.name() == above));
-    assert!(matches!(world.found("key", Some(marker)), Found::DeleteMarker(_)));
+    let marker = add_delete_marker(&mut world, "key");
+    let above = add_delete_marker(&mut world, "key");
+    assert!(matches!(world.lookup("key", None), ObjectLookup::DeleteMarker(row) if row.name() == above));
+    assert!(matches!(
+        world.lookup("key", Some(marker)),
+        ObjectLookup::DeleteMarker(_)
+    ));
     assert_eq!(
         delete(&mut world, "key", Some(marker)),
         (true, Some(marker), true)
@@ -96,12 +106,12 @@ fn a_removed_delete_marker_brings_back_what_it_hid() {
     let null = Some(VersionName::Null);
     assert_eq!(delete(&mut world, "key", null), (true, null, false));
     assert_eq!(world.usage(), BucketUsageRow::default());
-    world.drain();
+    world.collect_garbage();
     world.assert_nothing_stored();
 }
 
 #[test]
-fn while_suspended_only_the_null_version_is_replaced() {
+fn suspended_versioning_replaces_only_null_version() {
     let mut world = World::new();
     world.set_versioning(Enabled);
     let kept = world.put("key", 1, 10);
@@ -112,30 +122,34 @@ fn while_suspended_only_the_null_version_is_replaced() {
         let usage = world.usage();
         assert_eq!((usage.objects, usage.versions, usage.bytes), (1, 2, 30));
     }
-    assert_eq!(mark(&mut world, "key"), VersionName::Null);
+    assert_eq!(add_delete_marker(&mut world, "key"), VersionName::Null);
     let usage = world.usage();
     assert_eq!((usage.objects, usage.versions, usage.delete_markers), (0, 1, 1));
-    assert_eq!(mark(&mut world, "key"), VersionName::Null);
-    assert_eq!(world.usage(), usage, "a null delete marker replaces the other");
+    assert_eq!(add_delete_marker(&mut world, "key"), VersionName::Null);
+    assert_eq!(
+        world.usage(),
+        usage,
+        "a null delete marker should replace the previous one"
+    );
     world.put("key", 4, 5);
     assert_eq!(world.usage().delete_markers, 0);
     world.set_versioning(Enabled);
     world.put("key", 5, 6);
     assert_eq!(current(&world, "key"), tag(5));
     assert_eq!(delete(&mut world, "key", null), (true, null, false));
-    assert!(matches!(world.found("key", null), Found::Nothing));
+    assert!(matches!(world.lookup("key", null), ObjectLookup::Nothing));
     assert!(matches!(
-        world.found("key", Some(VersionName::Id(kept))),
-        Found::Object(_)
+        world.lookup("key", Some(VersionName::Id(kept))),
+        ObjectLookup::Object(_)
     ));
 }
 
 #[test]
-fn a_delete_marker_counts_as_absent_in_conditions() {
+fn conditions_treat_delete_marker_as_absent() {
     let mut world = World::new();
     world.set_versioning(Enabled);
     let first = world.put("key", 1, 10);
-    mark(&mut world, "key");
+    add_delete_marker(&mut world, "key");
     let absent = Conditions {
         if_match: None,
         if_none_match: Some(EtagMatch::Any),
@@ -150,10 +164,10 @@ fn a_delete_marker_counts_as_absent_in_conditions() {
             ..world.deletion("key", version)
         })
     };
-    // Whatever is named, conditions are on what is current.
+    // Conditions apply to the current version, whichever version the request names.
     for version in [None, Some(VersionName::Id(first))] {
-        let refused = with(&world, &present, version);
-        assert_eq!(world.refused(refused), Rejection::NoSuchKey);
+        let command = with(&world, &present, version);
+        assert_eq!(world.rejected(command), Rejection::NoSuchKey);
     }
     let body = world.inline(3);
     let mut put = world.finalize("key", 2, body);
@@ -167,7 +181,7 @@ fn a_delete_marker_counts_as_absent_in_conditions() {
 }
 
 #[test]
-fn an_old_version_is_copied_over_the_current_one_without_its_bytes() {
+fn copying_noncurrent_version_over_current_shares_its_data() {
     for bytes in [0, 100, MIB] {
         let mut world = World::new();
         world.set_versioning(Enabled);
@@ -181,16 +195,20 @@ fn an_old_version_is_copied_over_the_current_one_without_its_bytes() {
         assert_eq!(world.usage().versions, 3);
         let gone = Some(VersionName::Id(old));
         delete(&mut world, "key", gone);
-        world.drain();
-        assert_eq!(current(&world, "key"), tag(1), "the copy outlives the version");
+        world.collect_garbage();
+        assert_eq!(
+            current(&world, "key"),
+            tag(1),
+            "the copy should outlive its source version"
+        );
         let gone = world.copy_of("key", CopySource::Named(old), "key");
-        let refused = world.refused(SessionCommand::CopyObject(gone));
-        assert_eq!(refused, Rejection::SourceChanged);
+        let rejection = world.rejected(SessionCommand::CopyObject(gone));
+        assert_eq!(rejection, Rejection::SourceChanged);
     }
 }
 
 #[test]
-fn the_null_version_copied_onto_itself_keeps_its_bytes_only_if_it_is_replaced() {
+fn self_copy_of_null_version_shares_data_unless_it_replaces_it() {
     for versioning in [Enabled, Suspended] {
         let mut world = World::new();
         world.put("key", 1, MIB);
@@ -205,7 +223,7 @@ fn the_null_version_copied_onto_itself_keeps_its_bytes_only_if_it_is_replaced() 
 }
 
 #[test]
-fn a_completed_upload_is_a_version_and_says_so_again() {
+fn repeated_completion_returns_same_version_id_after_suspension() {
     let mut world = World::new();
     world.put("key", 1, 10);
     world.set_versioning(Enabled);
@@ -216,7 +234,7 @@ fn a_completed_upload_is_a_version_and_says_so_again() {
     let version = world.stored(complete.clone());
     world.set_versioning(Suspended);
     let SessionCommand::CompleteUpload(mut again) = complete else {
-        panic!("as made above")
+        panic!("the command was created as CompleteUpload above")
     };
     again.bucket = world.bucket;
     let reply = world.submit(SessionCommand::CompleteUpload(again));
@@ -226,23 +244,23 @@ fn a_completed_upload_is_a_version_and_says_so_again() {
 }
 
 #[test]
-fn a_bucket_with_nothing_but_a_delete_marker_is_not_empty() {
+fn bucket_with_only_a_delete_marker_is_not_empty() {
     let mut world = World::new();
     world.set_versioning(Enabled);
-    let marker = mark(&mut world, "key");
+    let marker = add_delete_marker(&mut world, "key");
     let bucket = SessionCommand::DeleteBucket {
         actor: ROOT,
         bucket: world.bucket,
     };
-    assert_eq!(world.refused(bucket.clone()), Rejection::BucketNotEmpty);
+    assert_eq!(world.rejected(bucket.clone()), Rejection::BucketNotEmpty);
     delete(&mut world, "key", Some(marker));
     world.done(bucket);
 }
 
-/// What is asked of rows of versions while there are `versions` of a key.
+/// Returns the (reads, scans, rows written) of several commands on a key that has `versions` versions.
 fn costs(versions: u64, versioning: crate::namespace::rows::Versioning) -> Vec<(usize, usize, usize)> {
     let mut world = World::new();
-    world.checked = false;
+    world.checks_invariants = false;
     world.put("key", 1, 10);
     world.set_versioning(Enabled);
     let ids: Vec<VersionId> = (0..versions).map(|tag| world.put("key", 2 + tag, 10)).collect();
@@ -265,17 +283,20 @@ fn costs(versions: u64, versioning: crate::namespace::rows::Versioning) -> Vec<(
 }
 
 #[test]
-fn what_a_write_costs_does_not_grow_with_the_versions() {
+fn write_cost_is_independent_of_version_count() {
     for versioning in [Enabled, Suspended] {
         let few = costs(2, versioning);
         assert_eq!(few, costs(300, versioning));
     }
-    // Outcome, live, whether a blob is new; live, version, chunk.
+    // A PUT reads the outcome and the live row, and checks that the blob is new. It writes the live row, the
+    // version and the chunk.
     assert_eq!(costs(3, Enabled)[..2], [(2, 0, 2), (3, 0, 3)]);
-    // Marker: outcome, live; version, live. The null version: and its row, twice; its row.
-    // The newest: and its row, one row of the next; version, live.
+    // Creating a delete marker reads the outcome and the live row, and writes the marker and the live row.
+    // Deleting the null version also reads its row twice, and writes only that row. Deleting the newest
+    // version also reads its row and scans one row for the next version, and writes the version and the live
+    // row.
     assert_eq!(costs(3, Enabled)[2..], [(2, 0, 2), (4, 0, 1), (3, 1, 2)]);
-    // And the null version's row, twice, which leads to the new one then.
+    // With versioning suspended, a PUT also reads the null row twice and points it to the new version.
     assert_eq!(costs(3, Suspended)[..2], [(4, 0, 3), (5, 0, 4)]);
 }
 
@@ -295,14 +316,14 @@ fn page(
 }
 
 fn list(world: &World, request: VersionsRequest) -> VersionsReply {
-    match world.ask(&Query::Versions(request)) {
-        Answer::Versions(reply) => reply,
-        other => panic!("no versions: {other:?}"),
+    match world.query(&Query::Versions(request)) {
+        QueryResponse::Versions(reply) => reply,
+        other => panic!("expected a Versions response, got {other:?}"),
     }
 }
 
-/// `key` for an object, `-key` for a delete marker, with `*` behind the latest.
-fn shown(reply: &VersionsReply) -> Vec<String> {
+/// Formats each entry as `key` for an object or `-key` for a delete marker, with a `*` suffix on the latest.
+fn format_entries(reply: &VersionsReply) -> Vec<String> {
     let one = |(key, is_latest, row): &(String, bool, ListedVersion)| {
         let marker = if matches!(row, ListedVersion::DeleteMarker(_)) {
             "-"
@@ -315,7 +336,7 @@ fn shown(reply: &VersionsReply) -> Vec<String> {
 }
 
 #[test]
-fn versions_are_listed_by_key_and_newest_first_and_folded_into_prefixes() {
+fn lists_versions_by_key_newest_first_with_common_prefixes() {
     let mut world = World::new();
     world.put("a", 1, 10);
     world.put("a\0b", 1, 10);
@@ -323,21 +344,21 @@ fn versions_are_listed_by_key_and_newest_first_and_folded_into_prefixes() {
     for key in ["a", "dir/x", "dir/x", "dir/y", "z"] {
         world.put(key, 2, 10);
     }
-    mark(&mut world, "dir/x");
-    mark(&mut world, "a");
+    add_delete_marker(&mut world, "dir/x");
+    add_delete_marker(&mut world, "a");
     let all = list(&world, page(&world, "", "", None));
     let expected = [
         "-a*", "a", "a", "a\0b*", "-dir/x*", "dir/x", "dir/x", "dir/y*", "z*",
     ];
     assert_eq!(
-        (shown(&all), all.next),
+        (format_entries(&all), all.next),
         (expected.map(str::to_owned).into(), None)
     );
     let folded = list(&world, page(&world, "", "/", None));
-    assert_eq!(shown(&folded), ["-a*", "a", "a", "a\0b*", "z*"]);
+    assert_eq!(format_entries(&folded), ["-a*", "a", "a", "a\0b*", "z*"]);
     assert_eq!(folded.common_prefixes, ["dir/"]);
     let below = list(&world, page(&world, "dir/", "/", None));
-    assert_eq!(shown(&below), ["-dir/x*", "dir/x", "dir/x", "dir/y*"]);
+    assert_eq!(format_entries(&below), ["-dir/x*", "dir/x", "dir/x", "dir/y*"]);
     for (after, expected) in [
         (("a", None), vec!["a\0b*", "z*"]),
         (("dir/", None), vec!["z*"]),
@@ -346,14 +367,14 @@ fn versions_are_listed_by_key_and_newest_first_and_folded_into_prefixes() {
         (("z", None), vec![]),
     ] {
         let rest = list(&world, page(&world, "", "/", Some(after)));
-        assert_eq!(shown(&rest), expected, "after {after:?}");
+        assert_eq!(format_entries(&rest), expected, "after {after:?}");
     }
     assert_eq!(
-        shown(&list(&world, page(&world, "dir/x", "", Some(("b", None))))).len(),
+        format_entries(&list(&world, page(&world, "dir/x", "", Some(("b", None))))).len(),
         3
     );
     assert_eq!(
-        shown(&list(&world, page(&world, "dir/x", "", Some(("e", None))))).len(),
+        format_entries(&list(&world, page(&world, "dir/x", "", Some(("e", None))))).len(),
         0
     );
     let none = VersionsRequest {
@@ -364,14 +385,14 @@ fn versions_are_listed_by_key_and_newest_first_and_folded_into_prefixes() {
 }
 
 #[test]
-fn pages_of_any_size_make_up_the_whole_listing() {
+fn pages_of_any_size_add_up_to_full_listing() {
     let mut world = World::new();
     world.put("b", 1, 10);
     world.set_versioning(Enabled);
     for key in ["a", "b", "b", "d/1", "d/2", "e"] {
         world.put(key, 2, 10);
     }
-    mark(&mut world, "b");
+    add_delete_marker(&mut world, "b");
     for delimiter in ["", "/"] {
         let whole = list(&world, page(&world, "", delimiter, None));
         for limit in 1..10 {
@@ -397,7 +418,7 @@ fn pages_of_any_size_make_up_the_whole_listing() {
 }
 
 #[test]
-fn a_listing_goes_on_where_versions_were_deleted_meanwhile() {
+fn listing_resumes_after_cursor_version_is_deleted() {
     let mut world = World::new();
     world.set_versioning(Enabled);
     let oldest = world.put("key", 1, 10);
@@ -405,7 +426,8 @@ fn a_listing_goes_on_where_versions_were_deleted_meanwhile() {
     world.put("key", 2, 10);
     world.set_versioning(Enabled);
     let newest = world.put("key", 3, 10);
-    let rest = |world: &World, name| shown(&list(world, page(world, "", "", Some(("key", Some(name))))));
+    let rest =
+        |world: &World, name| format_entries(&list(world, page(world, "", "", Some(("key", Some(name))))));
     assert_eq!(rest(&world, VersionName::Id(newest)), ["key", "key"]);
     assert_eq!(rest(&world, VersionName::Null), ["key"]);
     delete(&mut world, "key", Some(VersionName::Id(newest)));
@@ -414,21 +436,21 @@ fn a_listing_goes_on_where_versions_were_deleted_meanwhile() {
     assert_eq!(
         rest(&world, VersionName::Null),
         ["key*"],
-        "rather twice than not at all"
+        "repeating entries is better than skipping them"
     );
     delete(&mut world, "key", Some(VersionName::Id(oldest)));
     assert_eq!(rest(&world, VersionName::Null), Vec::<String>::new());
 }
 
 /// Counts rows that scans visit.
-struct Visited<'a, R> {
-    below: &'a R,
+struct RowCounter<'a, R> {
+    inner: &'a R,
     rows: Cell<usize>,
 }
 
-impl<R: Read> Read for Visited<'_, R> {
+impl<R: Read> Read for RowCounter<'_, R> {
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        self.below.get(column, key)
+        self.inner.get(column, key)
     }
 
     fn scan(
@@ -438,7 +460,7 @@ impl<R: Read> Read for Visited<'_, R> {
         direction: Direction,
         visit: &mut Visit<'_>,
     ) -> Result<(), StoreError> {
-        self.below.scan(column, range, direction, &mut |key, value| {
+        self.inner.scan(column, range, direction, &mut |key, value| {
             self.rows.set(self.rows.get() + 1);
             visit(key, value)
         })
@@ -446,9 +468,9 @@ impl<R: Read> Read for Visited<'_, R> {
 }
 
 #[test]
-fn a_page_looks_at_few_rows_more_than_it_shows() {
+fn page_reads_few_more_rows_than_it_returns() {
     let mut world = World::new();
-    world.checked = false;
+    world.checks_invariants = false;
     for key in 0..20 {
         world.put(&format!("d{key:02}/x"), 1, 0);
     }
@@ -463,12 +485,12 @@ fn a_page_looks_at_few_rows_more_than_it_shows() {
             limit,
             ..page(&world, "", delimiter, None)
         };
-        let visited = Visited {
-            below: &world.rows,
+        let visited = RowCounter {
+            inner: &world.rows,
             rows: Cell::new(0),
         };
         crate::namespace::list_versions::list(&visited, &request).expect("listed");
-        // One beyond, and where the null version of each key is.
+        // One extra row, plus the null row of each key.
         assert!(
             visited.rows.get() <= limit + 1 + limit / 50 + 1,
             "{} rows",
@@ -478,7 +500,7 @@ fn a_page_looks_at_few_rows_more_than_it_shows() {
 }
 
 #[test]
-fn row_keys_of_versions_survive_the_round_trip() {
+fn version_row_keys_round_trip() {
     let bucket = crate::ids::BucketId(7);
     let version = VersionId {
         order: 5,

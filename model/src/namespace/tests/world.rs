@@ -1,14 +1,15 @@
-//! A cluster in memory for tests: three vendors, one session with a lease, one bucket; and short words for
-//! what gateways send.
+//! An in-memory cluster for tests, with three vendors, one session with a lease, and one bucket. Also has
+//! helpers that build the commands that gateways send.
 
 use crate::checksum::Etag;
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::codec::{FORMAT_LEVEL, Versioned, encode};
 use crate::command::{Command, SessionCommand};
 use crate::decide::decide;
-use crate::fat::query::ErasePermit;
+use crate::fat::query::DeletionPermit;
 use crate::fat::rows::{
-    Bounds, Characteristics, ChunkRow, ClassRow, CopyRow, CopyState, DeviceReport, DeviceState, InlineRow,
+    Characteristics, ChunkRow, ClassRow, CopyRow, CopyState, DeviceReport, DeviceState, InlineRow,
+    PlacementConstraints,
 };
 use crate::fat::vendor::RegisterRequest;
 use crate::ids::{
@@ -17,7 +18,7 @@ use crate::ids::{
 };
 use crate::invariants;
 use crate::limits::CHUNKS_PER_SLICE;
-use crate::namespace::lookup::{Found, LocatedSpan, ObjectAnswer};
+use crate::namespace::lookup::{LocatedObject, LocatedSpan, ObjectLookup};
 use crate::namespace::query;
 use crate::namespace::request::{
     Actor, Body, BucketRef, CompleteSlice, CompleteUpload, Conditions, CopyObject, CopyPart, CopySource,
@@ -26,11 +27,11 @@ use crate::namespace::request::{
 use crate::namespace::rows::{
     BucketDocumentKind, BucketRow, BucketUsageRow, Metadata, ROOT_USER, Versioning, WrappedKey,
 };
-use crate::query::{Answer, Query, answer};
+use crate::query::{Query, QueryResponse, evaluate};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
 use crate::signature::PublicKey;
-use crate::step::At;
+use crate::step::LogPosition;
 use crate::store::{Change, Column, Direction, KeyRange, Memory, Read};
 use crate::units::stored_bytes;
 use bytes::Bytes;
@@ -45,13 +46,13 @@ pub const ROOT: Actor = Actor {
 
 pub struct World {
     pub rows: Memory,
-    pub at: At,
+    pub at: LogPosition,
     pub session: SessionId,
     pub bucket: BucketRef,
-    /// Changes of the command decided last.
+    /// The row changes of the last command.
     pub changes: Vec<Change>,
-    /// Check the invariants after each command.
-    pub checked: bool,
+    /// Whether to check the invariants after each command.
+    pub checks_invariants: bool,
     lease: LeaseId,
     sequence: u64,
     blobs: u64,
@@ -70,7 +71,7 @@ pub fn class() -> ClassRow {
         chunk_bytes: CHUNK,
         pieces: 1,
         settings_version: 0,
-        bounds: Bounds::default(),
+        bounds: PlacementConstraints::default(),
     }
 }
 
@@ -81,14 +82,14 @@ pub fn key() -> WrappedKey {
     }
 }
 
-/// An entity tag that tells contents apart.
+/// Returns a distinct ETag for each value of `of`.
 pub fn etag(of: u64) -> Etag {
     let mut md5 = [0; 16];
     md5[..8].copy_from_slice(&of.to_be_bytes());
     Etag::Md5(md5)
 }
 
-/// An entity tag of a completed upload.
+/// Returns the ETag of a completed multipart upload.
 pub fn multipart_etag(of: u64) -> Etag {
     match etag(of) {
         Etag::Md5(md5) | Etag::Multipart(md5, _) => Etag::Multipart(md5, 1),
@@ -99,7 +100,7 @@ impl World {
     pub fn new() -> Self {
         let mut world = Self {
             rows: Memory::default(),
-            at: At {
+            at: LogPosition {
                 index: 0,
                 cluster_time: ClusterTime(0),
             },
@@ -109,7 +110,7 @@ impl World {
                 settings_version: 0,
             },
             changes: Vec::new(),
-            checked: true,
+            checks_invariants: true,
             lease: LeaseId(0),
             sequence: 0,
             blobs: 0,
@@ -134,7 +135,7 @@ impl World {
         world
     }
 
-    /// The same at the newest format level, with every chunk surveyed.
+    /// Like [`World::new`], but at the newest format level and with the placement scan finished.
     pub fn upgraded() -> Self {
         let mut world = Self::new();
         for command in [
@@ -152,12 +153,12 @@ impl World {
         world
     }
 
-    /// A fresh session with a lease.
+    /// Opens a new session with a lease.
     pub fn open_session(&mut self) {
         let gateway = "gateway".to_owned();
         match self.run(&Command::OpenSession { gateway, instance: 0 }) {
             Reply::Session(session) => self.session = session,
-            other => panic!("no session: {other:?}"),
+            other => panic!("expected a Session reply, got {other:?}"),
         }
         (self.sequence, self.blobs) = (0, 0);
         let rows = (1..=3)
@@ -170,7 +171,7 @@ impl World {
         };
         match self.submit(allocate) {
             Reply::Lease { lease, .. } => (self.lease, self.chunks) = (lease, 0),
-            other => panic!("no lease: {other:?}"),
+            other => panic!("expected a Lease reply, got {other:?}"),
         }
     }
 
@@ -183,7 +184,7 @@ impl World {
         if let Command::Tick { to } = command {
             self.at.cluster_time = *to;
         }
-        if self.checked {
+        if self.checks_invariants {
             self.check();
         }
         decision.reply
@@ -204,10 +205,10 @@ impl World {
         })
     }
 
-    pub fn refused(&mut self, command: SessionCommand) -> Rejection {
+    pub fn rejected(&mut self, command: SessionCommand) -> Rejection {
         match self.submit(command) {
             Reply::Refused(rejection) => rejection,
-            other => panic!("not refused: {other:?}"),
+            other => panic!("expected a rejection, got {other:?}"),
         }
     }
 
@@ -215,7 +216,7 @@ impl World {
         assert_eq!(self.submit(command), Reply::Done);
     }
 
-    /// Makes a row what no commands could make it in a test's time.
+    /// Writes a row directly, for states that would take too long to reach with commands.
     pub fn set_row<T: Versioned>(&mut self, column: Column, key: Bytes, row: &T) {
         let value = Some(encode(row));
         self.rows.apply([Change { column, key, value }]);
@@ -235,14 +236,14 @@ impl World {
                 assert_eq!(named.bucket, bucket);
                 named
             }
-            other => panic!("no bucket: {other:?}"),
+            other => panic!("expected a Bucket reply, got {other:?}"),
         }
     }
 
-    /// The bucket as it is now, with the documents by which requests are judged.
+    /// Returns the bucket's current reference and the documents that requests are evaluated against.
     pub fn bucket_named(&self, name: &str) -> (BucketRef, Vec<(BucketDocumentKind, String)>) {
-        match self.ask(&Query::Bucket(name.to_owned())) {
-            Answer::Bucket(Some(found)) => {
+        match self.query(&Query::Bucket(name.to_owned())) {
+            QueryResponse::Bucket(Some(found)) => {
                 let BucketRow {
                     bucket,
                     settings_version,
@@ -254,11 +255,11 @@ impl World {
                 };
                 (bucket, found.documents)
             }
-            other => panic!("no bucket: {other:?}"),
+            other => panic!("expected an existing bucket, got {other:?}"),
         }
     }
 
-    /// Sets a document of the world's bucket, or deletes it.
+    /// Builds the command that sets or deletes a document of the test bucket.
     pub fn document(&self, kind: BucketDocumentKind, document: Option<&str>) -> SessionCommand {
         SessionCommand::SetBucketDocument {
             actor: ROOT,
@@ -335,7 +336,7 @@ impl World {
         }
     }
 
-    /// A body of chunks; all but the last few are committed in slices.
+    /// Builds a chunked body, and commits all but its last chunks in slices.
     pub fn chunked(&mut self, bytes: u64) -> Body {
         let blob = self.blob();
         let mut chunks = self.chunk_rows(bytes);
@@ -359,7 +360,7 @@ impl World {
         }
     }
 
-    /// The body that a gateway would send: empty, inlined up to 4 KiB, else chunks.
+    /// Builds the body that a gateway would send: empty, inline up to 4 KiB, and otherwise chunked.
     pub fn body(&mut self, bytes: u64) -> Body {
         match bytes {
             0 => Body::Empty,
@@ -393,17 +394,17 @@ impl World {
     pub fn stored(&mut self, command: SessionCommand) -> VersionId {
         match self.submit(command) {
             Reply::Stored { version, .. } => version,
-            other => panic!("not stored: {other:?}"),
+            other => panic!("expected a Stored reply, got {other:?}"),
         }
     }
 
-    /// A copy of what `from` is now, in the same bucket.
+    /// Builds a copy of the current version of `from`, within the same bucket.
     pub fn copy(&mut self, from: &str, to: &str) -> CopyObject {
         let version = self.object(from).map(|found| found.version.version);
         self.copy_of(from, CopySource::Current(version.unwrap_or_default()), to)
     }
 
-    /// A copy of a version of `from`, in the same bucket.
+    /// Builds a copy of a given version of `from`, within the same bucket.
     pub fn copy_of(&mut self, from: &str, version: CopySource, to: &str) -> CopyObject {
         self.copies += 1;
         CopyObject {
@@ -421,7 +422,8 @@ impl World {
         }
     }
 
-    /// A copy of `bytes` bytes from `first` on of what `from` is now, to be a part of an upload in the same bucket.
+    /// Builds a part copy of `bytes` bytes at offset `first` of the current version of `from`, within the
+    /// same bucket.
     pub fn copy_part(
         &self,
         (from, first, bytes): (&str, u64, u64),
@@ -451,7 +453,7 @@ impl World {
         let delete = self.deletion(key, None);
         match self.submit(SessionCommand::DeleteObject(delete)) {
             Reply::Deleted { existed, .. } => existed,
-            other => panic!("not deleted: {other:?}"),
+            other => panic!("expected a Deleted reply, got {other:?}"),
         }
     }
 
@@ -467,7 +469,7 @@ impl World {
         }
     }
 
-    /// Switches versioning of the bucket.
+    /// Sets the versioning state of the test bucket.
     pub fn set_versioning(&mut self, versioning: Versioning) {
         self.done(SessionCommand::SetVersioning {
             actor: ROOT,
@@ -491,7 +493,7 @@ impl World {
         };
         match self.submit(create) {
             Reply::Upload(upload) => upload,
-            other => panic!("no upload: {other:?}"),
+            other => panic!("expected an Upload reply, got {other:?}"),
         }
     }
 
@@ -516,7 +518,7 @@ impl World {
         })
     }
 
-    /// Uploads a part and answers how a complete lists it.
+    /// Uploads a part and returns its entry for the completion request.
     pub fn part(&mut self, key: &str, upload: UploadRef, number: u32, tag: u64, bytes: u64) -> ListedPart {
         let body = if bytes == 0 {
             Body::Empty
@@ -573,7 +575,7 @@ impl World {
         let slice = self.complete_slice(key, upload, None, parts, true);
         match self.submit(slice) {
             Reply::Manifest { manifest, .. } => manifest,
-            other => panic!("no manifest: {other:?}"),
+            other => panic!("expected a Manifest reply, got {other:?}"),
         }
     }
 
@@ -592,25 +594,25 @@ impl World {
         }
     }
 
-    pub fn ask(&self, query: &Query) -> Answer {
-        answer(&self.rows, query).unwrap_or_else(|error| panic!("{query:?}: {error}"))
+    pub fn query(&self, query: &Query) -> QueryResponse {
+        evaluate(&self.rows, query).unwrap_or_else(|error| panic!("{query:?}: {error}"))
     }
 
-    pub fn object(&self, key: &str) -> Option<ObjectAnswer> {
-        match self.found(key, None) {
-            Found::Object(object) => Some(*object),
-            Found::Nothing | Found::DeleteMarker(_) => None,
+    pub fn object(&self, key: &str) -> Option<LocatedObject> {
+        match self.lookup(key, None) {
+            ObjectLookup::Object(object) => Some(*object),
+            ObjectLookup::Nothing | ObjectLookup::DeleteMarker(_) => None,
         }
     }
 
-    /// What is under a key, or under a version's name.
-    pub fn found(&self, key: &str, version: Option<VersionName>) -> Found {
+    /// Looks up a key, or a specific version of it.
+    pub fn lookup(&self, key: &str, version: Option<VersionName>) -> ObjectLookup {
         query::object(&self.rows, self.bucket.bucket, key, version, None).expect("readable")
     }
 
     pub fn usage(&self) -> BucketUsageRow {
-        let Answer::Usage(usage) = self.ask(&Query::Usage(vec![self.bucket.bucket])) else {
-            panic!("no usage")
+        let QueryResponse::Usage(usage) = self.query(&Query::Usage(vec![self.bucket.bucket])) else {
+            panic!("expected a Usage response")
         };
         let [usage] = usage[..] else { panic!("{usage:?}") };
         usage
@@ -632,18 +634,19 @@ impl World {
         keys
     }
 
-    /// Drains all releases and has vendors erase everything they are told to.
-    pub fn drain(&mut self) {
+    /// Runs garbage collection to completion and acknowledges all deletion orders for the vendors.
+    pub fn collect_garbage(&mut self) {
         while self.run(&Command::DrainReleases {
-            permit: ErasePermit::ALL,
+            permit: DeletionPermit::ALL,
         }) == (Reply::Progress { more: true })
         {}
         let orders: Vec<(VendorId, u64, CopyId)> = self
-            .keys(Column::EraseOrders)
+            .keys(Column::DeletionOrders)
             .iter()
             .map(|key| {
-                let number = |at: usize| u64::from_be_bytes(key[at..at + 8].try_into().expect("a number"));
-                let copy = key[16..].try_into().expect("a copy");
+                let number =
+                    |at: usize| u64::from_be_bytes(key[at..at + 8].try_into().expect("a number is 8 bytes"));
+                let copy = key[16..].try_into().expect("the key should end with a copy id");
                 (VendorId(number(0)), number(8), CopyId::from_bytes(copy))
             })
             .collect();
@@ -657,14 +660,14 @@ impl World {
         }
     }
 
-    /// Nothing is stored any more, anywhere.
+    /// Asserts that no column still holds object data or object rows.
     pub fn assert_nothing_stored(&self) {
         for column in [
             Column::Chunks,
             Column::Copies,
             Column::Blobs,
-            Column::Releases,
-            Column::EraseOrders,
+            Column::GarbageQueue,
+            Column::DeletionOrders,
             Column::Live,
             Column::Versions,
             Column::Manifests,
@@ -683,11 +686,11 @@ pub fn listed(number: u32, tag: u64) -> ListedPart {
     }
 }
 
-/// Spans without gaps from `first`: how many bytes they cover.
+/// Asserts that the spans are contiguous from `first`, and returns how many bytes they cover.
 pub fn covered(first: u64, spans: &[LocatedSpan]) -> u64 {
     let mut at = first;
     for span in spans {
-        assert_eq!(span.offset, at, "a gap");
+        assert_eq!(span.offset, at, "there is a gap between spans");
         assert!(span.bytes > 0);
         at += span.bytes;
     }

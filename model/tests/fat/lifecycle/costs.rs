@@ -6,9 +6,9 @@ use std::cell::Cell;
 use std::ops::ControlFlow;
 use ullage_model::command::Command;
 use ullage_model::decide::decide;
-use ullage_model::fat::account::DAY_MS;
+use ullage_model::fat::ledger::DAY_MS;
 use ullage_model::namespace::rows::Versioning;
-use ullage_model::step::At;
+use ullage_model::step::LogPosition;
 use ullage_model::store::{Change, Column, Direction, KeyRange, Memory, Read, StoreError, Visit};
 
 const TOMBSTONE: &[u8] = b"a row that was deleted";
@@ -25,7 +25,7 @@ impl Counting {
     }
 
     fn decide(&mut self, store: &mut Store, command: &Command) {
-        let at = At {
+        let at = LogPosition {
             index: store.world.index + 1,
             cluster_time: store.world.now(),
         };

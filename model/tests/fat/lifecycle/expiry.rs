@@ -3,7 +3,7 @@
 use super::{HOUR_MS, ROOT, START, Store, expire, expire_noncurrent, rule};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::account::DAY_MS;
+use ullage_model::fat::ledger::DAY_MS;
 use ullage_model::ids::{AccountId, TargetId};
 use ullage_model::namespace::lifecycle::{Day, Rule, Task};
 use ullage_model::namespace::lock::{LockChange, Removal, Retention};
@@ -13,7 +13,7 @@ use ullage_model::namespace::outbox::{
 use ullage_model::namespace::rows::{ObjectReplication, Replica, ReplicaState, VersionEntry, Versioning};
 use ullage_model::namespace::{FEATURES_LEVEL, upload, version};
 use ullage_model::retention::Mode;
-use ullage_model::step::{At, ReadRows, Step};
+use ullage_model::step::{LogPosition, ReadRows, Step};
 use ullage_model::store::{Column, KeyRange};
 
 #[test]
@@ -118,12 +118,12 @@ fn set_replica(store: &mut Store, key: &str, state: ReplicaState) {
             replicas,
         })
     });
-    let at = At {
+    let at = LogPosition {
         index: store.world.index,
         cluster_time: store.world.now(),
     };
     let mut step = Step::new(&store.world.rows, at, FEATURES_LEVEL);
-    version::put_back(&mut step, store.bucket().bucket, key, *row).unwrap();
+    version::overwrite(&mut step, store.bucket().bucket, key, *row).unwrap();
     let changes = step.into_changes();
     store.world.rows.apply(changes);
 }

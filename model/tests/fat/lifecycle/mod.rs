@@ -11,13 +11,13 @@ use std::ops::ControlFlow;
 use ullage_model::checksum::Etag;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::account::{self, DAY_MS};
+use ullage_model::fat::ledger::{self, DAY_MS};
 use ullage_model::fat::rows::ClassRow;
 use ullage_model::ids::{KekId, SessionId, UploadRef, VersionName};
 use ullage_model::invariants;
 use ullage_model::namespace::lifecycle::{
-    self, Agenda, BucketLifecycle, Day, Expiration, Filter, LifecycleCommand, LifecycleStatus, Noncurrent,
-    Rule, SmallObjects, When,
+    self, ActionTime, BucketLifecycle, Day, Expiration, Filter, LifecycleCommand, LifecycleStatus,
+    Noncurrent, Rule, SmallObjects, StepPlanner,
 };
 use ullage_model::namespace::lock::{BucketLock, ChangeLock, LockChange, LockCommand};
 use ullage_model::namespace::request::{Actor, Body, BucketRef, Conditions, DeleteObject, FinalizeObject};
@@ -41,7 +41,7 @@ const ETAG: Etag = Etag::Md5([1; 16]);
 struct Store {
     world: World,
     session: SessionId,
-    agenda: Agenda,
+    agenda: StepPlanner,
     day: Day,
 }
 
@@ -58,7 +58,7 @@ fn rule(prefix: &str) -> Rule {
 
 fn expire(prefix: &str, days: u32) -> Rule {
     Rule {
-        expiration: Some(Expiration::At(When::Days(days))),
+        expiration: Some(Expiration::At(ActionTime::Days(days))),
         ..rule(prefix)
     }
 }
@@ -96,7 +96,7 @@ impl Store {
         let mut store = Self {
             session: world.session(),
             world,
-            agenda: Agenda::default(),
+            agenda: StepPlanner::default(),
             day: Day::REAL,
         };
         store.submit(SessionCommand::CreateBucket {
@@ -139,7 +139,7 @@ impl Store {
     }
 
     fn now(&self) -> WallTime {
-        account::now(&self.world.rows, self.world.now()).unwrap().unwrap()
+        ledger::now(&self.world.rows, self.world.now()).unwrap().unwrap()
     }
 
     fn set_versioning(&mut self, versioning: Versioning) {

@@ -5,10 +5,10 @@ use super::{HOUR_MS, ROOT, Store, rule, wrapped_key};
 use crate::support::{blob, sealed};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::SessionCommand;
-use ullage_model::fat::account::DAY_MS;
+use ullage_model::fat::ledger::DAY_MS;
 use ullage_model::ids::{Digest, VersionId, VersionName};
 use ullage_model::invariants;
-use ullage_model::namespace::lifecycle::{Agenda, Expiration, Noncurrent, Rule, When};
+use ullage_model::namespace::lifecycle::{ActionTime, Expiration, Noncurrent, Rule, StepPlanner};
 use ullage_model::namespace::lock::LockChange;
 use ullage_model::namespace::request::{Body, SetObjectTags};
 use ullage_model::namespace::rows::{Metadata, VersionEntry, Versioning};
@@ -65,9 +65,9 @@ impl Run {
     fn due(&self, key: &str, versions: &[Plain], place: usize) -> (bool, bool) {
         let (it, now) = (&versions[place], self.store.now().0);
         let is_older = |since: u64, days: u32| now / DAY_MS > since / DAY_MS + u64::from(days);
-        let has_come = |when: When| match when {
-            When::Days(days) => is_older(it.made, days),
-            When::Date(date) => now >= date.0,
+        let has_come = |when: ActionTime| match when {
+            ActionTime::Days(days) => is_older(it.made, days),
+            ActionTime::Date(date) => now >= date.0,
         };
         let is_past = |when: Noncurrent| {
             place > when.newer.unwrap_or(0) as usize && is_older(versions[place - 1].made, when.days.unwrap())
@@ -155,10 +155,11 @@ impl Run {
         Vec::from_iter(self.one_in(3, |_| ("tag".to_owned(), "set".to_owned())))
     }
 
-    fn when(&mut self) -> When {
+    fn when(&mut self) -> ActionTime {
         let days = self.below(5);
         let date = WallTime((self.store.now().0 / DAY_MS + u64::from(days)) * DAY_MS);
-        self.one_in(4, |_| When::Date(date)).unwrap_or(When::Days(days))
+        self.one_in(4, |_| ActionTime::Date(date))
+            .unwrap_or(ActionTime::Days(days))
     }
 
     fn noncurrent(&mut self) -> Noncurrent {
@@ -234,7 +235,7 @@ impl Run {
                 self.rules = (0..self.below(5)).map(|_| self.rule()).collect();
                 self.store.set_rules(&self.rules);
             }
-            (15, _) => self.store.agenda = Agenda::default(),
+            (15, _) => self.store.agenda = StepPlanner::default(),
             (16..=18, _) => {
                 let hours = u64::from(self.below(40));
                 self.store.pass(hours * HOUR_MS);

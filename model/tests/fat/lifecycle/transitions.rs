@@ -3,12 +3,12 @@
 use super::{ETAG, ROOT, Store, rule, wrapped_key};
 use crate::support::{HDD, STANDARD, blob, chunk, class};
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::account::DAY_MS;
+use ullage_model::fat::ledger::DAY_MS;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{ClassRow, CopyState, StoredChunk};
 use ullage_model::limits::{CHUNK_BYTES_MIN as MIB, CHUNKS_PER_SLICE, LEASE_MS};
 use ullage_model::namespace::edit::{Append, EditCommand};
-use ullage_model::namespace::lifecycle::{Rule, When};
+use ullage_model::namespace::lifecycle::{ActionTime, Rule};
 use ullage_model::namespace::request::{
     Body, CompleteSlice, CompleteUpload, Conditions, CopyObject, CopyPart, CopySource, FinalizeObject,
     ListedPart,
@@ -21,7 +21,7 @@ use ullage_model::store::{Column, KeyRange};
 
 fn to(class: &str, prefix: &str, days: u32) -> Rule {
     Rule {
-        transitions: vec![(When::Days(days), class.to_owned())],
+        transitions: vec![(ActionTime::Days(days), class.to_owned())],
         ..rule(prefix)
     }
 }

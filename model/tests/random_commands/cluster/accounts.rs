@@ -5,7 +5,7 @@ use super::Cluster;
 use crate::support::ledger::{accounts, held};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::Command;
-use ullage_model::fat::account::{self, ACCOUNTS_LEVEL};
+use ullage_model::fat::ledger::{self, LEDGER_LEVEL};
 use ullage_model::fat::query;
 use ullage_model::reply::Reply;
 
@@ -15,7 +15,7 @@ const BEGAN: WallTime = WallTime(1_797_980_400_000);
 impl Cluster {
     /// What the gateways' clocks say: the same as the leader's, once that has looked at its own.
     pub(super) fn now(&self) -> WallTime {
-        account::now(&self.world.rows, self.world.now())
+        ledger::now(&self.world.rows, self.world.now())
             .unwrap()
             .unwrap_or(BEGAN)
     }
@@ -25,13 +25,13 @@ impl Cluster {
         let rows = &self.world.rows;
         if query::cluster(rows)
             .unwrap()
-            .is_none_or(|row| row.format_level < ACCOUNTS_LEVEL)
+            .is_none_or(|row| row.format_level < LEDGER_LEVEL)
         {
             return;
         }
         let now = WallTime(self.now().0 + ms);
         while self.world.decide(&Command::SettleAccounts { now }) == (Reply::Progress { more: true }) {}
-        assert!(!account::is_due(&self.world.rows, now).unwrap());
+        assert!(!ledger::is_due(&self.world.rows, now).unwrap());
     }
 
     /// Accounts follow each other without a gap, and their sums are the integral of what was held.

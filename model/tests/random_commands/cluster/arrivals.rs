@@ -9,7 +9,7 @@ use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
 use ullage_model::ids::{Digest, VendorId};
-use ullage_model::limits::GRANT_MS;
+use ullage_model::limits::ACCESS_TOKEN_TTL_MS;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::signature::PublicKey;
@@ -112,7 +112,7 @@ impl Arrivals {
     pub fn check(&self, world: &World) {
         let issuers = query::issuers(&world.rows).unwrap();
         for (node, left) in &self.nodes {
-            let good = left.is_none_or(|left| now(world).since(left) <= GRANT_MS);
+            let good = left.is_none_or(|left| now(world).since(left) <= ACCESS_TOKEN_TTL_MS);
             assert!(!good || issuers.contains(&PublicKey([*node; 32])), "node {node}");
         }
         let revoked: BTreeSet<VendorId> = query::revoked(&world.rows).unwrap().into_iter().collect();

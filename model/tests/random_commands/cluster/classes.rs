@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{
-    Bounds, ChunkRow, ClassRow, CopyState, DeviceReport, Health, RoomRow, StoredChunk,
+    ChunkRow, ClassRow, CopyState, DeviceReport, Health, PlacementConstraints, SpaceRow, StoredChunk,
 };
 use ullage_model::ids::VendorId;
 use ullage_model::limits::CHUNK_BYTES_MIN;
@@ -81,7 +81,7 @@ impl Rule {
             chunk_bytes: CHUNK_BYTES_MIN,
             pieces: self.pieces,
             settings_version: 0,
-            bounds: Bounds::default(),
+            bounds: PlacementConstraints::default(),
         }
     }
 }
@@ -98,13 +98,13 @@ impl Cluster {
     }
 
     /// Room of the devices that a vendor offers.
-    pub(super) fn room_of(&self, agent: &Agent) -> RoomRow {
-        let rooms = query::rooms(&self.world.rows, agent.vendor).unwrap();
-        let such = |room: &(String, RoomRow)| room.0 == agent.offer.device_class;
+    pub(super) fn room_of(&self, agent: &Agent) -> SpaceRow {
+        let rooms = query::spaces(&self.world.rows, agent.vendor).unwrap();
+        let such = |room: &(String, SpaceRow)| room.0 == agent.offer.device_class;
         rooms
             .into_iter()
             .find(such)
-            .map_or_else(RoomRow::default, |room| room.1)
+            .map_or_else(SpaceRow::default, |room| room.1)
     }
 
     pub(super) fn agent(&self, vendor: VendorId) -> &Agent {

@@ -4,7 +4,7 @@ use super::{Cluster, pick};
 use crate::agents::Agent;
 use crate::support::STANDARD;
 use ullage_model::command::SessionCommand;
-use ullage_model::fat::choice::{Choice, VendorLoad, choose_rows};
+use ullage_model::fat::choice::{SpaceRequest, VendorLoad, choose_rows};
 use ullage_model::ids::LeaseId;
 use ullage_model::limits::LEASE_MS;
 use ullage_model::rejection::Rejection;
@@ -45,10 +45,10 @@ impl Cluster {
     }
 
     pub(super) fn choose(&mut self, at: usize, bytes: u64, least_bytes: u64) {
-        let choice = Choice {
+        let choice = SpaceRequest {
             class: STANDARD,
             bytes,
-            least_bytes,
+            min_bytes: least_bytes,
             avoid: &[],
             for_moves: false,
         };

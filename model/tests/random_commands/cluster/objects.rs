@@ -12,7 +12,7 @@ use ullage_model::namespace::request::{
 use ullage_model::namespace::rows::{BucketDocumentKind, Metadata, VersionEntry};
 use ullage_model::namespace::version;
 use ullage_model::reply::Reply;
-use ullage_model::units::{frames, room, stored_bytes};
+use ullage_model::units::{disk_space, frames, stored_bytes};
 
 impl Cluster {
     /// Sends a chunk to as many of the masked vendors as the class wants copies. `None` if too few took it;
@@ -25,7 +25,7 @@ impl Cluster {
         // Some vendors do not cut as they are asked.
         let asked = if mask % 8 == 7 { 1 } else { class.pieces };
         let pieces = asked.min(u32::try_from(frames(bytes)).unwrap());
-        let needed = room(bytes, pieces);
+        let needed = disk_space(bytes, pieces);
         let lease = self.roomy_lease(at, lease, (wanted, needed))?;
         let gateway = &mut self.gateways[at];
         let counter = gateway.chunks;

@@ -31,7 +31,7 @@ impl Cluster {
         let held = self.usage();
         self.bounds = Bounds {
             quota,
-            bytes: held.held_bytes(),
+            bytes: held.total_bytes(),
             versions: held.versions,
         };
     }
@@ -45,7 +45,7 @@ impl Cluster {
                 *beyond = held;
             }
         };
-        keep(bounds.quota.bytes, held.held_bytes(), &mut bounds.bytes);
+        keep(bounds.quota.bytes, held.total_bytes(), &mut bounds.bytes);
         keep(bounds.quota.objects, held.versions, &mut bounds.versions);
     }
 

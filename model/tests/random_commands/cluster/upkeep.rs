@@ -6,12 +6,12 @@ use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::copies::AddCopy;
 use ullage_model::fat::moves::{self, Need, Vendors};
-use ullage_model::fat::rows::{CopyPlace, Health, StoredChunk, VendorState};
+use ullage_model::fat::rows::{ChunkLocation, Health, StoredChunk, VendorState};
 use ullage_model::fat::{chunks, query};
 use ullage_model::ids::{CopyId, SessionId, VendorId};
 use ullage_model::limits::{LEASE_MS, MOVER_INSTANCE};
 use ullage_model::reply::Reply;
-use ullage_model::units::{frames, room};
+use ullage_model::units::{disk_space, frames};
 
 /// Steps after which upkeep must have come to an end.
 const STEPS_MAX: usize = 5000;
@@ -20,7 +20,7 @@ impl Cluster {
     /// Whether copies are kept up.
     pub(super) fn is_raised(&self) -> bool {
         let row = query::cluster(&self.world.rows).unwrap();
-        row.is_some_and(|row| row.format_level >= chunks::UPKEEP_LEVEL)
+        row.is_some_and(|row| row.format_level >= chunks::REPAIR_LEVEL)
     }
 
     pub(super) fn raise(&mut self) {
@@ -60,7 +60,7 @@ impl Cluster {
         let swept = plans.iter().find(|(_, plan)| plan.sweep.is_some());
         let command = match swept {
             Some((vendor, _)) => Command::SweepVendor { vendor: *vendor },
-            None if query::survey(&self.world.rows).unwrap().is_some() => Command::SurveyChunks,
+            None if query::placement_scan(&self.world.rows).unwrap().is_some() => Command::SurveyChunks,
             None => return false,
         };
         assert!(matches!(self.world.decide(&command), Reply::Progress { .. }));
@@ -76,13 +76,13 @@ impl Cluster {
         pick(&queued, number).is_some_and(|at| self.give(queued[at].0, dies))
     }
 
-    fn give(&mut self, place: CopyPlace, dies: bool) -> bool {
+    fn give(&mut self, place: ChunkLocation, dies: bool) -> bool {
         let vendors = Vendors::read(&self.world.rows).unwrap();
         let stored = chunks::get(&self.world.rows, place).unwrap().unwrap();
-        match moves::need(&self.world.rows, &vendors, &stored).unwrap() {
-            Need::Nothing | Need::Waiting(_) => false,
-            Need::Tending => self.world.decide(&Command::TendChunks(vec![place])) == Reply::Done,
-            Need::Giving { copy, vendor } => {
+        match moves::next_step(&self.world.rows, &vendors, &stored).unwrap() {
+            Need::Nothing | Need::Blocked(_) => false,
+            Need::TrimSurplus => self.world.decide(&Command::TendChunks(vec![place])) == Reply::Done,
+            Need::DropCopy { copy, vendor } => {
                 let command = Command::DropCopy { place, copy, vendor };
                 assert_eq!(self.world.decide(&command), Reply::Done);
                 true
@@ -90,7 +90,7 @@ impl Cluster {
             Need::Copy {
                 sources,
                 targets,
-                why,
+                reason: why,
             } => {
                 let (source, to) = (sources[0], targets[0]);
                 let Some(copy) = self.send_copy(&stored, to, dies) else {
@@ -126,7 +126,7 @@ impl Cluster {
         let pieces = class
             .pieces
             .min(u32::try_from(frames(row.plaintext_bytes)).unwrap());
-        let bytes = room(row.plaintext_bytes, class.pieces);
+        let bytes = disk_space(row.plaintext_bytes, class.pieces);
         let device_class = self.agent(to).offer.device_class.to_owned();
         let allocate = SessionCommand::Allocate {
             class: class.name,
@@ -143,7 +143,7 @@ impl Cluster {
             lease,
         };
         let agent = self.agents.iter_mut().find(|agent| agent.vendor == to).unwrap();
-        assert!(agent.store(name, room(row.plaintext_bytes, pieces)));
+        assert!(agent.store(name, disk_space(row.plaintext_bytes, pieces)));
         if dies {
             self.mover = None;
             return None;

@@ -1,4 +1,4 @@
-//! The signer against Amazon's published example and against the signer of `aws-sigv4`.
+//! Tests the signer against Amazon's published example and against the signer of `aws-sigv4`.
 
 use crate::signing::{Signer, ToSign, UNSIGNED_PAYLOAD, canonical_query, query, sha256_hex};
 use aws_credential_types::Credentials;

@@ -1,4 +1,4 @@
-//! The outgoing S3 client against servers that are slow, stall, or respond in unusual ways.
+//! Tests the outgoing S3 client against servers that are slow, stall, or respond in unusual ways.
 
 use crate::{Client, Config, Error, Payload, Request};
 use bytes::Bytes;
@@ -50,7 +50,7 @@ async fn respond(listener: &TcpListener, body: &str) -> String {
     head
 }
 
-/// A PUT of one buffer. These servers do not verify its digests.
+/// Builds a PUT whose body is a single buffer. The test servers do not verify its digests.
 fn large_put(length: usize) -> Request {
     let [md5, sha256] = [ChecksumAlgorithm::Md5, ChecksumAlgorithm::Sha256].map(|it| Checksum::of(it, b""));
     let open = move || stream::iter([Ok(Bytes::from(vec![0; length]))]).boxed();

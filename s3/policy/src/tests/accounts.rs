@@ -1,4 +1,4 @@
-//! What the caller's side and the resource's side come to together, and services other than S3.
+//! Tests how identity-based and resource-based policies combine, and actions of services other than S3.
 
 use super::*;
 
@@ -17,18 +17,18 @@ fn identity_policy(action: &str, resource: &str) -> [Arc<Policy>; 1] {
     [Arc::new(Policy::parse(&text, PolicyKind::Identity).expect(&text))]
 }
 
-fn is_allowed(action: Act<'_>, resource: &str, policies: Policies<'_>) -> bool {
-    let ask = Ask {
+fn is_allowed(action: RequestedAction<'_>, resource: &str, policies: Policies<'_>) -> bool {
+    let request = PolicyRequest {
         principal: &SESSION,
         action,
         resource,
         facts: &NamedFacts::new(SESSION),
     };
-    evaluate(&ask, policies) == Allowed
+    evaluate(&request, policies) == Allowed
 }
 
 #[test]
-fn the_closer_a_resource_names_a_caller_the_less_its_own_policies_must_add() {
+fn more_specific_resource_principal_requires_less_from_identity_policies() {
     let (all, other) = (identity_policy("*", "*"), identity_policy("kms:*", "*"));
     let allowing = Identity {
         policies: &all,
@@ -46,7 +46,8 @@ fn the_closer_a_resource_names_a_caller_the_less_its_own_policies_must_add() {
             ..allowing
         },
     ];
-    // For each of these identities: a bucket of its account, a role of its account, a bucket of another.
+    // Each string has one result per identity. The three cases are a bucket in the caller's account, a role
+    // in the caller's account, and a bucket in another account.
     for (named, expected) in [
         ("iam::000000000007:role/r", ["+---", "----", "----"]),
         ("iam::000000000007:root", ["+---", "+---", "+---"]),
@@ -61,9 +62,9 @@ fn the_closer_a_resource_names_a_caller_the_less_its_own_policies_must_add() {
         .expect(named);
         let trust = Policy::parse(&statement(&format!("{start}}}")), PolicyKind::Trust).expect(named);
         let cases = [
-            (&bucket, Act::S3(GetObject), 7),
-            (&trust, Act::Other("sts:AssumeRole"), 7),
-            (&bucket, Act::S3(GetObject), 8),
+            (&bucket, RequestedAction::S3(GetObject), 7),
+            (&trust, RequestedAction::Other("sts:AssumeRole"), 7),
+            (&bucket, RequestedAction::S3(GetObject), 8),
         ];
         let got = cases.map(|(policy, action, account)| {
             let signs = identities.map(|identity| {
@@ -86,8 +87,8 @@ fn the_closer_a_resource_names_a_caller_the_less_its_own_policies_must_add() {
 }
 
 #[test]
-fn only_policies_of_iam_grant_other_services() {
-    let of_admin_api = user_policy(&statement(r#"{"Effect":"Allow","Action":"*","Resource":"*"}"#));
+fn only_iam_policies_grant_actions_of_other_services() {
+    let admin_api_policy = user_policy(&statement(r#"{"Effect":"Allow","Action":"*","Resource":"*"}"#));
     for (policies, expected) in [
         (
             identity_policy("IAM:get*", "arn:aws:iam::${aws:PrincipalAccount}:user/*"),
@@ -96,7 +97,7 @@ fn only_policies_of_iam_grant_other_services() {
         (identity_policy("iam:GetUser", "arn:aws:iam::*:role/*"), false),
         (identity_policy("*", "arn:aws:s3:::*"), false),
         (identity_policy("s3:*", "*"), false),
-        ([Arc::new(of_admin_api)], false),
+        ([Arc::new(admin_api_policy)], false),
         ([Arc::new(Policy::read_write().clone())], false),
     ] {
         let identity = Identity {
@@ -109,7 +110,11 @@ fn only_policies_of_iam_grant_other_services() {
             ..Policies::default()
         };
         assert_eq!(
-            is_allowed(Act::Other("iam:GetUser"), "arn:aws:iam::000000000007:user/a", all),
+            is_allowed(
+                RequestedAction::Other("iam:GetUser"),
+                "arn:aws:iam::000000000007:user/a",
+                all
+            ),
             expected,
             "{policies:?}"
         );

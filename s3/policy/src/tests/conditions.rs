@@ -1,16 +1,16 @@
-//! Conditions: operators, what a request does not say, variables.
+//! Tests condition operators, absent keys and policy variables.
 
 use super::*;
 
-/// One condition under an allow: whether it holds of the facts.
+/// Returns whether an Allow statement with this condition applies to a request with these facts.
 fn holds(condition: &str, facts: &[(&'static str, &'static str)]) -> bool {
     let policy = user_policy(&format!(
         r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow","Action":"*","Resource":"*","Condition":{condition}}}}}"#
     ));
-    let facts = known(facts);
-    let ask = Ask {
+    let facts = facts_from(facts);
+    let request = PolicyRequest {
         principal: &ALICE,
-        action: Act::S3(GetObject),
+        action: RequestedAction::S3(GetObject),
         resource: "b/k",
         facts: &facts,
     };
@@ -21,11 +21,11 @@ fn holds(condition: &str, facts: &[(&'static str, &'static str)]) -> bool {
         },
         ..Policies::default()
     };
-    evaluate(&ask, policies) == Allowed
+    evaluate(&request, policies) == Allowed
 }
 
 #[test]
-fn operators_compare() {
+fn operators_compare_values_correctly() {
     let check = |operator: &str, key: &'static str, value: &str, fact: &'static str, expected: bool| {
         let condition = format!(r#"{{"{operator}":{{"{key}":{value}}}}}"#);
         assert_eq!(holds(&condition, &[(key, fact)]), expected, "{condition} {fact}");
@@ -116,7 +116,7 @@ fn operators_compare() {
         arn,
         true,
     );
-    // Each part for itself: a wildcard does not reach over a colon.
+    // Each ARN component is matched separately, so a wildcard does not match across a colon.
     check(
         "ArnLike",
         "aws:PrincipalArn",
@@ -134,7 +134,7 @@ fn operators_compare() {
 }
 
 #[test]
-fn what_a_request_does_not_say() {
+fn operators_handle_absent_keys() {
     let absent =
         |operator: &str, value: &str| holds(&format!(r#"{{"{operator}":{{"aws:Referer":{value}}}}}"#), &[]);
     assert!(!absent("StringEquals", r#""a""#));
@@ -154,24 +154,27 @@ fn what_a_request_does_not_say() {
         r#"{"ForAllValues:StringLike":{"s3:RequestObjectTagKeys":["colour"]}}"#,
         &[]
     ));
-    let there = [("aws:Referer", "b")];
-    assert!(!holds(r#"{"StringEqualsIfExists":{"aws:Referer":"a"}}"#, &there));
-    assert!(holds(r#"{"Null":{"aws:referer":false}}"#, &there));
+    let present = [("aws:Referer", "b")];
+    assert!(!holds(
+        r#"{"StringEqualsIfExists":{"aws:Referer":"a"}}"#,
+        &present
+    ));
+    assert!(holds(r#"{"Null":{"aws:referer":false}}"#, &present));
     assert!(holds(
         r#"{"ForAnyValue:StringLike":{"aws:Referer":["a","b"]}}"#,
-        &there
+        &present
     ));
 }
 
 #[test]
-fn variables_need_the_newer_version() {
+fn variables_require_version_2012_10_17() {
     let text = |version: &str| {
         format!(
             r#"{{{version}"Statement":[{{"Effect":"Allow","Principal":"*","Action":"s3:GetObject",
             "Resource":"arn:aws:s3:::amzn-s3-demo-bucket/${{aws:username}}/*"}}]}}"#
         )
     };
-    let facts = known(&[("aws:username", "alice")]);
+    let facts = facts_from(&[("aws:username", "alice")]);
     let new = bucket_policy(&text(r#""Version":"2012-10-17","#));
     assert_eq!(
         decide(&new, ALICE, GetObject, "amzn-s3-demo-bucket/alice/k", &facts),
@@ -192,7 +195,7 @@ fn variables_need_the_newer_version() {
     ));
     let guest = "amzn-s3-demo-bucket/guest";
     assert_eq!(
-        decide(&default, Principal::Anonymous, GetObject, guest, &known(&[])),
+        decide(&default, Principal::Anonymous, GetObject, guest, &facts_from(&[])),
         Allowed
     );
     assert_eq!(decide(&default, ALICE, GetObject, guest, &facts), NotAllowed);

@@ -1,10 +1,10 @@
-//! Documents that must be refused, and that no document makes anything panic.
+//! Tests that invalid documents are rejected, and that no document causes a panic.
 
 use super::*;
 use proptest::prelude::*;
 
 #[test]
-fn what_is_not_understood_is_refused() {
+fn rejects_invalid_and_unrecognised_elements() {
     let good = r#"{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::amzn-s3-demo-bucket/*"}"#;
     let edits = [
         // Elements.
@@ -15,12 +15,12 @@ fn what_is_not_understood_is_refused() {
         (
             r#""Principal":"*""#,
             r#""Principal":"*","NotPrincipal":"*""#,
-            "opposite",
+            "negated",
         ),
         (
             r#""Principal":"*""#,
             r#""Principal":"*","Principal":"*""#,
-            "twice",
+            "duplicate",
         ),
         (r#""Principal":"*""#, r#""Principal":"alice""#, "principal"),
         (
@@ -75,18 +75,18 @@ fn what_is_not_understood_is_refused() {
         (r#"bucket/*""#, r#"bucket/${aws:username""#, "variable"),
     ];
     assert!(Policy::parse(&statement(good), PolicyKind::Bucket(BUCKET)).is_ok());
-    let refused = |text: &str, why: &str| {
+    let rejected = |text: &str, expected: &str| {
         let error = Policy::parse(text, PolicyKind::Bucket(BUCKET)).expect_err(text);
         assert!(
-            error.to_string().contains(why),
-            "{text}: {error}, not for {why:?}"
+            error.to_string().contains(expected),
+            "{text}: expected an error containing {expected:?}, got: {error}"
         );
     };
-    for (from, to, why) in edits {
+    for (from, to, expected) in edits {
         assert!(good.contains(from), "{from}");
-        refused(&statement(&good.replace(from, to)), why);
+        rejected(&statement(&good.replace(from, to)), expected);
     }
-    for (condition, why) in [
+    for (condition, expected) in [
         (r#"{"StringSounds":{"aws:Referer":"a"}}"#, "StringSounds"),
         (r#"{"BinaryEquals":{"aws:Referer":"a"}}"#, "BinaryEquals"),
         (r#"{"NullIfExists":{"aws:Referer":"true"}}"#, "NullIfExists"),
@@ -102,7 +102,10 @@ fn what_is_not_understood_is_refused() {
         (r#"{"StringEquals":{"aws:Referer":[]}}"#, "no values"),
         (r#"{"StringEquals":{"aws:Referer":{"a":1}}}"#, "an object"),
         (r#"{"StringEquals":{"aws:Referer":null}}"#, "null"),
-        (r#"{"StringEquals":{"s3:RequestObjectTagKeys":"a"}}"#, "is a set"),
+        (
+            r#"{"StringEquals":{"s3:RequestObjectTagKeys":"a"}}"#,
+            "is multivalued",
+        ),
         (
             r#"{"StringEquals":{"s3:RequestObjectTag/":"a"}}"#,
             "s3:RequestObjectTag/",
@@ -117,34 +120,35 @@ fn what_is_not_understood_is_refused() {
         (r#"{"ArnLike":{"aws:PrincipalArn":"alice"}}"#, "alice"),
         (
             r#"{"StringEquals":{"aws:Referer":"a"},"StringEquals":{"aws:Referer":"b"}}"#,
-            "twice",
+            "duplicate",
         ),
     ] {
         let with = format!(r#"arn:aws:s3:::amzn-s3-demo-bucket/*","Condition":{condition}}}"#);
-        refused(
+        rejected(
             &statement(&good.replace(r#"arn:aws:s3:::amzn-s3-demo-bucket/*"}"#, &with)),
-            why,
+            expected,
         );
     }
-    refused("", "JSON");
-    refused("[]", "object");
-    refused("{}", "statements");
-    refused(&statement(""), "statements");
-    refused(&statement(&format!("{good}, 7")), "object");
-    refused(&statement(good).replace("2012-10-17", "2012-10-18"), "version");
+    rejected("", "JSON");
+    rejected("[]", "object");
+    rejected("{}", "statements");
+    rejected(&statement(""), "statements");
+    rejected(&statement(&format!("{good}, 7")), "object");
+    rejected(&statement(good).replace("2012-10-17", "2012-10-18"), "version");
     let sids = good.replace('{', r#"{"Sid":"s","#);
-    refused(&statement(&format!("{sids},{sids}")), "unique");
-    refused(
+    rejected(&statement(&format!("{sids},{sids}")), "unique");
+    rejected(
         &statement(&vec![good; STATEMENTS_MAX + 1].join(",").replace(' ', "")),
         "bytes",
     );
-    refused(&("[".repeat(10_000) + &"]".repeat(10_000)), "JSON");
-    let user = Policy::parse(&statement(good), PolicyKind::User).expect_err("a principal in a user's policy");
+    rejected(&("[".repeat(10_000) + &"]".repeat(10_000)), "JSON");
+    let user = Policy::parse(&statement(good), PolicyKind::User)
+        .expect_err("a user policy must not have a principal");
     assert!(user.to_string().contains("Principal"));
 }
 
 #[test]
-fn documents_are_bounded() {
+fn enforces_document_size_limits() {
     let long = statement(&format!(
         r#"{{"Sid":"{}","Effect":"Allow","Action":"s3:*","Resource":"*"}}"#,
         "a".repeat(USER_POLICY_BYTES_MAX)
@@ -154,9 +158,9 @@ fn documents_are_bounded() {
     assert!(Policy::parse(&with_principal, PolicyKind::Bucket(BUCKET)).is_ok());
 }
 
-/// Anything that can stand where a value stands in a document.
+/// Generates arbitrary JSON values from the vocabulary of policies.
 fn json() -> impl Strategy<Value = String> {
-    let words = proptest::sample::select(vec![
+    let leaves = proptest::sample::select(vec![
         r#""*""#,
         r#""Allow""#,
         r#""Deny""#,
@@ -177,7 +181,7 @@ fn json() -> impl Strategy<Value = String> {
         r#""${aws:username, 'x'}/?*""#,
     ])
     .prop_map(str::to_owned);
-    words.prop_recursive(5, 60, 6, |inner| {
+    leaves.prop_recursive(5, 60, 6, |inner| {
         let names = proptest::sample::select(vec![
             "Statement",
             "Effect",
@@ -217,32 +221,33 @@ fn json() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn reading_and_judging_never_panic(text in json(), bucket in any::<bool>(), on in ".{0,20}", name in ".{0,8}") {
+    fn parsing_and_evaluation_never_panic(text in json(), bucket in any::<bool>(), target in ".{0,20}", name in ".{0,8}") {
         let kind = if bucket { PolicyKind::Bucket("b") } else { PolicyKind::User };
         let with = format!(r#"{{"Version":"2012-10-17","Statement":[{{"Effect":"Deny","Action":"*","Resource":"*","Condition":{text}}}]}}"#);
         for text in [text, with] {
             if let Ok(policy) = Policy::parse(&text, kind) {
-                let facts = known(&[("aws:username", "a"), ("aws:SourceIp", "::1"), ("s3:prefix", "p")]);
-                let ask = Ask {
+                let facts = facts_from(&[("aws:username", "a"), ("aws:SourceIp", "::1"), ("s3:prefix", "p")]);
+                let request = PolicyRequest {
                     principal: &Principal::User { account: AccountId::FIRST, path: "/", name: &name, id: "x" },
-                    action: Act::S3(GetObject),
-                    resource: &on,
+                    action: RequestedAction::S3(GetObject),
+                    resource: &target,
                     facts: &facts,
                 };
-                evaluate(&ask, Policies { identity: Identity { policies: &[Arc::new(policy.clone())], ..Identity::default() }, resource: Some(&policy), ..Policies::default() });
+                evaluate(&request, Policies { identity: Identity { policies: &[Arc::new(policy.clone())], ..Identity::default() }, resource: Some(&policy), ..Policies::default() });
                 policy.is_public();
             }
         }
     }
 
     #[test]
-    fn strange_text_is_refused_without_a_panic(text in any::<String>()) {
+    fn rejects_arbitrary_text_without_panicking(text in any::<String>()) {
         prop_assert!(Policy::parse(&text, PolicyKind::User).is_err());
     }
 
-    /// Whatever else a policy says: what one statement denies stays denied, and what nothing allows is not allowed.
+    /// Regardless of the other statements, an explicit deny holds, and an action that no statement allows is
+    /// not allowed.
     #[test]
-    fn denies_win(extra in proptest::collection::vec((any::<bool>(), 0..4_usize, 0..3_usize), 0..6), place in 0..6_usize) {
+    fn explicit_deny_overrides_other_statements(extra in proptest::collection::vec((any::<bool>(), 0..4_usize, 0..3_usize), 0..6), position in 0..6_usize) {
         let actions = ["s3:*", "s3:GetObject", "s3:Put*", "s3:DeleteObject"];
         let resources = ["arn:aws:s3:::amzn-s3-demo-bucket/*", "arn:aws:s3:::amzn-s3-demo-bucket/a*", "*"];
         let mut statements: Vec<String> = extra.iter().map(|(allow, action, resource)| format!(
@@ -250,16 +255,16 @@ proptest! {
             if *allow { "Allow" } else { "Deny" }, actions[*action], resources[*resource],
         )).collect();
         let deny = r#"{"Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::amzn-s3-demo-bucket/a/b"}"#;
-        statements.insert(place.min(statements.len()), deny.to_owned());
+        statements.insert(position.min(statements.len()), deny.to_owned());
         let policy = bucket_policy(&statement(&statements.join(",")));
-        prop_assert_eq!(decide(&policy, ALICE, GetObject, "amzn-s3-demo-bucket/a/b", &known(&[])), Denied);
-        let fits = |(allow, action, resource): &(bool, usize, usize), what: usize| {
+        prop_assert_eq!(decide(&policy, ALICE, GetObject, "amzn-s3-demo-bucket/a/b", &facts_from(&[])), Denied);
+        let applies = |(allow, action, resource): &(bool, usize, usize), what: usize| {
             let action = *action == 0 || *action == what;
             (*allow, action && *resource != 1)
         };
-        // The same for another object, by the meaning of the language: index 3 is DeleteObject, on "c".
-        let about: Vec<bool> = extra.iter().map(|it| fits(it, 3)).filter(|(_, about)| *about).map(|(allow, _)| allow).collect();
-        let expected = if about.contains(&false) { Denied } else if about.contains(&true) { Allowed } else { NotAllowed };
-        prop_assert_eq!(decide(&policy, ALICE, DeleteObject, "amzn-s3-demo-bucket/c", &known(&[])), expected);
+        // Compute the expected decision for DeleteObject (index 3) on another object, "c".
+        let effects: Vec<bool> = extra.iter().map(|it| applies(it, 3)).filter(|(_, effects)| *effects).map(|(allow, _)| allow).collect();
+        let expected = if effects.contains(&false) { Denied } else if effects.contains(&true) { Allowed } else { NotAllowed };
+        prop_assert_eq!(decide(&policy, ALICE, DeleteObject, "amzn-s3-demo-bucket/c", &facts_from(&[])), expected);
     }
 }

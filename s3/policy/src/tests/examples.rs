@@ -1,5 +1,5 @@
-//! The examples of Amazon's user guides ("Bucket policy examples", "Identity-based policy examples", "Using multiple
-//! values for a single condition key").
+//! Tests the examples from Amazon's user guides ("Bucket policy examples", "Identity-based policy examples",
+//! "Using multiple values for a single condition key").
 
 use super::*;
 
@@ -9,22 +9,22 @@ fn example_public_read() {
         r#"{"Version":"2012-10-17","Statement":[{"Sid":"PublicRead","Effect":"Allow","Principal":"*",
         "Action":["s3:GetObject","s3:GetObjectVersion"],"Resource":["arn:aws:s3:::amzn-s3-demo-bucket/*"]}]}"#,
     );
-    let none = known(&[]);
-    for who in [ALICE, Principal::Anonymous] {
+    let none = facts_from(&[]);
+    for principal in [ALICE, Principal::Anonymous] {
         assert_eq!(
-            decide(&policy, who, GetObject, "amzn-s3-demo-bucket/a/b", &none),
+            decide(&policy, principal, GetObject, "amzn-s3-demo-bucket/a/b", &none),
             Allowed
         );
         assert_eq!(
-            decide(&policy, who, GetObject, "amzn-s3-demo-bucket2/a", &none),
+            decide(&policy, principal, GetObject, "amzn-s3-demo-bucket2/a", &none),
             NotAllowed
         );
         assert_eq!(
-            decide(&policy, who, PutObject, "amzn-s3-demo-bucket/a", &none),
+            decide(&policy, principal, PutObject, "amzn-s3-demo-bucket/a", &none),
             NotAllowed
         );
         assert_eq!(
-            decide(&policy, who, ListBucket, "amzn-s3-demo-bucket", &none),
+            decide(&policy, principal, ListBucket, "amzn-s3-demo-bucket", &none),
             NotAllowed
         );
     }
@@ -36,7 +36,7 @@ fn example_public_read() {
 }
 
 #[test]
-fn example_addresses() {
+fn example_source_ip_restriction() {
     let policy = bucket_policy(
         r#"{"Version":"2012-10-17","Id":"S3PolicyId1","Statement":[{"Sid":"IPAllow","Effect":"Deny",
         "Principal":"*","Action":"s3:*","Resource":["arn:aws:s3:::amzn-s3-demo-bucket",
@@ -49,7 +49,7 @@ fn example_addresses() {
         ("2001:db8:1234:5678::1", NotAllowed),
         ("2001:db8:1234:5679::1", Denied),
     ] {
-        let facts = known(&[("aws:SourceIp", address)]);
+        let facts = facts_from(&[("aws:SourceIp", address)]);
         assert_eq!(
             decide(&policy, ALICE, GetObject, "amzn-s3-demo-bucket/a", &facts),
             expected,
@@ -70,8 +70,8 @@ fn example_tls_only() {
         ["arn:aws:s3:::amzn-s3-demo-bucket","arn:aws:s3:::amzn-s3-demo-bucket/*"],
         "Condition":{"Bool":{"aws:SecureTransport":"false"}},"Principal":"*"}"#,
     ));
-    let plain = known(&[("aws:SecureTransport", "false")]);
-    let secure = known(&[("aws:SecureTransport", "true")]);
+    let plain = facts_from(&[("aws:SecureTransport", "false")]);
+    let secure = facts_from(&[("aws:SecureTransport", "true")]);
     assert_eq!(decide(&policy, ALICE, ListBucket, BUCKET, &plain), Denied);
     assert_eq!(decide(&policy, ALICE, ListBucket, BUCKET, &secure), NotAllowed);
 }
@@ -83,17 +83,20 @@ fn example_acl_on_upload() {
         "Action":"s3:PutObject","Resource":"arn:aws:s3:::amzn-s3-demo-bucket/*",
         "Condition":{"StringEquals":{"s3:x-amz-acl":"bucket-owner-full-control"}}}"#,
     ));
-    let with = known(&[("s3:x-amz-acl", "bucket-owner-full-control")]);
+    let with = facts_from(&[("s3:x-amz-acl", "bucket-owner-full-control")]);
     let object = "amzn-s3-demo-bucket/a";
     assert_eq!(decide(&policy, ALICE, PutObject, object, &with), Allowed);
-    assert_eq!(decide(&policy, ALICE, PutObject, object, &known(&[])), NotAllowed);
+    assert_eq!(
+        decide(&policy, ALICE, PutObject, object, &facts_from(&[])),
+        NotAllowed
+    );
     assert_eq!(decide(&policy, BOB, PutObject, object, &with), NotAllowed);
-    let named: Vec<_> = policy.members_named().map(|(_, member)| member).collect();
+    let named: Vec<_> = policy.named_members().map(|(_, member)| member).collect();
     assert_eq!(named, [&crate::Member::User("alice".to_owned())]);
 }
 
 #[test]
-fn example_prefixes_of_a_listing() {
+fn example_listing_prefixes() {
     let policy = user_policy(
         r#"{"Version":"2012-10-17","Statement":[
         {"Sid":"AllowListingOfUserFolder","Action":["s3:ListBucket"],"Effect":"Allow",
@@ -101,12 +104,12 @@ fn example_prefixes_of_a_listing() {
         {"Sid":"AllowAllS3ActionsInUserFolder","Effect":"Allow","Action":["s3:*"],
          "Resource":["arn:aws:s3:::amzn-s3-demo-bucket/home/${aws:username}/*"]}]}"#,
     );
-    let judge = |who, what, on: &str, facts: &[(&'static str, &'static str)]| {
-        let facts = known(facts);
-        let ask = Ask {
-            principal: &who,
-            action: Act::S3(what),
-            resource: on,
+    let decision_for = |principal, action, target: &str, facts: &[(&'static str, &'static str)]| {
+        let facts = facts_from(facts);
+        let request = PolicyRequest {
+            principal: &principal,
+            action: RequestedAction::S3(action),
+            resource: target,
             facts: &facts,
         };
         let policies = Policies {
@@ -116,38 +119,38 @@ fn example_prefixes_of_a_listing() {
             },
             ..Policies::default()
         };
-        evaluate(&ask, policies)
+        evaluate(&request, policies)
     };
     let alice = ("aws:username", "alice");
     assert_eq!(
-        judge(ALICE, ListBucket, BUCKET, &[alice, ("s3:prefix", "home/alice/x")]),
+        decision_for(ALICE, ListBucket, BUCKET, &[alice, ("s3:prefix", "home/alice/x")]),
         Allowed
     );
     assert_eq!(
-        judge(ALICE, ListBucket, BUCKET, &[alice, ("s3:prefix", "")]),
+        decision_for(ALICE, ListBucket, BUCKET, &[alice, ("s3:prefix", "")]),
         Allowed
     );
     assert_eq!(
-        judge(ALICE, ListBucket, BUCKET, &[alice, ("s3:prefix", "home/bob/")]),
+        decision_for(ALICE, ListBucket, BUCKET, &[alice, ("s3:prefix", "home/bob/")]),
         NotAllowed
     );
-    assert_eq!(judge(ALICE, ListBucket, BUCKET, &[alice]), NotAllowed);
+    assert_eq!(decision_for(ALICE, ListBucket, BUCKET, &[alice]), NotAllowed);
     assert_eq!(
-        judge(ALICE, PutObject, "amzn-s3-demo-bucket/home/alice/f", &[alice]),
+        decision_for(ALICE, PutObject, "amzn-s3-demo-bucket/home/alice/f", &[alice]),
         Allowed
     );
     assert_eq!(
-        judge(ALICE, PutObject, "amzn-s3-demo-bucket/home/bob/f", &[alice]),
+        decision_for(ALICE, PutObject, "amzn-s3-demo-bucket/home/bob/f", &[alice]),
         NotAllowed
     );
-    // Text of a variable is no pattern, and a variable without a value fits nothing.
+    // A variable's value is not treated as a pattern, and a variable without a value matches nothing.
     let star = ("aws:username", "*");
     assert_eq!(
-        judge(ALICE, PutObject, "amzn-s3-demo-bucket/home/bob/f", &[star]),
+        decision_for(ALICE, PutObject, "amzn-s3-demo-bucket/home/bob/f", &[star]),
         NotAllowed
     );
     assert_eq!(
-        judge(ALICE, PutObject, "amzn-s3-demo-bucket/home/alice/f", &[]),
+        decision_for(ALICE, PutObject, "amzn-s3-demo-bucket/home/alice/f", &[]),
         NotAllowed
     );
 }
@@ -160,7 +163,7 @@ fn example_max_keys_and_dates() {
         "DateLessThan":{"aws:EpochTime":1593561600}}}"#,
     ));
     let at = |keys, now, epoch| {
-        let facts = known(&[
+        let facts = facts_from(&[
             ("s3:max-keys", keys),
             ("aws:CurrentTime", now),
             ("aws:EpochTime", epoch),

@@ -1,4 +1,4 @@
-//! The limit on the work of one request, and the cache of request-wide conditions.
+//! Tests the per-request work limit and the cache of request-wide conditions.
 
 use super::*;
 use serde_json::{Value, json};
@@ -37,7 +37,7 @@ fn with_referer(referer: String) -> Request {
     }
 }
 
-/// Allows everything, except what a Deny with this element matches.
+/// Returns a policy that allows everything except requests that match a Deny with this element.
 fn allow_except(element: &str, value: Value) -> Policy {
     let allow = json!({"Effect": "Allow", "Principal": "*", "Action": "*", "Resource": "*"});
     let mut deny = allow.clone();
@@ -51,9 +51,9 @@ fn allow_except(element: &str, value: Value) -> Policy {
 }
 
 fn delete(evaluator: &Evaluator, policy: &Policy, resource: &str, facts: &Request) -> Decision {
-    let ask = Ask {
+    let request = PolicyRequest {
         principal: &Principal::Anonymous,
-        action: Act::S3(DeleteObject),
+        action: RequestedAction::S3(DeleteObject),
         resource,
         facts,
     };
@@ -61,11 +61,11 @@ fn delete(evaluator: &Evaluator, policy: &Policy, resource: &str, facts: &Reques
         resource: Some(policy),
         ..Policies::default()
     };
-    evaluator.evaluate(&ask, policies)
+    evaluator.evaluate(&request, policies)
 }
 
 #[test]
-fn exhausting_the_budget_denies_whatever_the_policy_would_say() {
+fn exhausted_budget_denies_regardless_of_policy() {
     let request = with_referer("a".repeat(30_000));
     let quadratic = format!("*{}b*", "a?".repeat(2000));
     let referer = |operator: &str, values: Value| ("Condition", json!({operator: {"aws:Referer": values}}));
@@ -91,7 +91,7 @@ fn exhausting_the_budget_denies_whatever_the_policy_would_say() {
 }
 
 #[test]
-fn the_budget_is_shared_by_all_keys_of_a_request() {
+fn budget_is_shared_by_all_keys_of_a_request() {
     let policy = allow_except(
         "Resource",
         json!(format!("arn:aws:s3:::b/*{}b*", "a?".repeat(50))),
@@ -103,7 +103,7 @@ fn the_budget_is_shared_by_all_keys_of_a_request() {
 }
 
 #[test]
-fn request_wide_conditions_are_evaluated_once_per_version_of_the_caller() {
+fn request_wide_conditions_are_evaluated_once_per_caller_version() {
     let policy = allow_except("Condition", json!({"StringLike": {"aws:Referer": "*b*"}}));
     let (evaluator, request) = (Evaluator::default(), with_referer("a".repeat(30_000)));
     for version in 1..=2 {
@@ -134,16 +134,16 @@ fn conditions_that_differ_between_keys_are_not_cached() {
 }
 
 #[test]
-fn the_largest_set_of_iam_policies_fits_the_budget() {
+fn largest_set_of_iam_policies_fits_the_budget() {
     // A user and its 10 groups, each with 10 managed policies and inline ones, all near the size limit.
     let resources: Vec<_> = (0..200).map(|n| format!("arn:aws:s3:::b/team-{n}/*")).collect();
     let text = json!({"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": resources}}).to_string();
     let policy = Arc::new(Policy::parse(&text, PolicyKind::Identity).unwrap());
     let mut policies = vec![policy; 121];
     policies.push(Arc::new(Policy::read_write().clone()));
-    let ask = Ask {
+    let request = PolicyRequest {
         principal: &ALICE,
-        action: Act::S3(GetObject),
+        action: RequestedAction::S3(GetObject),
         resource: "b/other/k",
         facts: &Request::default(),
     };
@@ -155,5 +155,5 @@ fn the_largest_set_of_iam_policies_fits_the_budget() {
         identity,
         ..Policies::default()
     };
-    assert_eq!(evaluate(&ask, all), Allowed);
+    assert_eq!(evaluate(&request, all), Allowed);
 }

@@ -1,4 +1,4 @@
-//! The language by examples, and documents that must be refused. Here is what the files share.
+//! Shared helpers for the tests of policy evaluation and validation.
 
 mod accounts;
 mod conditions;
@@ -13,19 +13,19 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use ullage_model::ids::AccountId;
 
-/// Facts of a request, by the names of their keys.
+/// A request context with values by key name.
 #[derive(Clone, Debug, Default)]
-struct Known(Vec<(&'static str, Vec<&'static str>)>);
+struct TestFacts(Vec<(&'static str, Vec<&'static str>)>);
 
-impl Facts for Known {
+impl Facts for TestFacts {
     fn fact(&self, key: &ConditionKey) -> Fact<'_> {
         let found = self.0.iter().find(|(name, _)| *name == key.name());
         Fact::of(found.map(|(_, values)| Cow::Borrowed(values[0])))
     }
 }
 
-fn known(facts: &[(&'static str, &'static str)]) -> Known {
-    Known(facts.iter().map(|(name, value)| (*name, vec![*value])).collect())
+fn facts_from(facts: &[(&'static str, &'static str)]) -> TestFacts {
+    TestFacts(facts.iter().map(|(name, value)| (*name, vec![*value])).collect())
 }
 
 const ALICE: Principal<'_> = Principal::User {
@@ -56,23 +56,29 @@ fn user_policy(text: &str) -> Policy {
     Policy::parse(text, PolicyKind::User).unwrap_or_else(|error| panic!("{error}\n{text}"))
 }
 
-/// A statement of a bucket policy of the newer version.
+/// Wraps a statement in a policy document of version 2012-10-17.
 fn statement(statement: &str) -> String {
     format!(r#"{{"Version":"2012-10-17","Statement":[{statement}]}}"#)
 }
 
-fn decide(policy: &Policy, who: Principal<'_>, what: Action, on: &str, facts: &Known) -> Decision {
-    let ask = Ask {
-        principal: &who,
-        action: Act::S3(what),
-        resource: on,
+fn decide(
+    policy: &Policy,
+    principal: Principal<'_>,
+    action: Action,
+    target: &str,
+    facts: &TestFacts,
+) -> Decision {
+    let request = PolicyRequest {
+        principal: &principal,
+        action: RequestedAction::S3(action),
+        resource: target,
         facts,
     };
     let policies = Policies {
         resource: Some(policy),
         ..Policies::default()
     };
-    evaluate(&ask, policies)
+    evaluate(&request, policies)
 }
 
 use Action::{DeleteObject, GetObject, ListBucket, PutObject};

@@ -1,14 +1,14 @@
-//! Conditions on the tags of the object that a request is about: what can be decided before it is looked up, what is
-//! decided then, and which statements could never mean what they say.
+//! Tests conditions on the target object's tags: decisions before and after the object is looked up, and the
+//! rejection of statements that can never apply as intended.
 
 use super::*;
 use std::borrow::Cow;
 
-/// What is known of the object.
+/// The state of the target object.
 #[derive(Clone, Copy, Debug)]
 enum Object {
     NotLookedUp,
-    /// The value of its one tag `k`.
+    /// The object has a single tag, `k`, with this value.
     Tagged(&'static str),
     WithoutTags,
 }
@@ -39,33 +39,37 @@ fn statement(effect: &str, actions: &str, condition: &str) -> String {
 
 fn decide(statements: &[String], acl: bool, action: Action, object: Object) -> Decision {
     let policy = parse(&statements.join(",")).unwrap_or_else(|error| panic!("{error}"));
-    let ask = Ask {
+    let request = PolicyRequest {
         principal: &Principal::Anonymous,
-        action: Act::S3(action),
+        action: RequestedAction::S3(action),
         resource: "b/key",
         facts: &object,
     };
     let policies = Policies {
         resource: Some(&policy),
-        acl: if acl { Reach::Caller } else { Reach::None },
+        acl: if acl {
+            PrincipalMatch::Caller
+        } else {
+            PrincipalMatch::None
+        },
         ..Policies::default()
     };
-    evaluate(&ask, policies)
+    evaluate(&request, policies)
 }
 
 const TAGGED: &str = r#"{"StringEquals":{"s3:ExistingObjectTag/k":"v"}}"#;
 const READ: &str = r#""s3:GetObject""#;
 
 use Action::{GetObject, GetObjectTagging};
-use Decision::{Allowed, Denied, NotAllowed, Open};
+use Decision::{Allowed, Denied, NotAllowed, Undetermined};
 use Object::{NotLookedUp, Tagged, WithoutTags};
 
 #[test]
-fn an_object_that_is_tagged_so_is_told_from_others() {
+fn decision_depends_on_object_tag_value() {
     let allow = [statement("Allow", READ, TAGGED)];
     let deny = [statement("Deny", READ, TAGGED)];
     for (object, allowed, denied) in [
-        (NotLookedUp, Open, Open),
+        (NotLookedUp, Undetermined, Undetermined),
         (Tagged("v"), Allowed, Denied),
         (Tagged("w"), NotAllowed, Allowed),
         (WithoutTags, NotAllowed, Allowed),
@@ -84,7 +88,7 @@ fn an_object_that_is_tagged_so_is_told_from_others() {
         r#"{"Null":{"s3:existingobjecttag/k":"true"}}"#,
     )];
     for (object, is_other, has_none) in [
-        (NotLookedUp, Open, Open),
+        (NotLookedUp, Undetermined, Undetermined),
         (Tagged("v"), NotAllowed, NotAllowed),
         (Tagged("w"), Allowed, NotAllowed),
         (WithoutTags, Allowed, Allowed),
@@ -95,11 +99,11 @@ fn an_object_that_is_tagged_so_is_told_from_others() {
 }
 
 #[test]
-fn an_object_is_looked_up_only_if_that_can_decide() {
+fn object_is_looked_up_only_if_tags_can_change_the_decision() {
     let allow = statement("Allow", READ, TAGGED);
     let deny = statement("Deny", READ, TAGGED);
-    let open = statement("Allow", READ, r#"{"StringEquals":{"aws:Referer":"here"}}"#);
-    let shut = statement("Deny", READ, r#"{"StringEquals":{"aws:Referer":"here"}}"#);
+    let referer_allow = statement("Allow", READ, r#"{"StringEquals":{"aws:Referer":"here"}}"#);
+    let referer_deny = statement("Deny", READ, r#"{"StringEquals":{"aws:Referer":"here"}}"#);
     let elsewhere = r#"{"StringEquals":{"s3:ExistingObjectTag/k":"v","aws:Referer":"there"}}"#;
     let here = r#"{"StringEquals":{"s3:ExistingObjectTag/k":"v","aws:Referer":"here"}}"#;
     let check = |statements: &[&String], acl, expected| {
@@ -111,30 +115,30 @@ fn an_object_is_looked_up_only_if_that_can_decide() {
         );
     };
     check(&[&allow], true, Allowed);
-    check(&[&allow, &open], false, Allowed);
-    check(&[&allow, &shut], false, Denied);
-    check(&[&deny, &shut], true, Denied);
-    check(&[&deny, &open], false, Open);
-    check(&[&deny, &allow], false, Open);
-    // What else a statement asks for is known.
+    check(&[&allow, &referer_allow], false, Allowed);
+    check(&[&allow, &referer_deny], false, Denied);
+    check(&[&deny, &referer_deny], true, Denied);
+    check(&[&deny, &referer_allow], false, Undetermined);
+    check(&[&deny, &allow], false, Undetermined);
+    // The statement's other condition is already known.
     check(&[&statement("Allow", READ, elsewhere)], false, NotAllowed);
     check(&[&statement("Deny", READ, elsewhere)], true, Allowed);
-    check(&[&statement("Allow", READ, here)], false, Open);
-    // It is about something else.
+    check(&[&statement("Allow", READ, here)], false, Undetermined);
+    // The statement is for a different action.
     assert_eq!(decide(&[allow], false, GetObjectTagging, NotLookedUp), NotAllowed);
 }
 
 #[test]
-fn statements_that_could_not_ask_for_tags_are_refused() {
+fn rejects_tag_conditions_on_unsupported_actions() {
     for actions in [
         r#""s3:DeleteObject""#,
         r#""s3:PutObject""#,
         r#""s3:ListBucket*""#,
         r#"["s3:GetObject","s3:DeleteObjectVersion"]"#,
     ] {
-        let refused = parse(&statement("Deny", actions, TAGGED)).expect_err(actions);
-        let said = "Conditions do not apply to combination of actions";
-        assert!(refused.to_string().contains(said), "{actions}: {refused}");
+        let rejected = parse(&statement("Deny", actions, TAGGED)).expect_err(actions);
+        let expected = "Conditions do not apply to combination of actions";
+        assert!(rejected.to_string().contains(expected), "{actions}: {rejected}");
     }
     for actions in [
         r#""*""#,
@@ -153,6 +157,7 @@ fn statements_that_could_not_ask_for_tags_are_refused() {
         .expect("known");
     }
     let variable = r#"{"StringEquals":{"aws:Referer":"${s3:ExistingObjectTag/k}"}}"#;
-    let refused = parse(&statement("Allow", READ, variable)).expect_err("a variable");
-    assert!(refused.to_string().contains("variable"), "{refused}");
+    let rejected = parse(&statement("Allow", READ, variable))
+        .expect_err("an object tag must not be usable as a variable");
+    assert!(rejected.to_string().contains("variable"), "{rejected}");
 }

@@ -1,27 +1,28 @@
-//! What statements come to together: denies, restrictions, principals, opposites, what is public, policies with names.
+//! Tests how statements combine: denies, restricted policies, principals, negated elements, public policies
+//! and built-in policies.
 
 use super::*;
 
 #[test]
-fn a_deny_wins_wherever_it_stands() {
+fn deny_takes_precedence_regardless_of_order() {
     let allow = r#"{"Effect":"Allow","Principal":"*","Action":"s3:*","Resource":"arn:aws:s3:::amzn-s3-demo-bucket/*"}"#;
     let deny = r#"{"Effect":"Deny","Principal":{"AWS":["arn:aws:iam:::user/bob"]},"Action":"s3:Delete*","Resource":"*"}"#;
-    let none = known(&[]);
-    let on = "amzn-s3-demo-bucket/a";
+    let none = facts_from(&[]);
+    let target = "amzn-s3-demo-bucket/a";
     for order in [format!("{allow},{deny}"), format!("{deny},{allow}")] {
         let policy = bucket_policy(&statement(&order));
-        assert_eq!(decide(&policy, BOB, DeleteObject, on, &none), Denied);
-        assert_eq!(decide(&policy, BOB, PutObject, on, &none), Allowed);
-        assert_eq!(decide(&policy, ALICE, DeleteObject, on, &none), Allowed);
+        assert_eq!(decide(&policy, BOB, DeleteObject, target, &none), Denied);
+        assert_eq!(decide(&policy, BOB, PutObject, target, &none), Allowed);
+        assert_eq!(decide(&policy, ALICE, DeleteObject, target, &none), Allowed);
     }
     let deny_all = user_policy(
         r#"{"Version":"2012-10-17","Statement":{"Effect":"Deny","Action":"s3:*","Resource":"*"}}"#,
     );
     let allow_all = bucket_policy(&statement(allow));
-    let ask = Ask {
+    let request = PolicyRequest {
         principal: &ALICE,
-        action: Act::S3(GetObject),
-        resource: on,
+        action: RequestedAction::S3(GetObject),
+        resource: target,
         facts: &none,
     };
     let deny_all = [Arc::new(deny_all)];
@@ -33,27 +34,34 @@ fn a_deny_wins_wherever_it_stands() {
             },
             resource,
             account: AccountId::FIRST,
-            acl: if acl { Reach::Caller } else { Reach::None },
+            acl: if acl {
+                PrincipalMatch::Caller
+            } else {
+                PrincipalMatch::None
+            },
             restricted: false,
         };
-        assert_eq!(evaluate(&ask, policies(&deny_all[..], Some(&allow_all))), Denied);
-        assert_eq!(evaluate(&ask, policies(&[][..], Some(&allow_all))), Allowed);
+        assert_eq!(
+            evaluate(&request, policies(&deny_all[..], Some(&allow_all))),
+            Denied
+        );
+        assert_eq!(evaluate(&request, policies(&[][..], Some(&allow_all))), Allowed);
         let by_acl = if acl { Allowed } else { NotAllowed };
-        assert_eq!(evaluate(&ask, policies(&[][..], None)), by_acl);
+        assert_eq!(evaluate(&request, policies(&[][..], None)), by_acl);
     }
 }
 
 #[test]
-fn a_restricted_policy_denies_and_grants_nothing() {
+fn restricted_policy_can_deny_but_not_grant() {
     let policy = bucket_policy(&statement(
         r#"{"Effect":"Allow","Principal":"*","Action":"s3:*","Resource":"arn:aws:s3:::amzn-s3-demo-bucket/*"},
         {"Effect":"Deny","Principal":"*","Action":"s3:PutObject","Resource":"arn:aws:s3:::amzn-s3-demo-bucket/*"}"#,
     ));
-    let facts = known(&[]);
+    let facts = facts_from(&[]);
     let decide = |action, acl, restricted| {
-        let ask = Ask {
+        let request = PolicyRequest {
             principal: &Principal::Anonymous,
-            action: Act::S3(action),
+            action: RequestedAction::S3(action),
             resource: "amzn-s3-demo-bucket/a",
             facts: &facts,
         };
@@ -62,25 +70,40 @@ fn a_restricted_policy_denies_and_grants_nothing() {
             account: AccountId::FIRST,
             resource: Some(&policy),
             restricted,
-            acl: if acl { Reach::Caller } else { Reach::None },
+            acl: if acl {
+                PrincipalMatch::Caller
+            } else {
+                PrincipalMatch::None
+            },
         };
-        evaluate(&ask, policies)
+        evaluate(&request, policies)
     };
     assert_eq!(decide(GetObject, false, false), Allowed);
     assert_eq!(decide(GetObject, false, true), NotAllowed);
-    assert_eq!(decide(GetObject, true, true), Allowed, "by a list");
+    assert_eq!(
+        decide(GetObject, true, true),
+        Allowed,
+        "the ACL must still grant access"
+    );
     assert_eq!(decide(PutObject, true, true), Denied);
 }
 
 #[test]
-fn principals_are_told_apart() {
+fn statements_apply_only_to_named_principals() {
     let check = |principal: &str, effect: &str, expected: [Decision; 3]| {
         let text = statement(&format!(
             r#"{{"Effect":"{effect}",{principal},"Action":"s3:GetObject","Resource":"arn:aws:s3:::amzn-s3-demo-bucket/*"}}"#
         ));
         let policy = bucket_policy(&text);
-        let got = [ALICE, BOB, Principal::Anonymous]
-            .map(|who| decide(&policy, who, GetObject, "amzn-s3-demo-bucket/a", &known(&[])));
+        let got = [ALICE, BOB, Principal::Anonymous].map(|caller| {
+            decide(
+                &policy,
+                caller,
+                GetObject,
+                "amzn-s3-demo-bucket/a",
+                &facts_from(&[]),
+            )
+        });
         assert_eq!(got, expected, "{text}");
     };
     check(r#""Principal":"*""#, "Allow", [Allowed; 3]);
@@ -105,11 +128,11 @@ fn principals_are_told_apart() {
 }
 
 #[test]
-fn the_opposites_of_elements_turn_them_round() {
+fn not_action_and_not_resource_invert_the_match() {
     let policy = bucket_policy(&statement(
         r#"{"Effect":"Allow","Principal":"*","NotAction":"s3:Delete*","NotResource":"arn:aws:s3:::amzn-s3-demo-bucket/secret/*"}"#,
     ));
-    let none = known(&[]);
+    let none = facts_from(&[]);
     assert_eq!(
         decide(&policy, BOB, GetObject, "amzn-s3-demo-bucket/a", &none),
         Allowed
@@ -125,7 +148,7 @@ fn the_opposites_of_elements_turn_them_round() {
 }
 
 #[test]
-fn public_means_everybody_without_a_tie() {
+fn wildcard_principal_is_public_without_restrictive_condition() {
     let public = |condition: &str| {
         bucket_policy(&statement(&format!(
             r#"{{"Effect":"Allow","Principal":{{"AWS":["*"]}},"Action":"s3:GetObject",
@@ -142,7 +165,7 @@ fn public_means_everybody_without_a_tie() {
         r#","Condition":{"ArnLike":{"aws:PrincipalArn":"arn:aws:iam::*:user/a"}}"#
     ));
     assert!(public(r#","Condition":{"StringNotEquals":{"aws:userid":"a"}}"#));
-    // Whoever it is has its own name.
+    // A variable matches every caller's own name, so it restricts nothing.
     assert!(public(
         r#","Condition":{"StringEquals":{"aws:username":"${aws:username}"}}"#
     ));
@@ -156,13 +179,13 @@ fn public_means_everybody_without_a_tie() {
 }
 
 #[test]
-fn the_policies_with_names_grant_what_their_names_say() {
-    let none = known(&[]);
-    let judge = |policy: &Policy, what: Action, on: &str| {
-        let ask = Ask {
+fn built_in_policies_grant_expected_actions() {
+    let none = facts_from(&[]);
+    let decision_for = |policy: &Policy, requested: Action, target: &str| {
+        let request = PolicyRequest {
             principal: &ALICE,
-            action: Act::S3(what),
-            resource: on,
+            action: RequestedAction::S3(requested),
+            resource: target,
             facts: &none,
         };
         let policies = Policies {
@@ -172,15 +195,19 @@ fn the_policies_with_names_grant_what_their_names_say() {
             },
             ..Policies::default()
         };
-        evaluate(&ask, policies)
+        evaluate(&request, policies)
     };
     for action in Action::ALL {
-        let reads = action.as_str().starts_with("Get") || action.as_str().starts_with("List");
-        for on in ["", "b", "b/k"] {
-            assert_eq!(judge(Policy::read_write(), *action, on), Allowed);
-            assert_eq!(judge(Policy::deny_everything(), *action, on), Denied);
-            let expected = if reads { Allowed } else { NotAllowed };
-            assert_eq!(judge(Policy::read_only(), *action, on), expected, "{action:?}");
+        let is_read = action.as_str().starts_with("Get") || action.as_str().starts_with("List");
+        for target in ["", "b", "b/k"] {
+            assert_eq!(decision_for(Policy::read_write(), *action, target), Allowed);
+            assert_eq!(decision_for(Policy::deny_everything(), *action, target), Denied);
+            let expected = if is_read { Allowed } else { NotAllowed };
+            assert_eq!(
+                decision_for(Policy::read_only(), *action, target),
+                expected,
+                "{action:?}"
+            );
         }
     }
 }

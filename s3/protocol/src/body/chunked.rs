@@ -1,6 +1,6 @@
-//! The aws-chunked framing: `size[;chunk-signature=…]\r\n data \r\n …`, a
-//! chunk of size 0, and a trailer. A state machine over what has come; it
-//! keeps at most one line and the trailer.
+//! Decodes aws-chunked framing: a sequence of `size[;chunk-signature=…]\r\n data \r\n`, then a chunk of size
+//! 0 and a trailer. The decoder is an incremental state machine that buffers at most one line and the
+//! trailer.
 //!
 //! ```text
 //! Size ──▶ Data ──▶ DataEnd ──▶ Size
@@ -28,10 +28,10 @@ enum State {
 pub(super) struct ChunkedDecoder {
     state: State,
     line: Vec<u8>,
-    /// Bytes of data in all, if that was said beforehand.
+    /// The total size of the data, if it was declared in advance.
     decoded_length: Option<u64>,
-    /// Bytes of data in the chunks that have begun.
-    announced_bytes: u64,
+    /// The sum of the sizes in the chunk headers seen so far.
+    declared_bytes: u64,
     signing: Option<Signing>,
     has_trailer: bool,
     trailer_algorithm: Option<ChecksumAlgorithm>,
@@ -48,7 +48,8 @@ struct Signing {
     sha256: Sha256Hasher,
     signature: Vec<u8>,
     chunks: u64,
-    /// Size of a chunk below the least size: only the last may be one.
+    /// The size of the most recent chunk, if it was below the minimum. Only the last data chunk may be that
+    /// small.
     small_chunk_bytes: Option<u64>,
 }
 
@@ -67,7 +68,7 @@ impl Signing {
     }
 }
 
-/// Amazon has one answer for all broken framing.
+/// Amazon returns the same error for all framing problems.
 fn malformed(reason: &'static str) -> S3Error {
     S3Error::new(
         ErrorCode::IncompleteBody,
@@ -91,7 +92,7 @@ impl ChunkedDecoder {
             state: State::Size,
             line: Vec::new(),
             decoded_length,
-            announced_bytes: 0,
+            declared_bytes: 0,
             signing: signer.map(|signer| Signing {
                 signer,
                 sha256: Sha256Hasher::new(),
@@ -135,17 +136,17 @@ impl ChunkedDecoder {
         Ok(())
     }
 
-    /// Whether the framing is whole. The last empty line may be missing, as some clients leave it out.
+    /// Checks that the framing is complete. The final empty line is optional, because some clients omit it.
     pub(super) fn check_end(&self) -> Result<()> {
         match self.state {
             State::Done => Ok(()),
             State::Trailer if self.awaits_signature() => Err(malformed("The trailer's signature is missing")),
             State::Trailer if self.line.is_empty() => Ok(()),
-            _ => Err(malformed("The aws-chunked body lacks its end")),
+            _ => Err(malformed("The aws-chunked body is truncated")),
         }
     }
 
-    /// The checksum of the trailer, once all has come.
+    /// Returns the checksum from the trailer, after the whole body has been received.
     pub(super) fn finish(self) -> Result<Option<Checksum>> {
         self.check_end()?;
         if self.trailer_algorithm.is_some() && self.trailer.is_none() {
@@ -158,11 +159,12 @@ impl ChunkedDecoder {
         self.signing.is_some() && self.has_trailer && !self.trailer_verified
     }
 
-    /// As in S3, a little may follow the end. But only a length that was said shows that this is no data.
+    /// As in S3, a few extra bytes are tolerated after the end. This requires a declared length, because
+    /// otherwise they could be object data.
     fn skip(&mut self, bytes: usize) -> Result<()> {
         self.trailer_bytes = self.trailer_bytes.saturating_add(bytes);
         if self.decoded_length.is_none() || self.trailer_bytes > limits::TRAILER_BYTES_MAX {
-            return Err(malformed("Bytes follow the end of the aws-chunked body"));
+            return Err(malformed("Unexpected data after the end of the aws-chunked body"));
         }
         Ok(())
     }
@@ -183,8 +185,8 @@ impl ChunkedDecoder {
         Ok(())
     }
 
-    /// Takes bytes up to a line feed; true when a whole line, without its
-    /// CRLF, stands in `self.line`.
+    /// Consumes bytes up to a line feed. Returns true when `self.line` holds a complete line, without its
+    /// CRLF.
     fn take_line(&mut self, data: &mut Bytes, bytes_max: usize) -> Result<bool> {
         let end = data.iter().position(|byte| *byte == b'\n');
         let take = end.map_or(data.len(), |end| end + 1);
@@ -201,7 +203,7 @@ impl ChunkedDecoder {
         self.line.pop();
         match self.line.pop() {
             Some(b'\r') => Ok(true),
-            // In the trailer a bare line feed is known from S3's own example.
+            // S3's own example has a bare line feed in the trailer.
             Some(other) if self.state == State::Trailer => {
                 self.line.push(other);
                 Ok(true)
@@ -227,12 +229,9 @@ impl ChunkedDecoder {
         }
         self.line = line;
         self.line.clear();
-        self.announced_bytes = self.announced_bytes.saturating_add(size);
-        if let Some(length) = self
-            .decoded_length
-            .filter(|length| self.announced_bytes > *length)
-        {
-            return Err(wrong_length(length, self.announced_bytes));
+        self.declared_bytes = self.declared_bytes.saturating_add(size);
+        if let Some(length) = self.decoded_length.filter(|length| self.declared_bytes > *length) {
+            return Err(wrong_length(length, self.declared_bytes));
         }
         if size > 0 {
             self.state = State::Data { left: size };
@@ -259,7 +258,7 @@ impl ChunkedDecoder {
             return Err(bad_trailer());
         }
         if line.is_empty() {
-            // Before the signature an empty line is known from S3's example.
+            // S3's own example has an empty line before the signature.
             if !self.awaits_signature() {
                 self.state = State::Done;
             }
@@ -283,7 +282,7 @@ impl ChunkedDecoder {
         }
     }
 
-    /// Only the checksum that `x-amz-trailer` announced may come, and once.
+    /// The trailer may contain only the checksum that `x-amz-trailer` declared, and only once.
     fn trailer_checksum(&mut self, name: &str, value: &str) -> Result<()> {
         let algorithm = self
             .trailer_algorithm
@@ -305,7 +304,7 @@ impl ChunkedDecoder {
     }
 }
 
-/// A chunk's size: 1 to 16 hex digits and nothing else.
+/// Parses a chunk size: 1 to 16 hex digits and nothing else.
 fn parse_hex(digits: &[u8]) -> Option<u64> {
     if digits.is_empty() || digits.len() > 16 {
         return None;
@@ -316,7 +315,7 @@ fn parse_hex(digits: &[u8]) -> Option<u64> {
     })
 }
 
-/// The value of `chunk-signature=…`, which may have blanks around its words.
+/// Returns the value of `chunk-signature=…`, allowing whitespace around its tokens.
 fn parse_signature(extension: &[u8]) -> Option<&[u8]> {
     let rest = extension.trim_ascii().strip_prefix(b"chunk-signature")?;
     let signature = rest.trim_ascii_start().strip_prefix(b"=")?.trim_ascii_start();

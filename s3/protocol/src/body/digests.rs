@@ -1,19 +1,18 @@
-//! The digests of one body, made in one pass, and only those needed.
+//! Computes the digests that a body needs, in a single pass.
 
 use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher};
 use crate::md5::{Md5Digest, Md5Hasher};
 use crate::sha256::Sha256Hasher;
 use bytes::Bytes;
 
-/// What a verified body was.
+/// The size and digests of a verified body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BodyDigests {
-    /// Bytes of the decoded body.
+    /// The size of the decoded body.
     pub bytes: u64,
-    /// Its MD5, if wanted or sent to compare.
+    /// The MD5, if the operation requires it or the client sent Content-MD5.
     pub md5: Option<Md5Digest>,
-    /// Its checksum: of the algorithm the client chose, else of the one
-    /// wanted.
+    /// The checksum, using the client's algorithm or else the operation's default.
     pub checksum: Option<Checksum>,
 }
 
@@ -22,7 +21,7 @@ pub(super) struct Digests {
     md5: Option<Md5Hasher>,
     sha256: Option<Sha256Hasher>,
     checksum: Option<ChecksumHasher>,
-    /// The checksum's algorithm, if that digest is made anyhow.
+    /// The checksum's algorithm, if the `md5` or `sha256` hasher already computes that digest.
     shared: Option<ChecksumAlgorithm>,
 }
 
@@ -53,7 +52,7 @@ impl Digests {
         }
     }
 
-    /// The digests, and beside them the SHA-256 if it was asked for.
+    /// Returns the digests, and separately the SHA-256 if it was requested.
     pub(super) fn finish(self, bytes: u64) -> (BodyDigests, Option<[u8; 32]>) {
         let md5 = self.md5.map(Md5Hasher::finish);
         let sha256 = self.sha256.map(Sha256Hasher::finish);

@@ -1,14 +1,12 @@
-//! Decodes and checks request bodies while they stream: framing, lengths,
-//! signatures of chunks and trailers, digests. Memory is bounded by one line
-//! of framing and the trailer; data passes through as slices of what came.
-//! What the bytes mean is not known here.
+//! Decodes and verifies request bodies as they stream in: framing, lengths, chunk and trailer signatures, and
+//! digests. Memory use is limited to one line of framing plus the trailer, because data passes through as
+//! slices of the input. This module does not interpret the content.
 //!
-//! Bytes come out before the body has been verified as a whole. Whoever
-//! takes them must not act on them (commit, parse, answer) until
-//! [`BodyDecoder::finish`] has agreed.
+//! Data is output before the body as a whole has been verified. The caller must not act on it (commit, parse
+//! or respond) until [`BodyDecoder::finish`] has succeeded.
 
-mod announced;
 mod chunked;
+mod declared;
 mod digests;
 
 pub use digests::BodyDigests;
@@ -19,35 +17,36 @@ use crate::head::Head;
 use crate::limits;
 use crate::md5::Md5Digest;
 use crate::sigv4::{Authenticated, ChunkSigner, Payload};
-use announced::{check_length, content_md5, decoded_length, promised_checksum, refuse_raw_chunks};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use chunked::ChunkedDecoder;
+use declared::{check_length, content_md5, declared_checksum, decoded_length, reject_raw_chunks};
 use digests::Digests;
 use http::Method;
 use std::sync::Arc;
 
-/// What an operation does with its request's body.
+/// The kind of request body that an operation expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BodyUse {
-    /// There is none; one that comes is refused.
+    /// No body. A request that has one is rejected.
     None,
-    /// A small document, at most so many bytes.
+    /// A small document of limited size.
     Document {
-        /// Bound of the decoded body.
+        /// The maximum size of the decoded body.
         bytes_max: u64,
-        /// Whether `x-amz-checksum-…` headers are of the document (they are
-        /// of the whole object in CompleteMultipartUpload).
+        /// Whether `x-amz-checksum-…` headers apply to the document. In CompleteMultipartUpload they apply to
+        /// the whole object instead.
         checksummed: bool,
     },
-    /// An object's or part's bytes. Their length is said beforehand, or they come in HTTP's chunks.
+    /// The data of an object or part. Its length is either declared in advance or delimited by HTTP chunked
+    /// transfer encoding.
     Object,
-    /// An object's bytes in a form, whose length nobody says beforehand.
+    /// Object data in a POST form, whose length is not declared in advance.
     Form {
-        /// Least bytes that the form's policy allows.
+        /// The minimum size that the form's policy allows.
         bytes_min: u64,
-        /// Most bytes that it allows.
+        /// The maximum size that the form's policy allows.
         bytes_max: u64,
     },
 }
@@ -62,28 +61,26 @@ impl BodyUse {
     }
 }
 
-/// Digests to be made whether or not the client sent them to compare.
+/// The digests to compute even if the client sent none to compare with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct WantedDigests {
+pub struct RequiredDigests {
     /// The MD5, for the ETag.
     pub md5: bool,
-    /// The checksum to make if the client sends none.
+    /// The checksum to compute if the client sends none.
     pub checksum: Option<ChecksumAlgorithm>,
 }
 
-/// The checksum that the client promises.
+/// The checksum that the client has declared for the body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PromisedChecksum {
-    /// None.
+pub enum DeclaredChecksum {
     None,
-    /// This one.
+    /// A value sent in a header.
     Value(Checksum),
-    /// One of this algorithm, in the trailer.
+    /// A value of this algorithm will follow in the trailer.
     Trailer(ChecksumAlgorithm),
 }
 
-impl PromisedChecksum {
-    /// The algorithm promised.
+impl DeclaredChecksum {
     pub fn algorithm(&self) -> Option<ChecksumAlgorithm> {
         match self {
             Self::None => None,
@@ -93,7 +90,7 @@ impl PromisedChecksum {
     }
 }
 
-/// All that a request's head says of its body.
+/// Everything that a request's headers declare about its body.
 #[derive(Debug)]
 pub struct BodyPlan {
     body_use: BodyUse,
@@ -101,17 +98,17 @@ pub struct BodyPlan {
     signer: Option<ChunkSigner>,
     decoded_length: Option<u64>,
     content_md5: Option<Md5Digest>,
-    promised: PromisedChecksum,
+    declared: DeclaredChecksum,
 }
 
 impl BodyPlan {
-    /// Reads what the head says of the body.
+    /// Parses and validates the headers that describe the body.
     ///
     /// # Errors
-    /// MissingContentLength, EntityTooLarge, MaxMessageLengthExceeded,
-    /// InvalidDigest, InvalidRequest, UnexpectedContent, IncompleteBody, MalformedTrailerError.
+    /// MissingContentLength, EntityTooLarge, MaxMessageLengthExceeded, InvalidDigest, InvalidRequest,
+    /// UnexpectedContent, IncompleteBody, MalformedTrailerError.
     pub fn new(head: &Head<'_>, authenticated: &Authenticated, body_use: BodyUse) -> Result<Self> {
-        // As in S3, a read is not held to digests of a body that it does not have.
+        // As in S3, digest headers are ignored on a read that has no body.
         if body_use == BodyUse::None
             && !head.has_body()
             && matches!(*head.method(), Method::GET | Method::HEAD)
@@ -122,7 +119,7 @@ impl BodyPlan {
                 signer: None,
                 decoded_length: head.content_length(),
                 content_md5: None,
-                promised: PromisedChecksum::None,
+                declared: DeclaredChecksum::None,
             });
         }
         let payload = authenticated.payload().clone();
@@ -135,73 +132,69 @@ impl BodyPlan {
                 ..
             }
         );
-        let promised = if body_use != BodyUse::None && checksummed {
-            promised_checksum(head, &payload)?
+        let declared = if body_use != BodyUse::None && checksummed {
+            declared_checksum(head, &payload)?
         } else {
-            PromisedChecksum::None
+            DeclaredChecksum::None
         };
-        refuse_raw_chunks(head, &payload)?;
+        reject_raw_chunks(head, &payload)?;
         Ok(Self {
             body_use,
             signer: authenticated.chunk_signer(),
             payload,
             decoded_length,
             content_md5: content_md5(head)?,
-            promised,
+            declared,
         })
     }
 
-    /// Of the file of a form whose fields `head` stands for, and which may have from `bytes_min` to `bytes_max`
-    /// bytes.
+    /// Creates the plan for the file in a POST form. `head` is derived from the form's fields, and the file's
+    /// size must be between `bytes_min` and `bytes_max`.
     ///
     /// # Errors
     /// InvalidDigest, InvalidRequest.
-    pub fn of_form(head: &Head<'_>, (bytes_min, bytes_max): (u64, u64)) -> Result<Self> {
+    pub fn for_form(head: &Head<'_>, (bytes_min, bytes_max): (u64, u64)) -> Result<Self> {
         let payload = Payload::Unsigned;
-        refuse_raw_chunks(head, &payload)?;
+        reject_raw_chunks(head, &payload)?;
         Ok(Self {
             body_use: BodyUse::Form { bytes_min, bytes_max },
             signer: None,
             decoded_length: None,
             content_md5: content_md5(head)?,
-            promised: promised_checksum(head, &payload)?,
+            declared: declared_checksum(head, &payload)?,
             payload,
         })
     }
 
-    /// Bytes of the decoded body, if they are known beforehand.
+    /// Returns the size of the decoded body, if it is known in advance.
     #[inline]
     pub fn decoded_length(&self) -> Option<u64> {
         self.decoded_length
     }
 
-    /// Most bytes that the decoded body can have.
+    /// Returns the maximum size of the decoded body.
     #[inline]
     pub fn bytes_max(&self) -> u64 {
         self.decoded_length.unwrap_or(self.body_use.bytes_max())
     }
 
-    /// The checksum that the client promises.
     #[inline]
-    pub fn promised_checksum(&self) -> PromisedChecksum {
-        self.promised
+    pub fn declared_checksum(&self) -> DeclaredChecksum {
+        self.declared
     }
 
-    /// For UploadPart: a part's checksum must be of the upload's algorithm, and where the object's is made of those of
-    /// its parts, the client must send one.
-    ///
-    /// # Errors
-    /// InvalidRequest.
+    /// Checks the checksum of an UploadPart request. It must use the upload's algorithm, and it is mandatory
+    /// if the upload's checksum is composite. Fails with InvalidRequest.
     pub fn check_upload_checksum(&self, upload: Option<(ChecksumAlgorithm, ChecksumType)>) -> Result<()> {
-        let part = self.promised.algorithm();
+        let part = self.declared.algorithm();
         let Some((expected, kind)) = upload else {
             return Ok(());
         };
-        let fits = match part {
+        let is_valid = match part {
             Some(part) => part == expected,
             None => kind == ChecksumType::FullObject,
         };
-        if fits {
+        if is_valid {
             return Ok(());
         }
         let name = |algorithm: ChecksumAlgorithm| algorithm.as_str().to_ascii_lowercase();
@@ -213,15 +206,14 @@ impl BodyPlan {
         Err(S3Error::new(ErrorCode::InvalidRequest, message))
     }
 
-    /// True if the body comes with a digest (Content-MD5 or a checksum), as
-    /// DeleteObjects demands.
+    /// Returns whether the body has a digest (Content-MD5 or a checksum), which DeleteObjects requires.
     #[inline]
     pub fn has_integrity_check(&self) -> bool {
-        self.content_md5.is_some() || self.promised != PromisedChecksum::None
+        self.content_md5.is_some() || self.declared != DeclaredChecksum::None
     }
 }
 
-/// Decodes one body.
+/// Decodes and verifies one request body.
 #[derive(Debug)]
 pub struct BodyDecoder {
     body_use: BodyUse,
@@ -230,14 +222,13 @@ pub struct BodyDecoder {
     chunked: Option<ChunkedDecoder>,
     content_sha256: Option<Arc<str>>,
     content_md5: Option<Md5Digest>,
-    promised: PromisedChecksum,
+    declared: DeclaredChecksum,
     digests: Digests,
     failed: bool,
 }
 
 impl BodyDecoder {
-    /// Starts on a body.
-    pub fn new(plan: BodyPlan, wanted: WantedDigests) -> Self {
+    pub fn new(plan: BodyPlan, required: RequiredDigests) -> Self {
         let content_sha256 = match &plan.payload {
             Payload::Sha256(digest) => Some(Arc::clone(digest)),
             _ => None,
@@ -247,8 +238,8 @@ impl BodyDecoder {
                 plan.signer,
                 plan.decoded_length,
                 plan.payload.has_trailer(),
-                match plan.promised {
-                    PromisedChecksum::Trailer(algorithm) => Some(algorithm),
+                match plan.declared {
+                    DeclaredChecksum::Trailer(algorithm) => Some(algorithm),
                     _ => None,
                 },
             )
@@ -260,23 +251,22 @@ impl BodyDecoder {
             chunked,
             content_md5: plan.content_md5,
             digests: Digests::new(
-                wanted.md5 || plan.content_md5.is_some(),
+                required.md5 || plan.content_md5.is_some(),
                 content_sha256.is_some(),
-                plan.promised.algorithm().or(wanted.checksum),
+                plan.declared.algorithm().or(required.checksum),
             ),
             content_sha256,
-            promised: plan.promised,
+            declared: plan.declared,
             failed: false,
         }
     }
 
-    /// Takes the next bytes off the wire and appends what they decode to
-    /// `out`, as slices of `data`. After an error the body is lost: every
-    /// further call fails.
+    /// Decodes the next bytes from the connection and appends the result to `out`, as slices of `data`. After
+    /// an error, all further calls fail.
     ///
     /// # Errors
-    /// IncompleteBody for broken framing and bytes beyond the length said, SignatureDoesNotMatch
-    /// for a chunk, InvalidRequest or MalformedTrailerError for the trailer.
+    /// IncompleteBody for invalid framing or data beyond the declared length, SignatureDoesNotMatch for an
+    /// invalid chunk signature, InvalidRequest or MalformedTrailerError for an invalid trailer.
     pub fn push(&mut self, data: Bytes, out: &mut Vec<Bytes>) -> Result<()> {
         if self.failed {
             return Err(incomplete());
@@ -309,10 +299,7 @@ impl BodyDecoder {
         Ok(())
     }
 
-    /// Whether what has come is as long as was said.
-    ///
-    /// # Errors
-    /// IncompleteBody.
+    /// Checks that the received length equals the declared length. Fails with IncompleteBody.
     pub fn check_length(&self) -> Result<()> {
         if self.failed {
             return Err(incomplete());
@@ -326,11 +313,10 @@ impl BodyDecoder {
         }
     }
 
-    /// Checks the body as a whole, now that all of it has come.
+    /// Verifies the whole body after all of it has been received.
     ///
     /// # Errors
-    /// IncompleteBody, XAmzContentSHA256Mismatch, BadDigest,
-    /// MalformedTrailerError, SignatureDoesNotMatch.
+    /// IncompleteBody, XAmzContentSHA256Mismatch, BadDigest, MalformedTrailerError, SignatureDoesNotMatch.
     pub fn finish(self) -> Result<BodyDigests> {
         self.check_length()?;
         if let BodyUse::Form { bytes_min, .. } = self.body_use
@@ -355,7 +341,7 @@ impl BodyDecoder {
         if let (Some(expected), Some(md5)) = (self.content_md5, digests.md5)
             && expected != md5
         {
-            // As Amazon shows it.
+            // Use the same encoding as Amazon does in this error.
             let expected = match self.body_use {
                 BodyUse::Document { .. } => BASE64.encode(expected),
                 _ => hex::encode(expected),
@@ -367,14 +353,14 @@ impl BodyDecoder {
             .with("ExpectedDigest", expected)
             .with("CalculatedDigest", BASE64.encode(md5)));
         }
-        let expected = match self.promised {
-            PromisedChecksum::None => None,
-            PromisedChecksum::Value(checksum) => Some(checksum),
-            PromisedChecksum::Trailer(_) => trailer,
+        let expected = match self.declared {
+            DeclaredChecksum::None => None,
+            DeclaredChecksum::Value(checksum) => Some(checksum),
+            DeclaredChecksum::Trailer(_) => trailer,
         };
         if expected.is_some() && expected != digests.checksum {
             let algorithm = self
-                .promised
+                .declared
                 .algorithm()
                 .map_or("checksum", ChecksumAlgorithm::as_str);
             return Err(S3Error::new(

@@ -1,5 +1,5 @@
-//! The decoder against the streaming examples of the S3 API reference, cut
-//! into pieces of every size, and against bodies that lie.
+//! Tests the decoder against the streaming examples of the S3 API reference, split at every size, and against
+//! bodies that contradict their headers.
 
 mod random;
 
@@ -28,7 +28,7 @@ fn plan(headers: &[(&str, &str)], body_use: BodyUse) -> Result<BodyPlan> {
     BodyPlan::new(&head, &authenticated, body_use)
 }
 
-/// As [`plan`], signing `headers` (sorted here) for this test.
+/// Like [`plan`], but first sorts and signs `headers`.
 fn signed_plan(headers: &[(&str, &str)], body_use: BodyUse) -> Result<BodyPlan> {
     let mut all = vec![("host", "localhost:9000"), ("x-amz-date", "20130524T000000Z")];
     all.extend_from_slice(headers);
@@ -66,14 +66,14 @@ fn signed_plan(headers: &[(&str, &str)], body_use: BodyUse) -> Result<BodyPlan> 
     plan(&all, body_use)
 }
 
-/// Decodes `body` cut at `cuts`.
+/// Decodes `body`, split at the offsets in `cuts`.
 fn decode(
     plan: BodyPlan,
-    wanted: WantedDigests,
+    required: RequiredDigests,
     body: &[u8],
     cuts: &[usize],
 ) -> Result<(Vec<u8>, BodyDigests)> {
-    let mut decoder = BodyDecoder::new(plan, wanted);
+    let mut decoder = BodyDecoder::new(plan, required);
     let body = Bytes::copy_from_slice(body);
     let mut cuts: Vec<usize> = cuts.iter().map(|cut| cut % (body.len() + 1)).collect();
     cuts.extend([0, body.len()]);
@@ -157,7 +157,7 @@ fn check_example(trailer: bool, body: &[u8], expected: std::result::Result<(), E
     let plan = example_plan(trailer).unwrap();
     let got = decode(
         plan,
-        WantedDigests {
+        RequiredDigests {
             md5: true,
             checksum: None,
         },
@@ -174,7 +174,7 @@ fn check_example(trailer: bool, body: &[u8], expected: std::result::Result<(), E
 }
 
 #[test]
-fn streaming_example_of_the_reference() {
+fn decodes_streaming_example_from_api_reference() {
     check_example(false, &example_body(CHUNKS, "\r\n"), Ok(()));
     check_example(false, &example_body(CHUNKS, ""), Ok(()));
     let spaced = String::from_utf8(example_body(CHUNKS, "\r\n")).unwrap();
@@ -184,15 +184,15 @@ fn streaming_example_of_the_reference() {
 }
 
 #[test]
-fn streaming_example_with_trailer() {
+fn decodes_streaming_example_with_trailer() {
     check_example(true, &example_body(TRAILER_CHUNKS, TRAILER), Ok(()));
-    // As the reference prints it: a bare line feed and an empty line.
+    // The API reference prints the example with a bare line feed and an empty line.
     let printed = TRAILER.replacen("==\r\n", "==\n\r\n", 1);
     check_example(true, &example_body(TRAILER_CHUNKS, &printed), Ok(()));
 }
 
 #[test]
-fn a_tampered_stream_is_refused() {
+fn rejects_tampered_stream() {
     let good = example_body(CHUNKS, "\r\n");
     let mut flipped = good.clone();
     flipped[30_000] = b'b';
@@ -214,7 +214,7 @@ fn a_tampered_stream_is_refused() {
 }
 
 #[test]
-fn a_tampered_trailer_is_refused() {
+fn rejects_tampered_trailer() {
     let check =
         |end: &str, code: ErrorCode| check_example(true, &example_body(TRAILER_CHUNKS, end), Err(code));
     check("\r\n", ErrorCode::IncompleteBody);
@@ -246,7 +246,7 @@ fn a_tampered_trailer_is_refused() {
     );
 }
 
-/// What today's SDKs send: unsigned chunks and a checksum in the trailer.
+/// Plans the kind of body that current SDKs send: unsigned chunks with a checksum in the trailer.
 fn unsigned_plan(length: usize, algorithm: ChecksumAlgorithm) -> BodyPlan {
     signed_plan(
         &[
@@ -274,12 +274,12 @@ fn unsigned_body(data: &[u8], chunk: usize, algorithm: ChecksumAlgorithm) -> Vec
 }
 
 #[test]
-fn unsigned_trailers_are_compared() {
+fn verifies_checksum_in_unsigned_trailer() {
     for algorithm in ChecksumAlgorithm::ALL {
         let body = unsigned_body(b"hello world", 4, algorithm);
         let (data, digests) = decode(
             unsigned_plan(11, algorithm),
-            WantedDigests::default(),
+            RequiredDigests::default(),
             &body,
             &[3, 9],
         )
@@ -291,7 +291,7 @@ fn unsigned_trailers_are_compared() {
         wrong[3] = b'j';
         let got = decode(
             unsigned_plan(11, algorithm),
-            WantedDigests::default(),
+            RequiredDigests::default(),
             &wrong,
             &[],
         );
@@ -299,7 +299,7 @@ fn unsigned_trailers_are_compared() {
         for length in [10, 12] {
             let got = decode(
                 unsigned_plan(length, algorithm),
-                WantedDigests::default(),
+                RequiredDigests::default(),
                 &body,
                 &[],
             );
@@ -309,11 +309,11 @@ fn unsigned_trailers_are_compared() {
 }
 
 #[test]
-fn broken_framing_is_refused() {
+fn rejects_invalid_framing() {
     let check = |body: &str, code: ErrorCode| {
         let got = decode(
             unsigned_plan(5, ChecksumAlgorithm::Crc32),
-            WantedDigests::default(),
+            RequiredDigests::default(),
             body.as_bytes(),
             &[],
         );
@@ -354,7 +354,7 @@ fn check_plan(headers: &[(&str, &str)], body_use: BodyUse, expected: std::result
 }
 
 #[test]
-fn heads_that_cannot_be_met_are_refused_beforehand() {
+fn rejects_invalid_body_headers_before_reading_the_body() {
     use ErrorCode::{
         EntityTooLarge, IncompleteBody, InvalidDigest, InvalidRequest, MalformedTrailerError,
         MaxMessageLengthExceeded, MissingContentLength, UnexpectedContent,
@@ -447,10 +447,10 @@ fn heads_that_cannot_be_met_are_refused_beforehand() {
     check_plan(&[unsigned, decoded, crc_trailer], object, Ok(()));
 }
 
-/// Decodes `data` as a plain body announced by `headers`.
+/// Decodes `data` as a plain body described by `headers`.
 fn check_plain(headers: &[(&str, &str)], data: &[u8], expected: std::result::Result<BodyDigests, ErrorCode>) {
     let got = signed_plan(headers, BodyUse::Object)
-        .and_then(|plan| decode(plan, WantedDigests::default(), data, &[2]));
+        .and_then(|plan| decode(plan, RequiredDigests::default(), data, &[2]));
     assert_eq!(
         got.map(|(_, digests)| digests).map_err(|e| e.code()),
         expected,
@@ -459,7 +459,7 @@ fn check_plain(headers: &[(&str, &str)], data: &[u8], expected: std::result::Res
 }
 
 #[test]
-fn plain_bodies_are_held_to_their_heads() {
+fn plain_bodies_are_verified_against_their_headers() {
     let none = BodyDigests {
         bytes: 5,
         md5: None,
@@ -510,13 +510,13 @@ fn plain_bodies_are_held_to_their_heads() {
 }
 
 #[test]
-fn digests_are_made_when_wanted() {
+fn computes_required_digests() {
     let plan = signed_plan(&[("content-length", "5")], BodyUse::Object).unwrap();
-    let wanted = WantedDigests {
+    let required = RequiredDigests {
         md5: true,
         checksum: Some(ChecksumAlgorithm::Crc64Nvme),
     };
-    let (_, digests) = decode(plan, wanted, b"hello", &[]).unwrap();
+    let (_, digests) = decode(plan, required, b"hello", &[]).unwrap();
     assert_eq!(digests.md5, Some(md5(b"hello")));
     assert_eq!(
         digests.checksum,
@@ -525,7 +525,7 @@ fn digests_are_made_when_wanted() {
 }
 
 #[test]
-fn parts_keep_to_the_checksum_of_their_upload() {
+fn part_checksum_must_match_upload_algorithm() {
     use ChecksumAlgorithm::{Crc32, Sha1};
     use ChecksumType::{Composite, FullObject};
     let with = [("content-length", "5"), ("x-amz-checksum-crc32", "AAAAAA==")];
@@ -533,12 +533,12 @@ fn parts_keep_to_the_checksum_of_their_upload() {
         let plan = signed_plan(headers, BodyUse::Object).unwrap();
         plan.check_upload_checksum(upload).map_err(|error| error.code())
     };
-    let refused = Err(ErrorCode::InvalidRequest);
+    let rejected = Err(ErrorCode::InvalidRequest);
     for (upload, sent, missing) in [
         (None, Ok(()), Ok(())),
         (Some((Crc32, FullObject)), Ok(()), Ok(())),
-        (Some((Crc32, Composite)), Ok(()), refused),
-        (Some((Sha1, Composite)), refused, refused),
+        (Some((Crc32, Composite)), Ok(()), rejected),
+        (Some((Sha1, Composite)), rejected, rejected),
     ] {
         assert_eq!(allowed(&with, upload), sent, "{upload:?}");
         assert_eq!(allowed(&with[..1], upload), missing, "{upload:?}");
@@ -546,20 +546,20 @@ fn parts_keep_to_the_checksum_of_their_upload() {
 }
 
 #[test]
-fn a_body_where_none_belongs_is_refused_when_it_comes() {
+fn rejects_unexpected_body_when_it_arrives() {
     let plan = signed_plan(&[], BodyUse::None).unwrap();
-    let got = decode(plan, WantedDigests::default(), b"x", &[]);
+    let got = decode(plan, RequiredDigests::default(), b"x", &[]);
     assert_eq!(got.map_err(|e| e.code()), Err(ErrorCode::UnexpectedContent));
 }
 
 #[test]
-fn documents_of_unknown_length_are_bounded() {
+fn enforces_size_limit_on_documents_of_unknown_length() {
     let document = BodyUse::Document {
         bytes_max: 4,
         checksummed: true,
     };
     let plan = signed_plan(&[("transfer-encoding", "chunked")], document).unwrap();
-    let got = decode(plan, WantedDigests::default(), b"hello", &[2]);
+    let got = decode(plan, RequiredDigests::default(), b"hello", &[2]);
     assert_eq!(
         got.map_err(|e| e.code()),
         Err(ErrorCode::MaxMessageLengthExceeded)
@@ -567,15 +567,15 @@ fn documents_of_unknown_length_are_bounded() {
 }
 
 #[test]
-fn small_signed_chunks_are_refused_but_for_the_last() {
+fn small_chunk_with_bad_signature_fails_the_body_permanently() {
     let plan = example_plan(false).unwrap();
     let mut signer = plan.signer.clone().unwrap();
-    let mut decoder = BodyDecoder::new(plan, WantedDigests::default());
-    // The first chunk is small and wrongly signed: its signature comes first.
+    let mut decoder = BodyDecoder::new(plan, RequiredDigests::default());
+    // The first chunk is too small and has a wrong signature. The signature error takes precedence.
     let body = format!("1;chunk-signature={}\r\na", "0".repeat(64));
     let got = decoder.push(Bytes::from(body), &mut Vec::new());
     assert_eq!(got.map_err(|e| e.code()), Err(ErrorCode::SignatureDoesNotMatch));
-    // A failed body stays failed.
+    // After an error, all further calls fail.
     assert!(decoder.push(Bytes::from_static(b"x"), &mut Vec::new()).is_err());
     assert!(decoder.finish().is_err());
     assert!(signer.verify_chunk(&[0; 32], b"short").is_err());

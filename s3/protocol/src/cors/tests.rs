@@ -1,4 +1,4 @@
-//! Rules of cross-origin requests: documents, and tables of requests with what each is answered.
+//! Tests the parsing of CORS rules, and the responses to tables of requests.
 
 use super::*;
 use crate::head::Endpoint;
@@ -18,7 +18,7 @@ const RULE: &str =
     "<CORSRule><AllowedOrigin>http://*.test</AllowedOrigin><AllowedMethod>GET</AllowedMethod></CORSRule>";
 
 #[test]
-fn documents_are_what_s3_allows() {
+fn accepts_only_documents_that_s3_accepts() {
     check(RULE, Ok(1));
     check(&RULE.repeat(100), Ok(100));
     check(&RULE.repeat(101), Err(ErrorCode::InvalidRequest));
@@ -65,7 +65,7 @@ fn documents_are_what_s3_allows() {
 }
 
 #[test]
-fn what_is_written_is_read_back() {
+fn rules_round_trip_through_xml() {
     let rules = RULE.replace(
         "</CORSRule>",
         "<ID>one</ID><AllowedHeader>X-*</AllowedHeader><ExposeHeader>ETag</ExposeHeader>\
@@ -80,13 +80,14 @@ fn what_is_written_is_read_back() {
     ));
 }
 
-/// What a preflight is answered: headers as `name: value` in order, or code and details of the error.
-fn preflight(bucket: Asked<'_>, target: &str, headers: &[(&str, &str)]) -> Vec<String> {
+/// Returns the response to a preflight: either its sorted headers as `name: value`, or the error's code and
+/// details.
+fn preflight(bucket: BucketCors<'_>, target: &str, headers: &[(&str, &str)]) -> Vec<String> {
     let parts = parts("OPTIONS", target, headers);
     let endpoint = Endpoint::default();
     let head = Head::parse(&parts, &endpoint).unwrap();
-    match Preflight::parse(&head).and_then(|preflight| preflight.judge(bucket)) {
-        Ok(headers) => shown(&headers),
+    match Preflight::parse(&head).and_then(|preflight| preflight.evaluate(bucket)) {
+        Ok(headers) => header_lines(&headers),
         Err(error) => ["Method", "ResourceType"]
             .into_iter()
             .filter_map(|name| error.detail(name).map(str::to_owned))
@@ -97,8 +98,8 @@ fn preflight(bucket: Asked<'_>, target: &str, headers: &[(&str, &str)]) -> Vec<S
     }
 }
 
-fn shown(headers: &HeaderMap) -> Vec<String> {
-    let mut shown: Vec<String> = headers
+fn header_lines(headers: &HeaderMap) -> Vec<String> {
+    let mut header_lines: Vec<String> = headers
         .iter()
         .map(|(name, value)| {
             let name = name.as_str().replace("access-control-", "");
@@ -106,11 +107,11 @@ fn shown(headers: &HeaderMap) -> Vec<String> {
             format!("{name}: {}", if name == "vary" { "…" } else { value })
         })
         .collect();
-    shown.sort();
-    shown
+    header_lines.sort();
+    header_lines
 }
 
-/// The rules of the tables below.
+/// The rules for the table-driven tests below.
 const TABLE_RULES: &str = "<CORSRule><AllowedOrigin>http://*.test</AllowedOrigin><AllowedMethod>PUT</AllowedMethod>\
      <AllowedHeader>X-Amz-*</AllowedHeader><AllowedHeader>Content-Type</AllowedHeader>\
      <ExposeHeader>ETag</ExposeHeader></CORSRule>\
@@ -144,7 +145,7 @@ fn fields<'a>(origin: &'a str, method: &'a str, headers: &'a str) -> Vec<(&'stat
 }
 
 #[test]
-fn the_first_rule_that_fits_answers_preflights() {
+fn preflight_uses_first_matching_rule() {
     let rules = CorsRules::parse(document(TABLE_RULES).as_bytes()).unwrap();
     let puts_with = |headers| {
         let mut all = vec![headers];
@@ -161,14 +162,14 @@ fn the_first_rule_that_fits_answers_preflights() {
             "X-Amz-Date,  x-amz-meta-a,content-TYPE",
             &puts_with("allow-headers: x-amz-date, x-amz-meta-a, content-type"),
         ),
-        ("http://.test", "PUT", "", &PUTS_OF_NO_HOST),
-        // The first rule has the origin, but not the method.
+        ("http://.test", "PUT", "", &PUTS_WITH_EMPTY_HOST),
+        // The first rule matches the origin, but not the method.
         ("http://a.test", "GET", "", ALL),
         ("http://two", "GET", "", TWO),
         ("http://two", "DELETE", "", TWO),
         ("https://b", "GET", "", ALL),
         ("null", "GET", "", ALL),
-        // No rule allows all of it.
+        // No single rule allows the whole request.
         (
             "http://a.test",
             "PUT",
@@ -183,7 +184,7 @@ fn the_first_rule_that_fits_answers_preflights() {
         ),
         ("http://a.test/", "PUT", "", &["AccessForbidden", "PUT", "OBJECT"]),
         ("HTTP://A.TEST", "PUT", "", &["AccessForbidden", "PUT", "OBJECT"]),
-        // Start and end of a pattern share no character.
+        // A pattern's prefix and suffix must not overlap.
         ("http://.tes", "PUT", "", &["AccessForbidden", "PUT", "OBJECT"]),
         (
             "https://b",
@@ -192,19 +193,19 @@ fn the_first_rule_that_fits_answers_preflights() {
             &["AccessForbidden", "GET", "OBJECT"],
         ),
         ("https://b", "HEAD", "", &["AccessForbidden", "HEAD", "OBJECT"]),
-        // It is not said who asks, or for what.
+        // The origin or the method is missing or invalid.
         ("", "PUT", "", BAD),
         ("http://a.test", "", "", BAD),
         ("http://a.test", "TRACE", "", BAD),
         ("http://a.test", "put", "", BAD),
     ] {
-        let asked = fields(origin, method, headers);
-        let got = preflight(Asked::Rules(&rules), "/bucket/key", &asked);
+        let request = fields(origin, method, headers);
+        let got = preflight(BucketCors::Rules(&rules), "/bucket/key", &request);
         assert_eq!(got, expected, "{origin} {method} {headers:.40}");
     }
 }
 
-const PUTS_OF_NO_HOST: [&str; 5] = [
+const PUTS_WITH_EMPTY_HOST: [&str; 5] = [
     "allow-credentials: true",
     "allow-methods: PUT",
     "allow-origin: http://.test",
@@ -213,68 +214,81 @@ const PUTS_OF_NO_HOST: [&str; 5] = [
 ];
 
 #[test]
-fn buckets_without_rules_and_none_at_all_are_told_apart() {
+fn preflight_errors_for_missing_bucket_rules_or_method() {
     let rules = CorsRules::parse(document(TABLE_RULES).as_bytes()).unwrap();
     let put = fields("http://b", "PUT", "");
-    let alone = fields("http://b", "", "");
-    for (bucket, target, asked, expected) in [
+    let origin_only = fields("http://b", "", "");
+    for (bucket, target, request, expected) in [
         (
-            Asked::NoBucket,
+            BucketCors::NoBucket,
             "/bucket/key",
             &put,
             vec!["AccessForbidden", "PUT", "BUCKET"],
         ),
         (
-            Asked::NoRules,
+            BucketCors::NoRules,
             "/bucket/key",
             &put,
             vec!["AccessForbidden", "PUT", "BUCKET"],
         ),
         (
-            Asked::NoRules,
+            BucketCors::NoRules,
             "/bucket",
-            &alone,
+            &origin_only,
             vec!["AccessForbidden", "OPTIONS", "BUCKET"],
         ),
         (
-            Asked::Rules(&rules),
+            BucketCors::Rules(&rules),
             "/bucket",
             &put,
             vec!["AccessForbidden", "PUT", "BUCKET"],
         ),
-        (Asked::Rules(&rules), "/bucket", &alone, vec!["BadRequest"]),
-        (Asked::NoRules, "/bucket", &vec![], vec!["BadRequest"]),
+        (
+            BucketCors::Rules(&rules),
+            "/bucket",
+            &origin_only,
+            vec!["BadRequest"],
+        ),
+        (BucketCors::NoRules, "/bucket", &vec![], vec!["BadRequest"]),
     ] {
-        assert_eq!(preflight(bucket, target, asked), expected, "{bucket:?} {target}");
+        assert_eq!(
+            preflight(bucket, target, request),
+            expected,
+            "{bucket:?} {target}"
+        );
     }
 }
 
 #[test]
-fn answers_say_what_the_rule_of_the_request_says() {
+fn responses_include_headers_of_matching_rule() {
     let rules = CorsRules::parse(document(TABLE_RULES).as_bytes()).unwrap();
     const NONE: &[&str] = &["vary: …"];
-    for (method, asked, expected) in [
+    for (method, request, expected) in [
         ("PUT", fields("http://a.test", "", ""), PUTS),
         ("GET", fields("http://a.test", "", ""), ALL),
         ("DELETE", fields("http://two", "", ""), TWO),
         ("HEAD", fields("http://two", "", ""), NONE),
         ("DELETE", fields("http://a.test", "", ""), NONE),
-        // As in S3, what a preflight would ask counts here too.
+        // As in S3, the preflight request headers are honoured here too.
         ("GET", fields("http://a.test", "PUT", ""), PUTS),
         ("PUT", fields("http://a.test", "DELETE", ""), NONE),
         ("PUT", fields("http://a.test", "", "x-amz-date"), PUTS),
         ("PUT", fields("http://a.test", "", "authorization"), NONE),
     ] {
-        let parts = parts(method, "/bucket/key", &asked);
+        let parts = parts(method, "/bucket/key", &request);
         let mut headers = HeaderMap::new();
-        rules.add_to(&CrossOrigin::of(&parts.headers).unwrap(), method, &mut headers);
-        assert_eq!(shown(&headers), expected, "{method} {asked:?}");
+        rules.add_to(
+            &CrossOrigin::from_headers(&parts.headers).unwrap(),
+            method,
+            &mut headers,
+        );
+        assert_eq!(header_lines(&headers), expected, "{method} {request:?}");
     }
 }
 
 proptest::proptest! {
     #[test]
-    fn nothing_makes_the_parser_panic(text in "(<(/?)(CORSRule|ID|AllowedOrigin|AllowedMethod)>|[*a<>&;]){0,20}") {
+    fn parser_never_panics(text in "(<(/?)(CORSRule|ID|AllowedOrigin|AllowedMethod)>|[*a<>&;]){0,20}") {
         if let Ok(rules) = CorsRules::parse(document(&text).as_bytes()) {
             proptest::prop_assert_eq!(CorsRules::parse(rules.to_xml().as_bytes()), Ok(rules));
         }

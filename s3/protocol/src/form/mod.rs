@@ -1,5 +1,6 @@
-//! POST of an object by a form: its fields, whose signature they carry, and the PutObject they come to. Pure: the
-//! server reads the form from the wire. (Amazon S3 API reference, "POST Object".)
+//! Browser form uploads: collects a POST form's fields, detects whether it is signed, and converts it to the
+//! equivalent PutObject. This module is pure; the server reads the form from the connection. See the Amazon
+//! S3 API reference, "POST Object".
 
 mod policy;
 
@@ -12,10 +13,10 @@ use http::header::{HeaderName, HeaderValue};
 use http::{Method, StatusCode, Uri, request};
 use std::collections::BTreeMap;
 
-/// What stands for the name of the file in a field.
+/// The placeholder in a field that is replaced by the name of the uploaded file.
 const FILENAME: &str = "${filename}";
-/// Fields that a signature or a policy depends on as they are.
-const KEPT: [&str; 8] = [
+/// The policy and signature fields, which must not be modified.
+const AUTH_FIELDS: [&str; 8] = [
     "policy",
     "x-amz-signature",
     "x-amz-algorithm",
@@ -25,7 +26,7 @@ const KEPT: [&str; 8] = [
     "awsaccesskeyid",
     "signature",
 ];
-/// Fields that are headers of PutObject by the same name, besides those that begin with `x-amz-`.
+/// The fields that map to PutObject headers of the same name, in addition to those that begin with `x-amz-`.
 const HEADERS: [&str; 7] = [
     "content-type",
     "cache-control",
@@ -36,7 +37,7 @@ const HEADERS: [&str; 7] = [
     "expires",
 ];
 
-/// The fields before the file: names in lower case, each once.
+/// The form fields that precede the file. Names are unique and in lower case.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FormFields {
     values: BTreeMap<String, String>,
@@ -44,10 +45,11 @@ pub struct FormFields {
 }
 
 impl FormFields {
-    /// Adds a field. Values of user metadata of one name are joined by commas.
+    /// Adds a field. Repeated user metadata fields are joined with commas.
     ///
     /// # Errors
-    /// MaxPostPreDataLengthExceeded for too many bytes; InvalidArgument for a second one of another name.
+    /// MaxPostPreDataLengthExceeded if the fields are too large; InvalidArgument if any other field is
+    /// repeated.
     pub fn add(&mut self, name: &str, value: String) -> Result<()> {
         self.bytes = self.bytes.saturating_add(name.len()).saturating_add(value.len());
         if self.bytes > limits::FORM_FIELDS_BYTES_MAX {
@@ -56,7 +58,7 @@ impl FormFields {
         let name = name.to_ascii_lowercase();
         match self.values.get_mut(&name) {
             None => drop(self.values.insert(name, value)),
-            Some(known) if name.starts_with("x-amz-meta-") => known.extend([",", &value]),
+            Some(existing) if name.starts_with("x-amz-meta-") => existing.extend([",", &value]),
             Some(_) => {
                 return Err(S3Error::argument(
                     &name,
@@ -68,13 +70,14 @@ impl FormFields {
         Ok(())
     }
 
-    /// Puts the file's name where a field asks for it: its last element, as browsers may send a path.
+    /// Replaces `${filename}` in the fields. Only the last component of `filename` is used, because browsers
+    /// may send a path.
     pub fn set_filename(&mut self, filename: &str) -> Result<()> {
         let filename = filename.rsplit(['/', '\\']).next().unwrap_or("");
         for (name, value) in &mut self.values {
-            if !KEPT.contains(&name.as_str()) && value.contains(FILENAME) {
-                let asked = value.matches(FILENAME).count();
-                if asked.saturating_mul(filename.len()) > limits::FORM_FIELDS_BYTES_MAX {
+            if !AUTH_FIELDS.contains(&name.as_str()) && value.contains(FILENAME) {
+                let occurrences = value.matches(FILENAME).count();
+                if occurrences.saturating_mul(filename.len()) > limits::FORM_FIELDS_BYTES_MAX {
                     return Err(ErrorCode::MaxPostPreDataLengthExceeded.into());
                 }
                 *value = value.replace(FILENAME, filename);
@@ -83,20 +86,16 @@ impl FormFields {
         Ok(())
     }
 
-    /// The value of a field; the name in lower case.
+    /// Returns the value of a field. `name` must be in lower case.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(String::as_str)
     }
 
-    /// The names there are.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.values.keys().map(String::as_str)
     }
 
-    /// The field that a form must have.
-    ///
-    /// # Errors
-    /// InvalidArgument.
+    /// Returns a required field. Fails with InvalidArgument if it is missing.
     pub fn require(&self, name: &str) -> Result<&str> {
         self.get(name).ok_or_else(|| {
             let message = format!(
@@ -107,17 +106,17 @@ impl FormFields {
         })
     }
 
-    /// Whether the form carries a policy or anything of a signature: if not, nobody signed it.
+    /// Returns whether the form has a policy or any signature field. Otherwise the request is anonymous.
     pub fn is_signed(&self) -> bool {
-        self.names().any(|name| KEPT.contains(&name))
+        self.names().any(|name| AUTH_FIELDS.contains(&name))
     }
 
-    /// The head of the PutObject that says the same: what acts of the form stands there, for whoever reads it, and
-    /// nothing else. It is in path style.
+    /// Builds the head of the equivalent path-style PutObject. It contains exactly those fields that affect
+    /// the upload, as headers.
     ///
     /// # Errors
-    /// InvalidArgument for a field that cannot stand there; NotImplemented for one that forms do not have;
-    /// KeyTooLongError.
+    /// InvalidArgument for a field that is not a valid header; NotImplemented for a field that forms do not
+    /// support; KeyTooLongError.
     pub fn put_head(&self, bucket: &str) -> Result<request::Parts> {
         let key = self.require("key")?;
         if key.is_empty() {
@@ -148,16 +147,22 @@ impl FormFields {
                 | "x-amz-content-sha256"
                 | "x-amz-decoded-content-length"
                 | "x-amz-trailer" => {
-                    return Err(S3Error::header_not_offered(name));
+                    return Err(S3Error::unsupported_header(name));
                 }
-                name if KEPT.contains(&name) => continue,
+                name if AUTH_FIELDS.contains(&name) => continue,
                 name if HEADERS.contains(&name) || name.starts_with("x-amz-") => name,
-                // Whatever else a form has does not act.
+                // All other fields are ignored.
                 _ => continue,
             };
-            let wrong = || S3Error::argument(name, value, "The field cannot stand for a header.");
-            let header = HeaderName::from_bytes(header.as_bytes()).map_err(|_| wrong())?;
-            let value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| wrong())?;
+            let invalid = || {
+                S3Error::argument(
+                    name,
+                    value,
+                    "The form field is not a valid HTTP header name or value.",
+                )
+            };
+            let header = HeaderName::from_bytes(header.as_bytes()).map_err(|_| invalid())?;
+            let value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| invalid())?;
             if parts.headers.insert(header, value).is_some() {
                 return Err(S3Error::argument(name, "", "The value is given more than once"));
             }
@@ -165,12 +170,12 @@ impl FormFields {
         Ok(parts)
     }
 
-    /// How success is to be answered.
+    /// Returns the response that the form requests for a successful upload.
     pub fn success(&self) -> PostSuccess {
         let redirect = self
             .get("success_action_redirect")
             .or_else(|| self.get("redirect"));
-        if let Some(url) = redirect.filter(|url| is_web_address(url)) {
+        if let Some(url) = redirect.filter(|url| is_http_url(url)) {
             return PostSuccess::Redirect(url.to_owned());
         }
         PostSuccess::Status(match self.get("success_action_status") {
@@ -181,17 +186,17 @@ impl FormFields {
     }
 }
 
-/// How the client wants success to be answered.
+/// The response that the client requests for a successful upload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PostSuccess {
-    /// 200 or 204 without, 201 with a document.
+    /// 200 or 204 without a body, or 201 with an XML document.
     Status(StatusCode),
-    /// 303 to this address.
+    /// 303 to this URL.
     Redirect(String),
 }
 
-/// An absolute address of http or https. As in S3, another one is as good as none.
-fn is_web_address(url: &str) -> bool {
+/// Returns whether `url` is an absolute http or https URL. As in S3, any other redirect URL is ignored.
+fn is_http_url(url: &str) -> bool {
     let parsed = url.split('#').next().unwrap_or("").parse::<Uri>();
     HeaderValue::from_bytes(url.as_bytes()).is_ok()
         && parsed.is_ok_and(|uri| {
@@ -223,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_form_comes_to_the_put_that_says_the_same() {
+    fn converts_form_to_equivalent_put_object() {
         let mut form = fields(&[
             ("Key", "a b/../%2F/${filename}"),
             ("Content-Type", "text/plain"),
@@ -249,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn what_acts_and_is_not_offered_is_refused() {
+    fn rejects_unsupported_and_invalid_fields() {
         for (name, value, code) in [
             (
                 "x-amz-server-side-encryption",
@@ -265,28 +270,28 @@ mod tests {
             ("x-amz-meta-a b", "x", ErrorCode::InvalidArgument),
             ("tagging", "k=v", ErrorCode::MalformedXML),
         ] {
-            let refused = put_object(&fields(&[("key", "k"), (name, value)]), (0, 1));
+            let rejected = put_object(&fields(&[("key", "k"), (name, value)]), (0, 1));
             assert_eq!(
-                refused.map(|_| ()).map_err(|error| error.code()),
+                rejected.map(|_| ()).map_err(|error| error.code()),
                 Err(code),
                 "{name}"
             );
         }
-        let refused = |pairs| {
+        let rejected = |pairs| {
             put_object(&fields(pairs), (0, 1))
                 .map(|_| ())
                 .map_err(|error| error.code())
         };
-        assert_eq!(refused(&[]), Err(ErrorCode::InvalidArgument));
-        assert_eq!(refused(&[("key", "")]), Err(ErrorCode::InvalidArgument));
+        assert_eq!(rejected(&[]), Err(ErrorCode::InvalidArgument));
+        assert_eq!(rejected(&[("key", "")]), Err(ErrorCode::InvalidArgument));
         let twice = [("key", "k"), ("acl", "private"), ("x-amz-acl", "public-read")];
-        assert_eq!(refused(&twice), Err(ErrorCode::InvalidArgument));
+        assert_eq!(rejected(&twice), Err(ErrorCode::InvalidArgument));
         let long = "k".repeat(1025);
-        assert_eq!(refused(&[("key", &long)]), Err(ErrorCode::KeyTooLongError));
+        assert_eq!(rejected(&[("key", &long)]), Err(ErrorCode::KeyTooLongError));
     }
 
     #[test]
-    fn fields_are_bounded_and_named_once() {
+    fn rejects_oversized_and_duplicate_fields() {
         let mut form = fields(&[("key", "k")]);
         let twice = form.add("KEY", "other".into()).map_err(|error| error.code());
         assert_eq!(twice, Err(ErrorCode::InvalidArgument));
@@ -299,14 +304,16 @@ mod tests {
     }
 
     #[test]
-    fn success_is_answered_as_asked() {
+    fn success_response_follows_form_fields() {
         let status = |status: u16| PostSuccess::Status(StatusCode::from_u16(status).unwrap());
         let success = |pairs: &[(&str, &str)]| fields(pairs).success();
-        for (asked, answered) in [("200", 200), ("201", 201), ("204", 204), ("500", 204), ("", 204)] {
+        for (requested, expected_status) in
+            [("200", 200), ("201", 201), ("204", 204), ("500", 204), ("", 204)]
+        {
             assert_eq!(
-                success(&[("success_action_status", asked)]),
-                status(answered),
-                "{asked}"
+                success(&[("success_action_status", requested)]),
+                status(expected_status),
+                "{requested}"
             );
         }
         assert_eq!(success(&[]), status(204));
@@ -337,7 +344,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn nothing_makes_a_form_panic(
+        fn form_handling_never_panics(
             pairs in proptest::collection::vec(("(key|tagging|acl|x-amz-[a-z]{1,8}|.{0,12})", ".{0,30}"), 0..6),
             filename in ".{0,20}",
         ) {

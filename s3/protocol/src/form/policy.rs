@@ -1,5 +1,5 @@
-//! The policy document of a POST form: what its signer allows a form to say. (Amazon S3 API reference, "POST
-//! policy".)
+//! The policy document of a POST form, with which the signer restricts the form's fields. See the Amazon S3
+//! API reference, "POST policy".
 
 use super::FormFields;
 use crate::error::{ErrorCode, Result, S3Error};
@@ -10,19 +10,20 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-/// Fields that need no condition: they are the policy, its signature and the bytes.
-const UNCOVERED: [&str; 5] = ["policy", "x-amz-signature", "awsaccesskeyid", "signature", "file"];
-/// Fields whose names begin so need none either, and say nothing.
-const IGNORED: &str = "x-ignore-";
-/// Nor do checksums: the signer seldom knows them, and all they can do is have a wrong file refused.
-const CHECKSUMS: &str = "x-amz-checksum-";
+/// The fields that need no condition: the policy, its signature and the file.
+const EXEMPT_FIELDS: [&str; 5] = ["policy", "x-amz-signature", "awsaccesskeyid", "signature", "file"];
+/// Fields with this prefix need no condition and have no effect.
+const IGNORED_PREFIX: &str = "x-ignore-";
+/// Checksum fields need no condition. The signer rarely knows their values, and they can only cause a
+/// mismatching file to be rejected.
+const CHECKSUM_PREFIX: &str = "x-amz-checksum-";
 
-/// A policy, understood.
+/// A parsed POST policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PostPolicy {
     expiration: UnixMs,
     conditions: Vec<Condition>,
-    /// Least and most bytes of the file.
+    /// The minimum and maximum file size, in bytes.
     length: Option<(u64, u64)>,
 }
 
@@ -30,11 +31,11 @@ pub struct PostPolicy {
 struct Condition {
     /// In lower case, without `$`.
     field: String,
-    wanted: Wanted,
+    matcher: FieldMatcher,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Wanted {
+enum FieldMatcher {
     Exactly(String),
     StartsWith(String),
 }
@@ -47,12 +48,9 @@ struct Document {
 }
 
 impl PostPolicy {
-    /// Reads a policy as it stands in the form: base64 of JSON.
-    ///
-    /// # Errors
-    /// InvalidPolicyDocument.
+    /// Parses the form's policy field, which is base64-encoded JSON. Fails with InvalidPolicyDocument.
     pub fn parse(text: &str) -> Result<Self> {
-        // Many encoders break their lines.
+        // Many base64 encoders insert line breaks.
         let json = BASE64
             .decode(text.split_ascii_whitespace().collect::<String>())
             .map_err(|_| invalid("Invalid Policy: not base64."))?;
@@ -72,66 +70,65 @@ impl PostPolicy {
             match condition {
                 Value::Object(pairs) if !pairs.is_empty() => policy.add_pairs(pairs)?,
                 Value::Array(parts) => policy.add_list(&parts)?,
-                _ => return Err(wrong_condition()),
+                _ => return Err(invalid_condition()),
             }
         }
         Ok(policy)
     }
 
-    /// `{"field": "value"}`: exactly this value.
+    /// Adds exact-match conditions of the form `{"field": "value"}`.
     fn add_pairs(&mut self, pairs: Map<String, Value>) -> Result<()> {
         for (field, value) in pairs {
             let Value::String(value) = value else {
-                return Err(wrong_condition());
+                return Err(invalid_condition());
             };
             self.conditions.push(Condition {
                 field: field.to_ascii_lowercase(),
-                wanted: Wanted::Exactly(value),
+                matcher: FieldMatcher::Exactly(value),
             });
         }
         Ok(())
     }
 
-    /// `["eq", "$field", "value"]`, `["starts-with", "$field", "value"]` or `["content-length-range", 1, 10]`.
+    /// Adds a condition of the form `["eq", "$field", "value"]`, `["starts-with", "$field", "value"]` or
+    /// `["content-length-range", 1, 10]`.
     fn add_list(&mut self, parts: &[Value]) -> Result<()> {
         let [Value::String(operator), first, second] = parts else {
-            return Err(wrong_condition());
+            return Err(invalid_condition());
         };
         if operator.eq_ignore_ascii_case("content-length-range") {
-            let (least, most) = number(first).zip(number(second)).ok_or_else(wrong_condition)?;
-            // Every range must hold.
-            let (known_least, known_most) = self.length.unwrap_or((0, u64::MAX));
-            self.length = Some((least.max(known_least), most.min(known_most)));
+            let (min, max) = number(first).zip(number(second)).ok_or_else(invalid_condition)?;
+            // The size must be within every range, so intersect them.
+            let (previous_min, previous_max) = self.length.unwrap_or((0, u64::MAX));
+            self.length = Some((min.max(previous_min), max.min(previous_max)));
             return Ok(());
         }
         let (Value::String(field), Value::String(value)) = (first, second) else {
-            return Err(wrong_condition());
+            return Err(invalid_condition());
         };
-        let field = field.strip_prefix('$').ok_or_else(wrong_condition)?;
-        let wanted = match operator.to_ascii_lowercase().as_str() {
-            "eq" => Wanted::Exactly(value.clone()),
-            "starts-with" => Wanted::StartsWith(value.clone()),
-            _ => return Err(wrong_condition()),
+        let field = field.strip_prefix('$').ok_or_else(invalid_condition)?;
+        let matcher = match operator.to_ascii_lowercase().as_str() {
+            "eq" => FieldMatcher::Exactly(value.clone()),
+            "starts-with" => FieldMatcher::StartsWith(value.clone()),
+            _ => return Err(invalid_condition()),
         };
         self.conditions.push(Condition {
             field: field.to_ascii_lowercase(),
-            wanted,
+            matcher,
         });
         Ok(())
     }
 
-    /// Whether the policy allows this form now. Every condition must hold, and every field must be covered by
-    /// one; the bucket that the request addresses counts as a field, whether the form names it or not.
-    ///
-    /// # Errors
-    /// AccessDenied.
+    /// Checks that the policy allows this form at time `now`. Every condition must hold, and every field must
+    /// be covered by a condition. The request's bucket counts as a field even if the form does not include
+    /// it. Fails with AccessDenied.
     pub fn check(&self, fields: &FormFields, bucket: &str, now: UnixMs) -> Result<()> {
         if now > self.expiration {
             return Err(denied("Invalid according to Policy: Policy expired."));
         }
         let value = |field: &str| match field {
             "bucket" => bucket,
-            // A field that is not there is as good as an empty one.
+            // A missing field is treated as empty.
             field => fields.get(field).unwrap_or(""),
         };
         for condition in &self.conditions {
@@ -142,9 +139,9 @@ impl PostPolicy {
             }
         }
         let is_covered = |name: &str| {
-            UNCOVERED.contains(&name)
-                || name.starts_with(IGNORED)
-                || name.starts_with(CHECKSUMS)
+            EXEMPT_FIELDS.contains(&name)
+                || name.starts_with(IGNORED_PREFIX)
+                || name.starts_with(CHECKSUM_PREFIX)
                 || self.conditions.iter().any(|condition| condition.field == name)
         };
         let mut names = std::iter::once("bucket").chain(fields.names());
@@ -156,37 +153,37 @@ impl PostPolicy {
         }
     }
 
-    /// Least and most bytes that the file may have.
+    /// Returns the minimum and maximum file size, in bytes.
     pub fn length_range(&self) -> (u64, u64) {
-        let (least, most) = self.length.unwrap_or((0, u64::MAX));
-        (least, most.min(limits::PUT_BYTES_MAX))
+        let (min, max) = self.length.unwrap_or((0, u64::MAX));
+        (min, max.min(limits::PUT_BYTES_MAX))
     }
 }
 
 impl Condition {
     fn holds(&self, value: &str) -> bool {
-        match &self.wanted {
-            Wanted::Exactly(wanted) => value == wanted,
-            // Several types may be given, each of which must fit.
-            Wanted::StartsWith(start) if self.field == "content-type" => value
+        match &self.matcher {
+            FieldMatcher::Exactly(expected) => value == expected,
+            // The field may list several content types, each of which must match.
+            FieldMatcher::StartsWith(start) if self.field == "content-type" => value
                 .split(',')
                 .all(|one| one.trim_start().starts_with(start.as_str())),
-            Wanted::StartsWith(start) => value.starts_with(start.as_str()),
+            FieldMatcher::StartsWith(start) => value.starts_with(start.as_str()),
         }
     }
 }
 
 impl std::fmt::Display for Condition {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (operator, value) = match &self.wanted {
-            Wanted::Exactly(value) => ("eq", value),
-            Wanted::StartsWith(value) => ("starts-with", value),
+        let (operator, value) = match &self.matcher {
+            FieldMatcher::Exactly(value) => ("eq", value),
+            FieldMatcher::StartsWith(value) => ("starts-with", value),
         };
         write!(f, "[\"{operator}\", \"${}\", {value:?}]", self.field)
     }
 }
 
-/// What S3 takes beyond JSON, written as JSON: the escapes `\$` and `\v`, and a comma before a closing bracket.
+/// Converts S3's JSON extensions to strict JSON: the escapes `\$` and `\v`, and trailing commas.
 fn strict_json(policy: &[u8]) -> Vec<u8> {
     let mut json = Vec::with_capacity(policy.len());
     let mut bytes = policy
@@ -211,7 +208,7 @@ fn strict_json(policy: &[u8]) -> Vec<u8> {
     json
 }
 
-/// A number, or one in a text, as some signers write it.
+/// Parses a number, or a string that contains one, as some signers write it.
 fn number(value: &Value) -> Option<u64> {
     match value {
         Value::String(text) => text.parse().ok(),
@@ -219,7 +216,7 @@ fn number(value: &Value) -> Option<u64> {
     }
 }
 
-/// `2007-12-01T12:00:00.000Z`, with or without the fraction.
+/// Parses `2007-12-01T12:00:00.000Z`, with or without the fraction.
 fn expiration(text: &str) -> Option<UnixMs> {
     let (whole, fraction) = text.strip_suffix('Z')?.split_at_checked(19)?;
     let digits = fraction.strip_prefix('.').unwrap_or("0");
@@ -239,7 +236,7 @@ fn invalid(message: impl Into<std::borrow::Cow<'static, str>>) -> S3Error {
     S3Error::new(ErrorCode::InvalidPolicyDocument, message)
 }
 
-fn wrong_condition() -> S3Error {
+fn invalid_condition() -> S3Error {
     invalid("Invalid Policy: Invalid Condition.")
 }
 
@@ -282,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn every_field_is_covered_and_every_condition_holds() {
+    fn requires_all_fields_covered_and_all_conditions_met() {
         let both = r#"{"bucket": "cask"}, ["starts-with", "$key", "user/"]"#;
         check(both, &[("key", "user/a")], true);
         check(both, &[("key", "other")], false);
@@ -298,7 +295,7 @@ mod tests {
             true,
         );
         check(both, &[], false);
-        // A policy for no bucket, or for another, is none for this one.
+        // A policy that names no bucket, or another bucket, does not apply to this one.
         check(r#"{"key": "k"}"#, &[("key", "k")], false);
         check(r#"{"bucket": "other"}, {"key": "k"}"#, &[("key", "k")], false);
         check(
@@ -332,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn policies_end() {
+    fn policies_expire() {
         let policy = policy(r#"{"bucket": "cask"}, {"key": "k"}"#).unwrap();
         let form = fields(&[("key", "k")]);
         let end = expiration("2015-10-22T00:00:00Z").unwrap();
@@ -341,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_are_the_narrowest_range() {
+    fn length_ranges_are_intersected() {
         let range = |conditions: &str| policy(conditions).map(|policy| policy.length_range()).ok();
         assert_eq!(range(r#"{"key": "k"}"#), Some((0, limits::PUT_BYTES_MAX)));
         assert_eq!(range(r#"["content-length-range", 2, 10]"#), Some((2, 10)));
@@ -359,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_policy_is_refused() {
+    fn rejects_invalid_policy_documents() {
         for wrong in [
             "",
             r#""x""#,
@@ -394,16 +391,16 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn nothing_makes_the_parser_panic(json in ".{0,80}", text in ".{0,40}") {
+        fn parser_never_panics(json in ".{0,80}", text in ".{0,40}") {
             let _ = PostPolicy::parse(&BASE64.encode(&json));
             let _ = PostPolicy::parse(&text);
             let _ = policy(&json);
             let _ = expiration(&text);
         }
 
-        /// Whatever a policy says, a form gets through only if each field stands in a condition.
+        /// For any policy, a form is accepted only if every field is covered by a condition.
         #[test]
-        fn an_uncovered_field_is_never_let_through(
+        fn never_accepts_uncovered_field(
             covered in proptest::collection::vec("[a-d]", 0..4),
             sent in proptest::collection::vec(("[a-d]", any::<bool>()).prop_map(|(name, _)| name), 0..4),
             with_bucket in any::<bool>(),

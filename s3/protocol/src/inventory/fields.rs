@@ -1,4 +1,4 @@
-//! The columns of an inventory, in the order in which they stand in its files, and what each says of an entry.
+//! The columns of an inventory report, in file order, and how each column's value is derived from an entry.
 
 use crate::acl::{GROUPS, PERMISSIONS, name_of};
 use crate::convert::{algorithm, etag};
@@ -17,29 +17,25 @@ use ullage_model::namespace::rows::{BucketRow, Extras, VersionEntry, VersionRow}
 use ullage_model::namespace::rows::{Grant, Grantee, OWNER_GRANT};
 use ullage_model::retention::Mode;
 
-/// A column.
+/// A column of an inventory report.
 #[derive(Debug)]
 pub struct Field {
-    /// As configurations and the manifests of CSV files call it.
+    /// The name used in configurations and in the manifests of CSV files.
     pub name: &'static str,
-    /// The column's data type.
     pub kind: Kind,
-    /// `None` where it does not apply.
-    pub read: fn(&Listed<'_>) -> Option<Cell>,
+    /// Returns the column's value, or `None` if the column does not apply to the entry.
+    pub read: fn(&InventoryRow<'_>) -> Option<Cell>,
 }
 
-/// The data type of a column.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
-    /// Text that a user chose, and that every entry has.
+    /// A user-chosen string that is present in every entry.
     Name,
-    /// A string that is written as it is.
+    /// A string that is written verbatim.
     Text,
-    /// An unsigned integer.
     Number,
-    /// A number of ms since 1970.
+    /// Milliseconds since the Unix epoch.
     Time,
-    /// A boolean.
     Flag,
 }
 
@@ -55,7 +51,7 @@ pub enum Cell {
 }
 
 impl Cell {
-    /// Memory that it takes beside its own size.
+    /// Returns the heap memory used by the cell, in bytes.
     pub fn text_bytes(&self) -> usize {
         match self {
             Self::Text(text) => text.len(),
@@ -64,17 +60,15 @@ impl Cell {
     }
 }
 
-/// An entry in its bucket.
-pub struct Listed<'a> {
-    /// The bucket that is listed.
+/// An inventory entry together with its bucket's settings.
+pub struct InventoryRow<'a> {
     pub bucket: &'a BucketRow,
-    /// The bucket's lifecycle rules, if it has any.
     pub lifecycle: Option<&'a BucketLifecycle>,
     /// The version or delete marker that the row describes.
     pub entry: &'a InventoryEntry,
 }
 
-impl Listed<'_> {
+impl InventoryRow<'_> {
     fn object(&self) -> Option<&VersionRow> {
         match &self.entry.version {
             VersionEntry::Object(row) => Some(row),
@@ -87,12 +81,12 @@ impl Listed<'_> {
     }
 }
 
-static ALWAYS: [Field; 2] = [
+static REQUIRED_FIELDS: [Field; 2] = [
     field("Bucket", Kind::Name, |it| text(&it.bucket.name)),
     field("Key", Kind::Name, |it| text(&it.entry.key)),
 ];
 
-static OF_VERSIONS: [Field; 3] = [
+static VERSION_FIELDS: [Field; 3] = [
     field("VersionId", Kind::Text, version_id),
     field("IsLatest", Kind::Flag, |it| Some(Cell::Flag(it.entry.is_latest))),
     field("IsDeleteMarker", Kind::Flag, |it| {
@@ -101,7 +95,7 @@ static OF_VERSIONS: [Field; 3] = [
 ];
 
 #[rustfmt::skip]
-static OPTIONAL: [Field; 19] = [
+static OPTIONAL_FIELDS: [Field; 19] = [
     field("Size", Kind::Number, |it| Some(Cell::Number(it.object()?.bytes))),
     field("LastModifiedDate", Kind::Time, modified),
     field("ETag", Kind::Text, |it| text(etag(&it.object()?.etag).as_str())),
@@ -123,24 +117,30 @@ static OPTIONAL: [Field; 19] = [
     field("IntelligentTieringReferenceDate", Kind::Time, |_| None),
 ];
 
-/// The columns of an inventory with these `OptionalFields`.
+/// Returns the columns of an inventory with the given `OptionalFields`.
 ///
 /// # Errors
-/// MalformedXML for a field that S3 does not have.
-pub(crate) fn chosen(all_versions: bool, optional: Option<&Element>) -> Result<Vec<&'static Field>> {
-    let known = OPTIONAL.each_ref().map(|field| (field.name, field.name));
-    let mut asked = Vec::new();
+/// MalformedXML for a field that S3 does not define.
+pub(crate) fn selected_fields(all_versions: bool, optional: Option<&Element>) -> Result<Vec<&'static Field>> {
+    let known = OPTIONAL_FIELDS.each_ref().map(|field| (field.name, field.name));
+    let mut requested = Vec::new();
     if let Some(optional) = optional {
         for field in &optional.only(&["Field"])?.children {
-            asked.push(field.one_of(&known)?);
+            requested.push(field.one_of(&known)?);
         }
     }
-    let of_versions = OF_VERSIONS.iter().filter(|_| all_versions);
-    let optional = OPTIONAL.iter().filter(|field| asked.contains(&field.name));
-    Ok(ALWAYS.iter().chain(of_versions).chain(optional).collect())
+    let version_fields = VERSION_FIELDS.iter().filter(|_| all_versions);
+    let optional = OPTIONAL_FIELDS
+        .iter()
+        .filter(|field| requested.contains(&field.name));
+    Ok(REQUIRED_FIELDS
+        .iter()
+        .chain(version_fields)
+        .chain(optional)
+        .collect())
 }
 
-const fn field(name: &'static str, kind: Kind, read: fn(&Listed<'_>) -> Option<Cell>) -> Field {
+const fn field(name: &'static str, kind: Kind, read: fn(&InventoryRow<'_>) -> Option<Cell>) -> Field {
     Field { name, kind, read }
 }
 
@@ -148,51 +148,51 @@ fn text(text: &str) -> Option<Cell> {
     Some(Cell::Text(text.to_owned()))
 }
 
-fn version_id(listed: &Listed<'_>) -> Option<Cell> {
-    let version = &listed.entry.version;
+fn version_id(item: &InventoryRow<'_>) -> Option<Cell> {
+    let version = &item.entry.version;
     (!version.is_null()).then(|| Cell::Text(VersionName::Id(version.version()).to_string()))
 }
 
-fn modified(listed: &Listed<'_>) -> Option<Cell> {
-    Some(Cell::Number(match &listed.entry.version {
+fn modified(item: &InventoryRow<'_>) -> Option<Cell> {
+    Some(Cell::Number(match &item.entry.version {
         VersionEntry::Object(row) => row.modified.0,
         VersionEntry::DeleteMarker(row) => row.modified.0,
     }))
 }
 
-fn encryption(listed: &Listed<'_>) -> Option<Cell> {
-    text(match listed.extras()?.encryption {
+fn encryption(item: &InventoryRow<'_>) -> Option<Cell> {
+    text(match item.extras()?.encryption {
         None => "SSE-S3",
         Some(ObjectEncryption::Customer { .. }) => "SSE-C",
         Some(ObjectEncryption::Kms(_)) => "SSE-KMS",
     })
 }
 
-fn bucket_key(listed: &Listed<'_>) -> Option<Cell> {
-    text(match &listed.extras()?.encryption {
+fn bucket_key(item: &InventoryRow<'_>) -> Option<Cell> {
+    text(match &item.extras()?.encryption {
         Some(ObjectEncryption::Kms(kms)) if kms.bucket_key => "ENABLED",
         _ => "DISABLED",
     })
 }
 
-fn lock_mode(listed: &Listed<'_>) -> Option<Cell> {
-    text(match listed.extras()?.retention?.mode {
+fn lock_mode(item: &InventoryRow<'_>) -> Option<Cell> {
+    text(match item.extras()?.retention?.mode {
         Mode::Governance => "GOVERNANCE",
         Mode::Compliance => "COMPLIANCE",
     })
 }
 
-fn expiration(listed: &Listed<'_>) -> Option<Cell> {
-    let current = listed.object().filter(|_| listed.entry.is_latest)?;
-    let rules = listed.lifecycle?;
-    let (due, _) = rules.expiration(Subject::of(&listed.entry.key, current), Day::REAL)?;
+fn expiration(item: &InventoryRow<'_>) -> Option<Cell> {
+    let current = item.object().filter(|_| item.entry.is_latest)?;
+    let rules = item.lifecycle?;
+    let (due, _) = rules.expiration(Subject::of(&item.entry.key, current), Day::REAL)?;
     Some(Cell::Number(due.0))
 }
 
-/// JSON in base64, as at Amazon.
-fn access_control_list(listed: &Listed<'_>) -> Option<Cell> {
-    let (bucket, object) = (listed.bucket, listed.object()?);
-    let shown = |(grantee, permission): &Grant| {
+/// Returns the ACL as base64-encoded JSON, like Amazon S3.
+fn access_control_list(item: &InventoryRow<'_>) -> Option<Cell> {
+    let (bucket, object) = (item.bucket, item.object()?);
+    let grant_json = |(grantee, permission): &Grant| {
         let permission = name_of(&PERMISSIONS, permission);
         let user = match grantee {
             Grantee::Owner => owners::of_version(bucket, object),
@@ -209,7 +209,7 @@ fn access_control_list(listed: &Listed<'_>) -> Option<Cell> {
     } else {
         &[OWNER_GRANT]
     };
-    let grants: Vec<Value> = grants.iter().map(shown).collect();
+    let grants: Vec<Value> = grants.iter().map(grant_json).collect();
     let list = json!({"version": "2022-11-10", "status": "AVAILABLE", "grants": grants});
     Some(Cell::Text(BASE64_STANDARD.encode(list.to_string())))
 }

@@ -1,4 +1,4 @@
-//! An inventory's configuration: its document, and the keys of its files.
+//! Parses an inventory configuration, and builds the keys of its report files.
 
 pub mod fields;
 
@@ -10,23 +10,23 @@ use crate::xml::Element;
 use fields::Field;
 use ullage_model::namespace::reports::Frequency;
 
-/// Root of the document.
+/// The root element of the configuration document.
 pub const ROOT: &str = "InventoryConfiguration";
-/// What stands before a bucket's name in its ARN.
+/// The prefix of a bucket ARN.
 pub const BUCKET_ARN: &str = "arn:aws:s3:::";
-/// Who writes reports, as policies name it.
+/// The service principal that writes the reports.
 const SERVICE: &str = "s3.amazonaws.com";
 
-/// What is listed, how often, and where the list goes.
+/// An inventory configuration: the objects to list, the schedule and the destination.
 #[derive(Debug)]
 pub struct Inventory {
     /// Where the reports are stored.
     pub destination: Destination,
-    /// `None` if it is disabled.
+    /// `None` if the inventory is disabled.
     pub frequency: Option<Frequency>,
     /// The file format of the reports.
     pub format: Format,
-    /// Only keys that start with this.
+    /// Only keys with this prefix are listed.
     pub filter: String,
     /// Whether noncurrent versions and delete markers are listed too.
     pub all_versions: bool,
@@ -37,7 +37,7 @@ pub struct Inventory {
 }
 
 impl Inventory {
-    /// Reads a configuration.
+    /// Parses a configuration.
     ///
     /// # Errors
     /// MalformedXML, InvalidS3DestinationBucket; NotImplemented for ORC.
@@ -51,40 +51,40 @@ impl Inventory {
             "OptionalFields",
             "Schedule",
         ])?;
-        let to = sole(root.required("Destination")?, "S3BucketDestination")?;
-        to.only(&["AccountId", "Bucket", "Format", "Prefix", "Encryption"])?;
+        let target = only_child(root.required("Destination")?, "S3BucketDestination")?;
+        target.only(&["AccountId", "Bucket", "Format", "Prefix", "Encryption"])?;
         let formats = [
             ("CSV", Some(Format::Csv)),
             ("Parquet", Some(Format::Parquet)),
             ("ORC", None),
         ];
-        let format = to.required("Format")?.one_of(&formats)?;
+        let format = target.required("Format")?.one_of(&formats)?;
         let frequencies = [("Daily", Frequency::Daily), ("Weekly", Frequency::Weekly)];
-        let frequency = sole(root.required("Schedule")?, "Frequency")?.one_of(&frequencies)?;
+        let frequency = only_child(root.required("Schedule")?, "Frequency")?.one_of(&frequencies)?;
         let all_versions = root
             .required("IncludedObjectVersions")?
             .one_of(&[("All", true), ("Current", false)])?;
         Ok(Self {
-            destination: destination(to)?,
+            destination: destination(target)?,
             frequency: root.required("IsEnabled")?.value::<bool>()?.then_some(frequency),
             filter: match root.child("Filter")? {
                 Some(filter) => prefix(filter.only(&["Prefix"])?)?,
                 None => String::new(),
             },
             all_versions,
-            fields: fields::chosen(all_versions, root.child("OptionalFields")?)?,
+            fields: fields::selected_fields(all_versions, root.child("OptionalFields")?)?,
             id: root.required("Id")?.value()?,
-            destination_prefix: prefix(to)?,
+            destination_prefix: prefix(target)?,
             format: format.ok_or_else(|| {
                 S3Error::new(
                     ErrorCode::NotImplemented,
-                    "Inventories in ORC are not implemented. Choose CSV or Parquet.",
+                    "The ORC inventory format is not implemented. Use CSV or Parquet.",
                 )
             })?,
         })
     }
 
-    /// The key of one of its files, if it lists the bucket `source`.
+    /// Returns the key of the report file `name` for the bucket `source`.
     pub fn key(&self, source: &str, name: &str) -> String {
         let prefix = &self.destination_prefix;
         let slash = if prefix.is_empty() || prefix.ends_with('/') {
@@ -95,13 +95,13 @@ impl Inventory {
         format!("{prefix}{slash}{source}/{}/{name}", self.id)
     }
 
-    /// The key of a file of entries. No other file has a longer one.
+    /// Returns the key of a data file. Data files have the longest keys of all report files.
     pub fn data_key(&self, source: &str, unique: u128) -> String {
         self.key(source, &format!("data/{unique:032x}.{}", self.format.extension()))
     }
 }
 
-fn sole<'a>(parent: &'a Element, name: &'static str) -> Result<&'a Element> {
+fn only_child<'a>(parent: &'a Element, name: &'static str) -> Result<&'a Element> {
     parent.only(&[name])?.required(name)
 }
 
@@ -113,14 +113,18 @@ fn prefix(parent: &Element) -> Result<String> {
     Ok(prefix.to_owned())
 }
 
-fn destination(to: &Element) -> Result<Destination> {
+fn destination(target: &Element) -> Result<Destination> {
     const ENCRYPTION: &str = "x-amz-server-side-encryption";
-    let bucket = to.required("Bucket")?.as_str()?.trim().strip_prefix(BUCKET_ARN);
+    let bucket = target
+        .required("Bucket")?
+        .as_str()?
+        .trim()
+        .strip_prefix(BUCKET_ARN);
     let bucket = bucket
         .filter(|name| check_bucket_name(name).is_ok())
         .ok_or(ErrorCode::InvalidS3DestinationBucket)?;
     let mut headers = Vec::new();
-    if let Some(encryption) = to.child("Encryption")? {
+    if let Some(encryption) = target.child("Encryption")? {
         encryption.only(&["SSE-S3", "SSE-KMS"])?;
         match (encryption.child("SSE-S3")?, encryption.child("SSE-KMS")?) {
             (None, None) => {}
@@ -129,16 +133,16 @@ fn destination(to: &Element) -> Result<Destination> {
                 (ENCRYPTION, "aws:kms".to_owned()),
                 (
                     "x-amz-server-side-encryption-aws-kms-key-id",
-                    sole(kms, "KeyId")?.value()?,
+                    only_child(kms, "KeyId")?.value()?,
                 ),
             ]),
-            (Some(_), Some(_)) => return Err(encryption.malformed("takes SSE-S3 or SSE-KMS, not both")),
+            (Some(_), Some(_)) => return Err(encryption.malformed("must not have both SSE-S3 and SSE-KMS")),
         }
     }
     Ok(Destination {
         service: SERVICE,
         bucket: bucket.to_owned(),
-        account: to
+        account: target
             .value_of::<String>("AccountId")?
             .filter(|account| !account.is_empty()),
         headers,
@@ -155,7 +159,7 @@ pub enum Format {
 }
 
 impl Format {
-    /// The format's name in a manifest.
+    /// Returns the format's name in a manifest.
     pub fn name(self) -> &'static str {
         match self {
             Self::Csv => "CSV",
@@ -170,7 +174,7 @@ impl Format {
         }
     }
 
-    /// The Content-Type of the data files.
+    /// Returns the Content-Type of the data files.
     pub fn content_type(self) -> &'static str {
         match self {
             Self::Csv => "application/gzip",

@@ -1,4 +1,5 @@
-//! Reads a lifecycle configuration. Rules delete data, so nothing in them is ignored: what is not understood is refused.
+//! Parses a lifecycle configuration. Lifecycle rules delete data, so unknown elements are rejected rather
+//! than ignored.
 
 use super::CONFIGURATION;
 use crate::error::{ErrorCode, Result, S3Error};
@@ -6,13 +7,13 @@ use crate::time::UnixMs;
 use crate::xml::Element;
 use std::collections::BTreeSet;
 use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::account::DAY_MS;
 use ullage_model::fat::cluster::STANDARD;
+use ullage_model::fat::ledger::DAY_MS;
 use ullage_model::limits::{KEY_BYTES_MAX, TAG_KEY_CHARACTERS_MAX, TAG_VALUE_CHARACTERS_MAX};
 use ullage_model::limits::{NEWER_VERSIONS_MAX, RULES_MAX};
-use ullage_model::namespace::lifecycle::{Expiration, Filter, FilterForm, Noncurrent, Rule, When};
+use ullage_model::namespace::lifecycle::{ActionTime, Expiration, Filter, FilterForm, Noncurrent, Rule};
 
-/// As in S3.
+/// The same limit as in Amazon S3.
 const ID_CHARACTERS_MAX: usize = 255;
 
 const ABOVE: &str = "ObjectSizeGreaterThan";
@@ -30,9 +31,9 @@ const ACTIONS: [&str; 5] = [
     ABORT,
 ];
 
-/// The rules of a document, each with an id of its own.
+/// Parses the rules of a document. Rule IDs must be unique; a rule without an ID is assigned one.
 pub fn rules(document: &[u8]) -> Result<Vec<Rule>> {
-    // Some clients call the root by the name of its type in the API reference.
+    // Some clients name the root element after its type in the API reference.
     let root = Element::parse(document, "BucketLifecycleConfiguration")
         .or_else(|_| Element::parse(document, CONFIGURATION))?;
     if !(1..=RULES_MAX).contains(&root.only(&["Rule"])?.children.len()) {
@@ -40,20 +41,20 @@ pub fn rules(document: &[u8]) -> Result<Vec<Rule>> {
     }
     let mut rules = root.children.iter().map(rule).collect::<Result<Vec<_>>>()?;
     let mut ids = BTreeSet::new();
-    if let Some(second) = rules
+    if let Some(duplicate) = rules
         .iter()
         .find(|rule| !rule.id.is_empty() && !ids.insert(rule.id.clone()))
     {
         return Err(S3Error::argument(
             "ID",
-            &second.id,
+            &duplicate.id,
             "Rule ID must be unique. Found same ID for more than one rule",
         ));
     }
-    let free = (1..=RULES_MAX)
+    let unused_ids = (1..=RULES_MAX)
         .map(|number| format!("rule-{number}"))
         .filter(|id| !ids.contains(id));
-    for (rule, id) in rules.iter_mut().filter(|rule| rule.id.is_empty()).zip(free) {
+    for (rule, id) in rules.iter_mut().filter(|rule| rule.id.is_empty()).zip(unused_ids) {
         rule.id = id;
     }
     Ok(rules)
@@ -111,7 +112,7 @@ fn filter(rule: &Element) -> Result<Filter> {
     let (form, conditions) = match (rule.child("Prefix")?, rule.child("Filter")?) {
         (Some(_), None) => (FilterForm::Prefix, rule),
         (None, Some(filter)) if filter.children.len() > 1 => {
-            return Err(filter.malformed("has several conditions, which belong inside And"));
+            return Err(filter.malformed("has multiple conditions, which must be wrapped in And"));
         }
         (None, Some(filter)) => {
             let (form, conditions) = filter
@@ -121,7 +122,7 @@ fn filter(rule: &Element) -> Result<Filter> {
         }
         _ => {
             return Err(
-                rule.malformed("must have either Filter or Prefix; an empty Filter stands for all objects")
+                rule.malformed("must have either Filter or Prefix; an empty Filter matches all objects")
             );
         }
     };
@@ -149,7 +150,7 @@ fn tag(element: &Element) -> Result<(String, String)> {
         || value.chars().count() > TAG_VALUE_CHARACTERS_MAX
     {
         let message = format!(
-            "A tag's Key has 1 to {TAG_KEY_CHARACTERS_MAX} characters, its Value {TAG_VALUE_CHARACTERS_MAX} at most."
+            "A tag's Key must have 1 to {TAG_KEY_CHARACTERS_MAX} characters, and its Value at most {TAG_VALUE_CHARACTERS_MAX}."
         );
         return Err(S3Error::new(ErrorCode::InvalidRequest, message));
     }
@@ -164,18 +165,18 @@ fn expiration(action: &Element) -> Result<Expiration> {
     if action.children.iter().all(|child| child.name == MARKERS) {
         Ok(Expiration::DeleteMarkers(markers))
     } else if markers {
-        Err(action.malformed(format_args!("cannot have {MARKERS} beside Days or Date")))
+        Err(action.malformed(format_args!("cannot have {MARKERS} together with Days or Date")))
     } else {
         when(action, 1).map(Expiration::At)
     }
 }
 
-fn when(action: &Element, least_days: u32) -> Result<When> {
-    match (number(action, "Days", least_days)?, action.child("Date")?) {
-        (Some(days), None) => Ok(When::Days(days)),
+fn when(action: &Element, min_days: u32) -> Result<ActionTime> {
+    match (number(action, "Days", min_days)?, action.child("Date")?) {
+        (Some(days), None) => Ok(ActionTime::Days(days)),
         (None, Some(date)) => {
             let time = UnixMs::parse_iso8601(date.as_str()?)
-                .ok_or_else(|| date.malformed("must be a time like 2030-01-31T00:00:00Z"))?;
+                .ok_or_else(|| date.malformed("must be a timestamp such as 2030-01-31T00:00:00Z"))?;
             if !time.0.is_multiple_of(DAY_MS) {
                 return Err(S3Error::argument(
                     "Date",
@@ -183,22 +184,22 @@ fn when(action: &Element, least_days: u32) -> Result<When> {
                     "'Date' must be at midnight GMT",
                 ));
             }
-            Ok(When::Date(WallTime(time.0)))
+            Ok(ActionTime::Date(WallTime(time.0)))
         }
         _ => Err(action.malformed("must have either Days or Date")),
     }
 }
 
-fn noncurrent(action: &Element, least_days: u32) -> Result<Noncurrent> {
+fn noncurrent(action: &Element, min_days: u32) -> Result<Noncurrent> {
     match (
-        number(action, "NoncurrentDays", least_days)?,
+        number(action, "NoncurrentDays", min_days)?,
         number(action, NEWER, 1)?,
     ) {
-        (None, None) => Err(action.malformed("lacks NoncurrentDays")),
+        (None, None) => Err(action.malformed("is missing NoncurrentDays")),
         (_, Some(newer)) if newer > NEWER_VERSIONS_MAX => Err(S3Error::argument(
             NEWER,
             &newer.to_string(),
-            format!("'{NEWER}' must be {NEWER_VERSIONS_MAX} at most"),
+            format!("'{NEWER}' must be at most {NEWER_VERSIONS_MAX}"),
         )),
         (days, newer) => Ok(Noncurrent { days, newer }),
     }
@@ -206,20 +207,20 @@ fn noncurrent(action: &Element, least_days: u32) -> Result<Noncurrent> {
 
 fn abort_days(action: &Element) -> Result<u32> {
     const DAYS: &str = "DaysAfterInitiation";
-    number(action.only(&[DAYS])?, DAYS, 1)?.ok_or_else(|| action.malformed(format_args!("lacks {DAYS}")))
+    number(action.only(&[DAYS])?, DAYS, 1)?.ok_or_else(|| action.malformed(format_args!("is missing {DAYS}")))
 }
 
-/// A number of an action that is at least `least`, which is 0 or 1.
-fn number(action: &Element, name: &'static str, least: u32) -> Result<Option<u32>> {
+/// Parses an integer child of an action. The value must be at least `min`, which is 0 or 1.
+fn number(action: &Element, name: &'static str, min: u32) -> Result<Option<u32>> {
     let Some(given) = action.value_of::<i32>(name)? else {
         return Ok(None);
     };
     u32::try_from(given)
         .ok()
-        .filter(|it| *it >= least)
+        .filter(|it| *it >= min)
         .map(Some)
         .ok_or_else(|| {
-            let kind = if least == 0 { "nonnegative" } else { "positive" };
+            let kind = if min == 0 { "nonnegative" } else { "positive" };
             S3Error::argument(
                 name,
                 &given.to_string(),
@@ -231,16 +232,16 @@ fn number(action: &Element, name: &'static str, least: u32) -> Result<Option<u32
 fn class(action: &Element) -> Result<String> {
     let element = action.required("StorageClass")?;
     match element.as_str()?.trim_ascii() {
-        "" | STANDARD => Err(element.malformed("must name another class than STANDARD")),
+        "" | STANDARD => Err(element.malformed("must be a storage class other than STANDARD")),
         class => Ok(class.to_owned()),
     }
 }
 
 fn check_filter(rule: &Rule) -> Result<()> {
     let filter = &rule.filter;
-    let is_of_objects = !filter.tags.is_empty() || filter.has_size();
+    let has_tags_or_size = !filter.tags.is_empty() || filter.has_size();
     let keys: BTreeSet<&String> = filter.tags.iter().map(|(key, _)| key).collect();
-    let wrong = if rule.prefix().len() > KEY_BYTES_MAX {
+    let message = if rule.prefix().len() > KEY_BYTES_MAX {
         format!("The maximum size of a prefix is {KEY_BYTES_MAX}")
     } else if keys.len() < filter.tags.len() {
         "Duplicate Tag Keys are not allowed".to_owned()
@@ -249,14 +250,14 @@ fn check_filter(rule: &Rule) -> Result<()> {
         .is_some_and(|below| below <= filter.above_bytes.unwrap_or(0))
     {
         format!("'{BELOW}' must be positive, and greater than '{ABOVE}'")
-    } else if is_of_objects && rule.abort_days.is_some() {
+    } else if has_tags_or_size && rule.abort_days.is_some() {
         format!("{ABORT} cannot be specified with Tags or Object Size")
-    } else if is_of_objects && rule.expiration == Some(Expiration::DeleteMarkers(true)) {
+    } else if has_tags_or_size && rule.expiration == Some(Expiration::DeleteMarkers(true)) {
         format!("{MARKERS} cannot be specified with Tags or Object Size")
     } else {
         return Ok(());
     };
-    Err(invalid(rule, &wrong))
+    Err(invalid(rule, &message))
 }
 
 fn check_times(rule: &Rule) -> Result<()> {
@@ -267,24 +268,27 @@ fn check_times(rule: &Rule) -> Result<()> {
     check_order(rule, ("Transition", &rule.transitions), expires)?;
     let noncurrent = rule.noncurrent_transitions.iter();
     let noncurrent: Vec<_> = noncurrent
-        .filter_map(|(when, class)| Some((When::Days(when.days?), class.clone())))
+        .filter_map(|(when, class)| Some((ActionTime::Days(when.days?), class.clone())))
         .collect();
-    let expires = rule.noncurrent_expiration.and_then(|it| it.days).map(When::Days);
+    let expires = rule
+        .noncurrent_expiration
+        .and_then(|it| it.days)
+        .map(ActionTime::Days);
     check_order(rule, (NONCURRENT_TRANSITION, &noncurrent), expires)
 }
 
-/// Each transition has a class and a time of its own, before the expiration.
+/// Checks that the transitions have distinct storage classes and distinct times, all before the expiration.
 fn check_order(
     rule: &Rule,
-    (action, transitions): (&str, &[(When, String)]),
-    expires: Option<When>,
+    (action, transitions): (&str, &[(ActionTime, String)]),
+    expires: Option<ActionTime>,
 ) -> Result<()> {
-    let times: BTreeSet<When> = transitions.iter().map(|(when, _)| *when).collect();
+    let times: BTreeSet<ActionTime> = transitions.iter().map(|(when, _)| *when).collect();
     let classes: BTreeSet<&String> = transitions.iter().map(|(_, class)| class).collect();
     let kinds: BTreeSet<bool> = times
         .iter()
         .chain(&expires)
-        .map(|when| matches!(when, When::Days(_)))
+        .map(|when| matches!(when, ActionTime::Days(_)))
         .collect();
     if kinds.len() > 1 {
         return Err(invalid(
@@ -300,7 +304,7 @@ fn check_order(
     }
     if times.len() < transitions.len() || expires.is_some_and(|expires| times.last() >= Some(&expires)) {
         let message =
-            format!("Each {action} action must have a time of its own, before that of the expiration");
+            format!("Each {action} action must have a distinct time that is earlier than the expiration");
         return Err(S3Error::argument("ID", &rule.id, message));
     }
     Ok(())

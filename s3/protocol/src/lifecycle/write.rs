@@ -1,11 +1,12 @@
-//! Writes a lifecycle configuration: each rule with just the elements that it was given, for Terraform waits until it reads the same.
+//! Serializes a lifecycle configuration. Each rule contains exactly the elements that the client sent,
+//! because Terraform polls until it reads back what it wrote.
 
 use super::CONFIGURATION;
 use crate::convert::time;
 use crate::xml::XmlWriter;
-use ullage_model::namespace::lifecycle::{Expiration, Filter, FilterForm, Noncurrent, Rule, When};
+use ullage_model::namespace::lifecycle::{ActionTime, Expiration, Filter, FilterForm, Noncurrent, Rule};
 
-/// Writes the document of GetBucketLifecycleConfiguration.
+/// Returns the response body of GetBucketLifecycleConfiguration.
 pub fn document(rules: &[Rule]) -> String {
     XmlWriter::document(CONFIGURATION, |xml| {
         for it in rules {
@@ -65,10 +66,10 @@ fn conditions(xml: &mut XmlWriter, filter: &Filter) {
     number(xml, "ObjectSizeLessThan", filter.below_bytes);
 }
 
-fn when(xml: &mut XmlWriter, when: When) {
+fn when(xml: &mut XmlWriter, when: ActionTime) {
     match when {
-        When::Days(days) => xml.number("Days", days.into()),
-        When::Date(date) => xml.text("Date", &time(date).iso8601()),
+        ActionTime::Days(days) => xml.number("Days", days.into()),
+        ActionTime::Date(date) => xml.text("Date", &time(date).iso8601()),
     }
 }
 

@@ -1,15 +1,15 @@
-//! MD5's compression (RFC 1321, section 3.4), of one message or of several side by side: one chain is a sequence
-//! of steps that wait for each other, so that only independent messages fill a processor. Written as loops over
-//! `L` lanes, which the compiler turns into vector instructions.
+//! The MD5 compression function (RFC 1321, section 3.4), for one message or for several in parallel. Each
+//! step depends on the previous one, so only independent messages can keep a processor busy. The parallel
+//! version is written as loops over `L` SIMD lanes, which the compiler auto-vectorizes.
 
-/// Bytes of a block.
 pub(super) const BLOCK_BYTES: usize = 64;
-/// Messages side by side: 16 32-bit words fill a vector of AVX-512 and two of AVX2.
-pub(super) const LANES: usize = 16;
+/// The number of messages hashed in parallel. Sixteen 32-bit words fill one AVX-512 vector or two AVX2
+/// vectors.
+pub(super) const SIMD_WIDTH: usize = 16;
 
-/// With fewer messages than this side by side, one after the other is as fast. Measured: all lanes together take what
-/// 2.5 single messages take with AVX-512 and what 5 take with AVX2.
-pub(super) fn worth_while() -> usize {
+/// Returns the number of messages below which hashing them sequentially is just as fast. In measurements, a
+/// pass over all lanes took as long as 2.5 single messages with AVX-512, and 5 with AVX2.
+pub(super) fn min_batch_size() -> usize {
     #[cfg(target_arch = "x86_64")]
     if std::arch::is_x86_feature_detected!("avx512bw") && std::arch::is_x86_feature_detected!("avx512vl") {
         return 3;
@@ -18,9 +18,9 @@ pub(super) fn worth_while() -> usize {
 }
 
 /// A, B, C and D before the first block (RFC 1321, section 3.3).
-pub(super) const START: [u32; 4] = [0x6745_2301, 0xefcd_ab89, 0x98ba_dcfe, 0x1032_5476];
+pub(super) const INITIAL_STATE: [u32; 4] = [0x6745_2301, 0xefcd_ab89, 0x98ba_dcfe, 0x1032_5476];
 
-/// T of RFC 1321, section 3.4: `floor(2^32 * abs(sin(i + 1)))`.
+/// The table T from RFC 1321, section 3.4: `floor(2^32 * abs(sin(i + 1)))`.
 const T: [u32; 64] = [
     0xd76a_a478,
     0xe8c7_b756,
@@ -87,12 +87,12 @@ const T: [u32; 64] = [
     0x2ad7_d2bb,
     0xeb86_d391,
 ];
-/// Rotations of each round's four steps.
+/// The rotation amounts for each round, which repeat every four steps.
 const ROTATIONS: [[u32; 4]; 4] = [[7, 12, 17, 22], [5, 9, 14, 20], [4, 11, 16, 23], [6, 10, 15, 21]];
 
 type Words<const L: usize> = [u32; L];
 
-/// The word of the block that a step takes.
+/// Returns the index of the block word that a step uses.
 const fn word(step: usize) -> usize {
     match step / 16 {
         0 => step,
@@ -102,12 +102,12 @@ const fn word(step: usize) -> usize {
     }
 }
 
-/// Bits by which a step rotates.
+/// Returns the number of bits by which a step rotates.
 const fn rotation(step: usize) -> u32 {
     ROTATIONS[step / 16][step % 4]
 }
 
-/// F, G, H or I, by the round of a step.
+/// Applies F, G, H or I, depending on the step's round.
 macro_rules! mix {
     ($step:expr, $b:expr, $c:expr, $d:expr) => {
         match const { $step / 16 } {
@@ -119,7 +119,7 @@ macro_rules! mix {
     };
 }
 
-/// The macro `$step` for each of the 64 steps, with the four words in that step's order.
+/// Invokes the macro `$step` for each of the 64 steps, passing the four state words in that step's order.
 macro_rules! all_steps {
     ($step:ident $a:ident $b:ident $c:ident $d:ident) => {
         all_steps!($step $a $b $c $d: 0 4 8 12 16 20 24 28 32 36 40 44 48 52 56 60);
@@ -133,42 +133,42 @@ macro_rules! all_steps {
 }
 
 #[inline(always)]
-fn lanes<const L: usize>(value: impl Fn(usize) -> u32) -> Words<L> {
+fn vector_from_fn<const L: usize>(value: impl Fn(usize) -> u32) -> Words<L> {
     let mut words = [0; L];
-    let mut lane = 0;
-    // A `while` over a constant: what is made of iterators here is not turned into vectors.
-    while lane < L {
-        words[lane] = value(lane);
-        lane += 1;
+    let mut index = 0;
+    // The compiler vectorizes a `while` loop with a constant bound here, but not the iterator equivalent.
+    while index < L {
+        words[index] = value(index);
+        index += 1;
     }
     words
 }
 
-/// Takes the next blocks of `L` messages: `messages[l]` are the bytes of lane `l`, whole blocks, as many as the
-/// others have.
+/// Compresses the next blocks of `L` messages. `messages[l]` is the input of SIMD lane `l`; all inputs must
+/// have the same number of whole blocks.
 #[inline(always)]
 fn compress<const L: usize>(states: &mut [Words<L>; 4], messages: &[&[u8]; L]) {
     let blocks = messages.iter().map(|bytes| bytes.len() / BLOCK_BYTES).min();
     for block in 0..blocks.unwrap_or(0) {
         let mut m = [[0; L]; 16];
-        for (lane, bytes) in messages.iter().enumerate() {
+        for (index, bytes) in messages.iter().enumerate() {
             let bytes = &bytes[block * BLOCK_BYTES..][..BLOCK_BYTES];
             for (word, bytes) in bytes.chunks_exact(4).enumerate() {
-                m[word][lane] = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
+                m[word][index] = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
             }
         }
         let [mut a, mut b, mut c, mut d] = *states;
         macro_rules! step {
             ($a:ident $b:ident $c:ident $d:ident $step:expr) => {{
-                let mixed: Words<L> = lanes(|l| mix!($step, $b[l], $c[l], $d[l]));
+                let mixed: Words<L> = vector_from_fn(|l| mix!($step, $b[l], $c[l], $d[l]));
                 let m = &m[const { word($step) }];
-                let sum: Words<L> = lanes(|l| {
+                let sum: Words<L> = vector_from_fn(|l| {
                     $a[l]
                         .wrapping_add(mixed[l])
                         .wrapping_add(m[l])
                         .wrapping_add(const { T[$step] })
                 });
-                $a = lanes(|l| {
+                $a = vector_from_fn(|l| {
                     sum[l]
                         .rotate_left(const { rotation($step) })
                         .wrapping_add($b[l])
@@ -177,13 +177,14 @@ fn compress<const L: usize>(states: &mut [Words<L>; 4], messages: &[&[u8]; L]) {
         }
         all_steps!(step a b c d);
         for (state, now) in states.iter_mut().zip([a, b, c, d]) {
-            *state = lanes(|l| state[l].wrapping_add(now[l]));
+            *state = vector_from_fn(|l| state[l].wrapping_add(now[l]));
         }
     }
 }
 
-/// Takes whole blocks of one message. Without lanes: unoptimised, as tests are built, their loops cost many times what the steps do.
-pub(super) fn one(state: &mut [u32; 4], bytes: &[u8]) {
+/// Compresses whole blocks of a single message. This does not reuse the SIMD code, because in unoptimized
+/// test builds its loops cost many times more than the steps themselves.
+pub(super) fn compress_scalar(state: &mut [u32; 4], bytes: &[u8]) {
     for block in bytes.as_chunks::<BLOCK_BYTES>().0 {
         let words = block.as_chunks::<4>().0;
         let [mut a, mut b, mut c, mut d] = *state;
@@ -204,8 +205,8 @@ pub(super) fn one(state: &mut [u32; 4], bytes: &[u8]) {
     }
 }
 
-/// Takes as many whole blocks of each message as the shortest one has.
+/// Compresses as many whole blocks of each message as the shortest one contains.
 #[multiversion::multiversion(targets("x86_64+avx512f+avx512bw+avx512vl", "x86_64+avx2"))]
-pub(super) fn many(states: &mut [[u32; LANES]; 4], messages: &[&[u8]; LANES]) {
-    compress::<LANES>(states, messages);
+pub(super) fn compress_simd(states: &mut [[u32; SIMD_WIDTH]; 4], messages: &[&[u8]; SIMD_WIDTH]) {
+    compress::<SIMD_WIDTH>(states, messages);
 }

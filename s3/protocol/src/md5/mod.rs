@@ -1,61 +1,70 @@
-//! MD5, the ETag's digest: the dearest part of a large PUT, because a chain of MD5 waits for itself at every step.
-//! Independent chains do not, so bodies that are being uploaded at the same time are hashed side by side
-//! (`kernel.rs`): a hasher lets bytes wait until there are many, and then takes along what waits elsewhere. The longer
-//! they wait, the more of the others have something to be taken along: a connection's bytes come in bursts.
-//! Which thread does the work is chance; no thread and no task is kept for it.
+//! MD5 for ETags, using multi-buffer SIMD hashing across concurrent uploads.
+//!
+//! MD5 is the most expensive part of a large PUT, because every step depends on the previous one. Independent
+//! messages have no such dependency, so the bodies of concurrent uploads are hashed in parallel SIMD lanes
+//! (`kernel.rs`).
+//!
+//! Each hasher queues incoming bytes. Once enough have accumulated, it runs a batch that hashes its own queue
+//! together with bytes queued by other hashers. Data arrives on a connection in bursts, so the longer a
+//! hasher queues, the more of the others have data to contribute. A batch runs on whichever calling thread
+//! reaches the threshold; there is no dedicated thread or task.
+//!
+//! Small bodies are hashed immediately. When there are too few concurrent messages for SIMD to pay off, each
+//! hasher processes only its own queue.
 
 mod kernel;
 mod stream;
 
 use bytes::Bytes;
-use kernel::{LANES, worth_while};
+use kernel::{SIMD_WIDTH, min_batch_size};
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError, Weak};
-use stream::{Stream, Waiting, take_first};
+use stream::{QueuedInput, Stream, hash_batch};
 
-/// An MD5 digest.
 pub type Md5Digest = [u8; 16];
 
-/// Bodies up to this are hashed as they come.
-const ALONE_BYTES: u64 = 4 * 1024;
-/// Bytes that wait before a hasher takes its turn while there are too few others to go with.
-const TURN_BYTES_ALONE: usize = 128 * 1024;
-/// Bytes that wait before a hasher takes its turn. One read off the wire may go beyond.
-const TURN_BYTES: usize = 512 * 1024;
-/// Pieces that wait at most: one of a few bytes may keep alive the whole buffer that was read into. Connections that fill
-/// their buffers have fewer, the others need no company to keep up.
-const PIECES: usize = 64;
-/// Bytes for which another's turn takes a message along.
-const ALONG_BYTES: usize = 4 * 1024;
-/// Messages that are looked at for one turn, of which the fullest go along.
-const CANDIDATES: usize = 4 * LANES;
+/// Bodies up to this size are hashed immediately, without queueing.
+const UNBATCHED_BYTES_MAX: u64 = 4 * 1024;
+/// The number of queued bytes at which a hasher processes its own queue if there are too few other messages
+/// for a batch.
+const SOLO_FLUSH_BYTES: usize = 128 * 1024;
+/// The number of queued bytes at which a hasher runs a batch. The queue can exceed this by one network read.
+const BATCH_BYTES: usize = 512 * 1024;
+/// Maximum number of queued slices, because even a tiny slice can keep a whole read buffer alive. Connections
+/// that fill their read buffers stay below this limit, and slower ones keep up without batching.
+const QUEUED_SLICES_MAX: usize = 64;
+/// The minimum number of queued bytes for a message to be included in another hasher's batch.
+const BATCH_JOIN_BYTES_MIN: usize = 4 * 1024;
+/// The number of messages considered for one batch. Those with the most queued bytes are included.
+const BATCH_CANDIDATES: usize = 4 * SIMD_WIDTH;
 
-/// Those whose bytes may wait.
-static SHARED: Shared = Shared {
+/// The process-wide registry of messages that queue their bytes.
+static BATCHER: Md5Batcher = Md5Batcher {
     messages: Mutex::new(Messages {
         all: Vec::new(),
-        swept: 0,
+        len_after_prune: 0,
     }),
-    turn: Mutex::new(()),
+    batch_lock: Mutex::new(()),
 };
 
-struct Shared {
+struct Md5Batcher {
     messages: Mutex<Messages>,
-    /// Held by who hashes for all: two at a time would share the lanes.
-    turn: Mutex<()>,
+    /// Held by the thread that runs a batch. Two concurrent batches would split the messages and leave SIMD
+    /// lanes empty.
+    batch_lock: Mutex<()>,
 }
 
-/// Messages, oldest first; some are over.
+/// Registered messages, oldest first. Some may already have been dropped.
 struct Messages {
     all: Vec<Weak<Message>>,
-    /// How many were left when those that are over were last swept out.
-    swept: usize,
+    /// The length of `all` after dropped messages were last pruned.
+    len_after_prune: usize,
 }
 
-/// A message whose bytes may wait. `stream` is locked before `inbox`, and whoever empties the inbox holds both:
-/// so bytes are taken in their order.
+/// A message whose bytes are queued before they are hashed. `stream` must be locked before `inbox`, and a
+/// thread that drains the inbox must hold both, which guarantees that bytes are hashed in order.
 #[derive(Debug, Default)]
 struct Message {
     stream: Mutex<Stream>,
@@ -81,27 +90,28 @@ fn try_lock<T>(mutex: &Mutex<T>) -> Option<MutexGuard<'_, T>> {
 }
 
 impl Message {
-    fn waiting_bytes(&self) -> usize {
+    fn queued_bytes(&self) -> usize {
         lock(&self.inbox).bytes
     }
 
-    /// What waits; the caller holds `stream`.
-    fn waiting<'a>(&self, stream: &'a mut Stream) -> Waiting<'a> {
+    /// Drains the inbox. The caller must hold the `stream` lock.
+    fn take_queued<'a>(&self, stream: &'a mut Stream) -> QueuedInput<'a> {
         let inbox = mem::take(&mut *lock(&self.inbox));
-        Waiting {
+        QueuedInput {
             stream,
             bytes: inbox.pieces,
         }
     }
 
-    /// Hashes all that waits, and nothing of others.
-    fn take_own(&self) {
+    /// Hashes all of this message's queued bytes without involving other messages.
+    fn flush(&self) {
         let mut stream = lock(&self.stream);
-        take_first(&mut [self.waiting(&mut stream)]);
+        hash_batch(&mut [self.take_queued(&mut stream)]);
     }
 
-    /// What was not taken of it, before what came meanwhile; the caller holds `stream`.
-    fn put_back(&self, left: VecDeque<Bytes>) {
+    /// Returns unhashed bytes to the front of the inbox, ahead of any that arrived in the meantime. The
+    /// caller must hold the `stream` lock.
+    fn requeue(&self, left: VecDeque<Bytes>) {
         let mut inbox = lock(&self.inbox);
         for piece in left.into_iter().rev() {
             inbox.bytes += piece.len();
@@ -110,38 +120,44 @@ impl Message {
     }
 }
 
-impl Shared {
+impl Md5Batcher {
     fn join(&self, message: &Arc<Message>) {
         let mut messages = lock(&self.messages);
-        if messages.all.len() > 2 * messages.swept + LANES {
-            messages.all.retain(|one| one.strong_count() > 0);
-            messages.swept = messages.all.len();
+        if messages.all.len() > 2 * messages.len_after_prune + SIMD_WIDTH {
+            messages.all.retain(|entry| entry.strong_count() > 0);
+            messages.len_after_prune = messages.all.len();
         }
         messages.all.push(Arc::downgrade(message));
     }
 
-    /// Whether there are enough messages for it to be worth while to wait for each other.
-    fn is_company(&self) -> bool {
-        let alive = |one: &&Weak<Message>| one.strong_count() > 0;
+    /// Returns whether there are enough live messages for batching to pay off.
+    fn can_batch(&self) -> bool {
+        let alive = |message: &&Weak<Message>| message.strong_count() > 0;
         let messages = lock(&self.messages);
-        messages.all.iter().filter(alive).nth(worth_while() - 1).is_some()
+        messages
+            .all
+            .iter()
+            .filter(alive)
+            .nth(min_batch_size() - 1)
+            .is_some()
     }
 
-    /// Hashes what waits for `own`, if that is much.
-    fn hash(&self, own: &Message, waiting: usize) {
-        if !self.is_company() {
-            // Nobody to share lanes with: nobody to wait for either.
-            own.take_own();
-        } else if waiting >= TURN_BYTES {
-            self.turn(own);
+    /// Hashes the queued bytes of `own`, unless batching is possible and fewer than `BATCH_BYTES` are queued.
+    fn hash(&self, own: &Message, queued: usize) {
+        if !self.can_batch() {
+            // There are too few messages to fill the SIMD lanes, so waiting gains nothing.
+            own.flush();
+        } else if queued >= BATCH_BYTES {
+            self.run_batch(own);
         }
     }
 
-    /// Hashes all that waits for `own`, and in the same strokes of what waits for others as much as is worth while.
-    fn turn(&self, own: &Message) {
-        // Whoever has the turn may be hashing these very bytes.
-        let _turn = lock(&self.turn);
-        if own.waiting_bytes() == 0 {
+    /// Hashes all queued bytes of `own`, and in the same SIMD passes as many of the other messages' queued
+    /// bytes as is worthwhile.
+    fn run_batch(&self, own: &Message) {
+        // The batch in progress may be hashing these bytes, so check the queue after taking the lock.
+        let _batch_guard = lock(&self.batch_lock);
+        if own.queued_bytes() == 0 {
             return;
         }
         let mut others: Vec<(usize, Arc<Message>)> = lock(&self.messages)
@@ -149,105 +165,101 @@ impl Shared {
             .iter()
             .filter_map(Weak::upgrade)
             .filter(|other| !std::ptr::eq(&**other, own))
-            .map(|other| (other.waiting_bytes(), other))
-            .filter(|(bytes, _)| *bytes >= ALONG_BYTES)
-            .take(CANDIDATES)
+            .map(|other| (other.queued_bytes(), other))
+            .filter(|(bytes, _)| *bytes >= BATCH_JOIN_BYTES_MIN)
+            .take(BATCH_CANDIDATES)
             .collect();
         others.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
-        others.truncate(LANES - 1);
+        others.truncate(SIMD_WIDTH - 1);
         let mut streams = vec![(own, lock(&own.stream))];
-        // One that is locked is being finished by its owner.
+        // A locked stream is being finished by its owner, so skip it.
         streams.extend(
             others
                 .iter()
                 .filter_map(|(_, other)| Some((&**other, try_lock(&other.stream)?))),
         );
-        let mut waiting: Vec<Waiting<'_>> = streams
+        let mut inputs: Vec<QueuedInput<'_>> = streams
             .iter_mut()
-            .map(|(message, stream)| message.waiting(stream))
+            .map(|(message, stream)| message.take_queued(stream))
             .collect();
-        take_first(&mut waiting);
-        let left: Vec<VecDeque<Bytes>> = waiting.into_iter().map(|one| one.bytes).collect();
+        hash_batch(&mut inputs);
+        let left: Vec<VecDeque<Bytes>> = inputs.into_iter().map(|input| input.bytes).collect();
         for ((message, _stream), left) in streams.iter().zip(left) {
-            message.put_back(left);
+            message.requeue(left);
         }
     }
 }
 
-/// MD5 of a stream of bytes. Holds up to half a MiB of them back, in a few pieces, and what one read off the wire gives.
+/// A streaming MD5 hasher that batches its work with other hashers. It retains up to 512 KiB of input plus
+/// one network read, in a limited number of slices.
 #[derive(Debug, Default)]
 pub struct Md5Hasher {
-    alone: Stream,
+    unbatched: Stream,
     shared: Option<Arc<Message>>,
 }
 
 impl Md5Hasher {
-    /// Of nothing yet.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Takes more bytes.
     pub fn update(&mut self, bytes: &Bytes) {
-        if self.shared.is_none() && self.alone.bytes() + bytes.len() as u64 <= ALONE_BYTES {
-            self.alone.update(bytes);
+        if self.shared.is_none() && self.unbatched.bytes() + bytes.len() as u64 <= UNBATCHED_BYTES_MAX {
+            self.unbatched.update(bytes);
             return;
         }
         let message = self.shared.get_or_insert_with(|| {
             let message = Arc::new(Message {
-                stream: Mutex::new(mem::take(&mut self.alone)),
+                stream: Mutex::new(mem::take(&mut self.unbatched)),
                 inbox: Mutex::default(),
             });
-            SHARED.join(&message);
+            BATCHER.join(&message);
             message
         });
-        let (pieces, waiting) = {
+        let (pieces, queued) = {
             let mut inbox = lock(&message.inbox);
             inbox.pieces.push_back(bytes.clone());
             inbox.bytes += bytes.len();
             (inbox.pieces.len(), inbox.bytes)
         };
-        if pieces >= PIECES && waiting < TURN_BYTES {
-            message.take_own();
-        } else if waiting >= TURN_BYTES_ALONE {
-            SHARED.hash(message, waiting);
+        if pieces >= QUEUED_SLICES_MAX && queued < BATCH_BYTES {
+            message.flush();
+        } else if queued >= SOLO_FLUSH_BYTES {
+            BATCHER.hash(message, queued);
         }
     }
 
-    /// The digest.
     pub fn finish(self) -> Md5Digest {
         let Some(message) = self.shared else {
-            return self.alone.finish();
+            return self.unbatched.finish();
         };
-        if message.waiting_bytes() >= ALONG_BYTES && SHARED.is_company() {
-            SHARED.turn(&message);
+        if message.queued_bytes() >= BATCH_JOIN_BYTES_MIN && BATCHER.can_batch() {
+            BATCHER.run_batch(&message);
         }
-        message.take_own();
+        message.flush();
         mem::take(&mut *lock(&message.stream)).finish()
     }
 }
 
-/// MD5 of a stream of bytes that waits for no others.
+/// A streaming MD5 hasher that processes its input immediately, without batching.
 #[derive(Debug, Default)]
-pub struct LoneMd5(Stream);
+pub struct ScalarMd5(Stream);
 
-impl LoneMd5 {
-    /// Takes more bytes.
+impl ScalarMd5 {
     pub fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
-    /// The digest.
     pub fn finish(self) -> Md5Digest {
         self.0.finish()
     }
 }
 
-/// MD5 of one buffer.
+/// Returns the MD5 digest of `bytes`.
 pub fn md5(bytes: &[u8]) -> Md5Digest {
-    let mut lone = LoneMd5::default();
-    lone.update(bytes);
-    lone.finish()
+    let mut hasher = ScalarMd5::default();
+    hasher.update(bytes);
+    hasher.finish()
 }
 
 #[cfg(test)]

@@ -1,26 +1,26 @@
-//! One message: the state of its chain, and bytes that came and are not taken yet.
+//! The hash state of a single message, and its queued input.
 
 use super::Md5Digest;
-use super::kernel::{self, BLOCK_BYTES, LANES, START, worth_while};
+use super::kernel::{self, BLOCK_BYTES, INITIAL_STATE, SIMD_WIDTH, min_batch_size};
 use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// The chain of one message.
+/// The running MD5 state of one message.
 #[derive(Clone, Debug)]
 pub(super) struct Stream {
     state: [u32; 4],
-    /// The bytes of an unfinished block.
+    /// The current partial block.
     block: [u8; BLOCK_BYTES],
-    /// Bytes taken, those of `block` among them.
+    /// The total number of bytes consumed, including those in `block`.
     bytes: u64,
-    /// Bytes in `block`.
+    /// The number of bytes in `block`.
     filled: usize,
 }
 
 impl Default for Stream {
     fn default() -> Self {
         Self {
-            state: START,
+            state: INITIAL_STATE,
             block: [0; BLOCK_BYTES],
             bytes: 0,
             filled: 0,
@@ -29,12 +29,11 @@ impl Default for Stream {
 }
 
 impl Stream {
-    /// Bytes taken so far.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Finishes a begun block with the first of `bytes`; answers those after it.
+    /// Fills the partial block, if there is one, from the start of `bytes`, and returns the remaining bytes.
     fn fill<'a>(&mut self, bytes: &'a [u8]) -> &'a [u8] {
         if self.filled == 0 {
             return bytes;
@@ -44,14 +43,15 @@ impl Stream {
         self.bytes += taken.len() as u64;
         self.filled += taken.len();
         if self.filled == BLOCK_BYTES {
-            kernel::one(&mut self.state, &self.block);
+            kernel::compress_scalar(&mut self.state, &self.block);
             self.filled = 0;
         }
         rest
     }
 
-    /// Begins a block with `bytes`, fewer than one, if there are any; none is begun.
-    fn begin_if_any(&mut self, bytes: &[u8]) {
+    /// Starts a partial block with `bytes`, unless it is empty. `bytes` must be shorter than a block, and
+    /// there must be no partial block yet.
+    fn start_partial_block(&mut self, bytes: &[u8]) {
         if bytes.is_empty() {
             return;
         }
@@ -60,16 +60,15 @@ impl Stream {
         self.bytes += bytes.len() as u64;
     }
 
-    /// Takes `bytes`.
     pub(super) fn update(&mut self, bytes: &[u8]) {
         let bytes = self.fill(bytes);
         let (blocks, rest) = bytes.split_at(bytes.len() - bytes.len() % BLOCK_BYTES);
-        kernel::one(&mut self.state, blocks);
+        kernel::compress_scalar(&mut self.state, blocks);
         self.bytes += blocks.len() as u64;
-        self.begin_if_any(rest);
+        self.start_partial_block(rest);
     }
 
-    /// The digest (RFC 1321, sections 3.1, 3.2 and 3.5).
+    /// Pads the message and returns its digest (RFC 1321, sections 3.1, 3.2 and 3.5).
     pub(super) fn finish(mut self) -> Md5Digest {
         let bits = self.bytes.wrapping_mul(8).to_le_bytes();
         let zeros = (2 * BLOCK_BYTES - 9 - self.filled) % BLOCK_BYTES;
@@ -85,16 +84,16 @@ impl Stream {
     }
 }
 
-/// A message and the bytes it is to take next.
+/// A message's state and the bytes to hash next.
 #[derive(Debug)]
-pub(super) struct Waiting<'a> {
+pub(super) struct QueuedInput<'a> {
     pub(super) stream: &'a mut Stream,
     pub(super) bytes: VecDeque<Bytes>,
 }
 
-impl Waiting<'_> {
-    /// Takes what is no whole number of blocks in one piece; then the first piece, if there is one, begins with
-    /// whole blocks.
+impl QueuedInput<'_> {
+    /// Consumes input until the state is at a block boundary and the first slice, if any remains, contains at
+    /// least one whole block.
     fn align(&mut self) {
         while let Some(mut first) = self.bytes.pop_front() {
             let left = self.stream.fill(&first).len();
@@ -104,7 +103,7 @@ impl Waiting<'_> {
                 return;
             }
             let taken = first.len() - left;
-            self.stream.begin_if_any(&first[taken..]);
+            self.stream.start_partial_block(&first[taken..]);
         }
     }
 
@@ -112,7 +111,7 @@ impl Waiting<'_> {
         self.bytes.front().map_or(0, |first| first.len() / BLOCK_BYTES)
     }
 
-    /// The first piece is taken up to here.
+    /// Marks the first `bytes` bytes of the first slice as hashed.
     fn advance(&mut self, bytes: usize) {
         self.stream.bytes += bytes as u64;
         if let Some(first) = self.bytes.front_mut() {
@@ -121,37 +120,39 @@ impl Waiting<'_> {
     }
 }
 
-/// Takes all bytes of the first of up to `LANES` messages, and of the others what goes side by side with them. What
-/// is left of those goes with later ones: so lanes are rarely empty, and nobody's turn takes long.
-pub(super) fn take_first(waiting: &mut [Waiting<'_>]) {
-    debug_assert!(waiting.len() <= LANES);
+/// Hashes a batch of up to `SIMD_WIDTH` messages: all input of the first message, and as much of the others
+/// as can be hashed in parallel with it. The remainder is left for later batches, which keeps the SIMD lanes
+/// mostly full and each batch short.
+pub(super) fn hash_batch(inputs: &mut [QueuedInput<'_>]) {
+    debug_assert!(inputs.len() <= SIMD_WIDTH);
     loop {
-        waiting.iter_mut().for_each(Waiting::align);
-        let first_has_blocks = waiting.first().is_some_and(|first| first.blocks() > 0);
-        let mut active: Vec<&mut Waiting<'_>> = waiting.iter_mut().filter(|one| one.blocks() > 0).collect();
-        if !first_has_blocks || active.len() < worth_while() {
+        inputs.iter_mut().for_each(QueuedInput::align);
+        let first_has_blocks = inputs.first().is_some_and(|first| first.blocks() > 0);
+        let mut active: Vec<&mut QueuedInput<'_>> =
+            inputs.iter_mut().filter(|input| input.blocks() > 0).collect();
+        if !first_has_blocks || active.len() < min_batch_size() {
             break;
         }
-        let blocks = active.iter().map(|one| one.blocks()).min().unwrap_or(0);
+        let blocks = active.iter().map(|input| input.blocks()).min().unwrap_or(0);
         let bytes = blocks * BLOCK_BYTES;
-        let mut states = [[0; LANES]; 4];
+        let mut states = [[0; SIMD_WIDTH]; 4];
         {
-            // Lanes without a message go over the first one's bytes once more.
-            let mut messages: [&[u8]; LANES] = [&active[0].bytes[0][..bytes]; LANES];
-            for (lane, one) in active.iter().enumerate() {
-                messages[lane] = &one.bytes[0][..bytes];
-                for (words, word) in states.iter_mut().zip(one.stream.state) {
-                    words[lane] = word;
+            // Unused SIMD lanes hash the first message's bytes again.
+            let mut messages: [&[u8]; SIMD_WIDTH] = [&active[0].bytes[0][..bytes]; SIMD_WIDTH];
+            for (index, input) in active.iter().enumerate() {
+                messages[index] = &input.bytes[0][..bytes];
+                for (words, word) in states.iter_mut().zip(input.stream.state) {
+                    words[index] = word;
                 }
             }
-            kernel::many(&mut states, &messages);
+            kernel::compress_simd(&mut states, &messages);
         }
-        for (lane, one) in active.iter_mut().enumerate() {
-            one.stream.state = states.map(|words| words[lane]);
-            one.advance(bytes);
+        for (index, input) in active.iter_mut().enumerate() {
+            input.stream.state = states.map(|words| words[index]);
+            input.advance(bytes);
         }
     }
-    if let Some(first) = waiting.first_mut() {
+    if let Some(first) = inputs.first_mut() {
         for bytes in std::mem::take(&mut first.bytes) {
             first.stream.update(&bytes);
         }

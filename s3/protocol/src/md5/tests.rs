@@ -1,7 +1,10 @@
-//! Held against another implementation of MD5, the crate `md-5`.
+//! Compares this implementation with the `md-5` crate.
 
-use super::stream::take_first;
-use super::{ALONG_BYTES, Inbox, Md5Digest, Md5Hasher, Message, Messages, PIECES, Shared, lock, md5};
+use super::stream::hash_batch;
+use super::{
+    BATCH_JOIN_BYTES_MIN, Inbox, Md5Batcher, Md5Digest, Md5Hasher, Message, Messages, QUEUED_SLICES_MAX,
+    lock, md5,
+};
 use bytes::Bytes;
 use md5::{Digest as _, Md5};
 use proptest::prelude::*;
@@ -19,7 +22,7 @@ fn body(seed: u64, bytes: usize) -> Bytes {
 }
 
 #[test]
-fn the_vectors_of_the_rfc_hold() {
+fn matches_rfc_test_vectors() {
     // RFC 1321, appendix A.5.
     for (text, digest) in [
         ("", "d41d8cd98f00b204e9800998ecf8427e"),
@@ -33,7 +36,7 @@ fn the_vectors_of_the_rfc_hold() {
 }
 
 #[test]
-fn every_length_around_blocks_is_padded_right() {
+fn pads_correctly_at_all_lengths_around_block_boundaries() {
     let bytes = body(1, 300);
     for length in 0..=bytes.len() {
         assert_eq!(
@@ -44,11 +47,11 @@ fn every_length_around_blocks_is_padded_right() {
     }
 }
 
-/// However few bytes a piece has, what it was cut from may be many.
+/// Even a tiny slice can keep a large buffer alive.
 #[test]
-fn bytes_that_come_in_small_pieces_wait_in_few() {
+fn limits_number_of_queued_slices() {
     let bytes = body(3, 100_000);
-    // With and without enough others for it to be worth while to wait.
+    // Run both with and without enough other hashers for batching.
     for others in [0, 20] {
         let others: Vec<Md5Hasher> = (0..others)
             .map(|seed| {
@@ -64,22 +67,26 @@ fn bytes_that_come_in_small_pieces_wait_in_few() {
                 .shared
                 .iter()
                 .map(|message| lock(&message.inbox).pieces.len());
-            assert!(pieces.sum::<usize>() <= PIECES, "{at}, beside {}", others.len());
+            assert!(
+                pieces.sum::<usize>() <= QUEUED_SLICES_MAX,
+                "at byte {at}, with {} other hashers",
+                others.len()
+            );
         }
         assert_eq!(hasher.finish(), expected(&bytes));
     }
 }
 
 #[test]
-fn a_few_bodies_wait_for_nobodys_turn() {
-    let shared = Shared {
+fn few_messages_are_hashed_without_taking_batch_lock() {
+    let shared = Md5Batcher {
         messages: Mutex::new(Messages {
             all: Vec::new(),
-            swept: 0,
+            len_after_prune: 0,
         }),
-        turn: Mutex::new(()),
+        batch_lock: Mutex::new(()),
     };
-    let _of_somebody_else = lock(&shared.turn);
+    let _batch_in_progress = lock(&shared.batch_lock);
     for seed in 0..2 {
         let message = Arc::new(Message::default());
         shared.join(&message);
@@ -88,20 +95,20 @@ fn a_few_bodies_wait_for_nobodys_turn() {
             bytes: piece.len(),
             pieces: [piece].into(),
         };
-        shared.hash(&message, message.waiting_bytes());
+        shared.hash(&message, message.queued_bytes());
         let digest = mem::take(&mut *lock(&message.stream)).finish();
         assert_eq!(digest, expected(&body(seed, 700_000)));
     }
 }
 
 #[test]
-fn whoever_has_the_turn_takes_along_what_waits_elsewhere_and_leaves_the_rest_for_later() {
-    let shared = Shared {
+fn batch_includes_other_queues_and_leaves_their_remainder() {
+    let shared = Md5Batcher {
         messages: Mutex::new(Messages {
             all: Vec::new(),
-            swept: 0,
+            len_after_prune: 0,
         }),
-        turn: Mutex::new(()),
+        batch_lock: Mutex::new(()),
     };
     let lengths = [
         64_000,
@@ -111,7 +118,7 @@ fn whoever_has_the_turn_takes_along_what_waits_elsewhere_and_leaves_the_rest_for
         64_000,
         64_000,
         200_000,
-        ALONG_BYTES - 1,
+        BATCH_JOIN_BYTES_MIN - 1,
     ];
     let messages: Vec<Arc<Message>> = lengths
         .iter()
@@ -126,22 +133,22 @@ fn whoever_has_the_turn_takes_along_what_waits_elsewhere_and_leaves_the_rest_for
             message
         })
         .collect();
-    assert!(shared.is_company());
-    shared.turn(&messages[0]);
-    let waiting: Vec<usize> = messages.iter().map(|message| message.waiting_bytes()).collect();
-    assert_eq!(waiting, [0, 0, 0, 0, 0, 0, 136_000, ALONG_BYTES - 1]);
+    assert!(shared.can_batch());
+    shared.run_batch(&messages[0]);
+    let queued: Vec<usize> = messages.iter().map(|message| message.queued_bytes()).collect();
+    assert_eq!(queued, [0, 0, 0, 0, 0, 0, 136_000, BATCH_JOIN_BYTES_MIN - 1]);
     for (message, length) in messages.iter().zip(lengths) {
         let mut stream = lock(&message.stream);
-        take_first(&mut [message.waiting(&mut stream)]);
+        hash_batch(&mut [message.take_queued(&mut stream)]);
         let digest = mem::take(&mut *stream).finish();
         assert_eq!(digest, expected(&body(1, length)), "{length} bytes");
     }
 }
 
-/// Many bodies at a time from several threads, cut in all ways: whoever has the turn, nobody's bytes are mixed up,
-/// lost or taken twice.
+/// Hashes many bodies from several threads, split at varying offsets. No bytes may be mixed up, lost or
+/// hashed twice, whichever thread runs a batch.
 #[test]
-fn bodies_hashed_side_by_side_are_hashed_right() {
+fn concurrently_hashed_bodies_have_correct_digests() {
     std::thread::scope(|scope| {
         for thread in 0..4_usize {
             scope.spawn(move || {
@@ -174,7 +181,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
-    fn any_cutting_of_bodies_in_turns_gives_their_digests(
+    fn interleaved_updates_with_arbitrary_splits_give_correct_digests(
         lengths in prop::collection::vec(0_usize..400_000, 1..24),
         cuts in prop::collection::vec(1_usize..100_000, 1..8),
     ) {

@@ -1,4 +1,4 @@
-//! Events as S3 names and writes them (S3 user guide, "Event message structure").
+//! S3's event names and message format. See "Event message structure" in the S3 user guide.
 
 use crate::convert::time;
 use crate::percent::{Slash, encode};
@@ -6,12 +6,14 @@ use serde_json::{Value, json};
 use std::net::Ipv6Addr;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::AccountId;
-use ullage_model::namespace::outbox::{Entry, Event, Notice};
+use ullage_model::namespace::outbox::{Entry, Event, EventRecord};
 
-/// Who acts, and from where, when it is the store itself. Consumers know it by this name.
+/// The principal and source address of events caused by the store itself. Consumers recognize such events by
+/// this value.
 const SERVICE: &str = "s3.amazonaws.com";
 
-/// All events of S3, without `s3:`. Those without a meaning here can be asked for and never happen.
+/// All S3 event names, without the `s3:` prefix. Those mapped to `None` can be subscribed to but are never
+/// emitted.
 pub(crate) const NAMES: &[(&str, Option<Event>)] = &[
     ("ObjectCreated:Put", Some(Event::Put)),
     ("ObjectCreated:Post", Some(Event::Post)),
@@ -49,14 +51,14 @@ pub(crate) const NAMES: &[(&str, Option<Event>)] = &[
     ("IntelligentTiering", None),
 ];
 
-/// The message of an event. It is of `now` if its command told no time.
-pub fn records(entry: &Entry, notice: &Notice, region: &str, now: WallTime) -> Value {
+/// Builds the message for an event. Its timestamp is `now` if the command that caused it carried no time.
+pub fn records(entry: &Entry, notice: &EventRecord, region: &str, now: WallTime) -> Value {
     let name = NAMES
         .iter()
         .find(|(_, event)| *event == Some(notice.event))
         .map_or("", |(name, _)| name);
     let mut object = json!({
-        // As the value of a form.
+        // Keys are form-encoded.
         "key": encode(&entry.key, Slash::Keep).replace("%20", "+"),
         "sequencer": format!("{:018X}", notice.sequencer),
     });
@@ -98,7 +100,7 @@ pub fn records(entry: &Entry, notice: &Notice, region: &str, now: WallTime) -> V
     }]})
 }
 
-/// The message that a target gets when a configuration names it.
+/// Builds the test message that is sent to a target when a configuration refers to it.
 pub fn test(bucket: &str, at: WallTime) -> Value {
     let id = format!("{:016X}", at.0);
     json!({"Service": "Amazon S3", "Event": "s3:TestEvent", "Time": time(at).iso8601(), "Bucket": bucket, "RequestId": id, "HostId": id})

@@ -1,5 +1,5 @@
-//! A bucket's notification configuration. ARNs name targets that the operator has created, so a document never decides where a
-//! gateway connects to.
+//! A bucket's notification configuration. ARNs refer to targets that the operator has created, so a client's
+//! document can never choose which hosts a gateway connects to.
 
 pub mod events;
 
@@ -11,20 +11,20 @@ use std::collections::BTreeMap;
 use ullage_model::ids::TargetId;
 use ullage_model::namespace::outbox::{Event, NOTIFICATIONS_MAX, NotificationRule};
 
-/// Of a rule's id, and of a prefix or a suffix, as in S3.
+/// The length limits for a rule ID and for a prefix or suffix are the same as in Amazon S3.
 const ID_CHARACTERS_MAX: usize = 255;
 pub(crate) const AFFIX_BYTES_MAX: usize = 1024;
-/// The document's root element.
 pub const ROOT: &str = "NotificationConfiguration";
 
-/// The targets that a bucket may name, by name.
+/// The targets available to a bucket, by name.
 pub type Targets = BTreeMap<String, TargetId>;
 
-/// Parses a notification configuration and checks its outline. [`notification_rules`] reads its rules.
+/// Parses a notification configuration and validates its top-level structure. Use [`notification_rules`] to
+/// parse the rules.
 pub fn parse_notifications(document: &[u8]) -> Result<Element> {
     let root = Element::parse(document, ROOT)?;
     if root.child("EventBridgeConfiguration")?.is_some() {
-        let message = "There is no EventBridge here: name a target in a QueueConfiguration.";
+        let message = "EventBridge is not supported. Specify a target in a QueueConfiguration instead.";
         return Err(S3Error::new(ErrorCode::NotImplemented, message));
     }
     root.only(&[
@@ -34,13 +34,14 @@ pub fn parse_notifications(document: &[u8]) -> Result<Element> {
     ])?;
     if root.children.len() > NOTIFICATIONS_MAX {
         return Err(invalid(format!(
-            "A bucket has at most {NOTIFICATIONS_MAX} notification configurations."
+            "A bucket can have at most {NOTIFICATIONS_MAX} notification configurations."
         )));
     }
     Ok(root)
 }
 
-/// Reads and validates the rules. A rule without an id gets one from `random`, which is also written into `root`.
+/// Parses and validates the rules. A rule without an ID is assigned one from `random`, which is also written
+/// into `root`.
 pub fn notification_rules(
     root: &mut Element,
     targets: &Targets,
@@ -48,7 +49,7 @@ pub fn notification_rules(
 ) -> Result<Vec<NotificationRule>> {
     let mut rules: Vec<NotificationRule> = Vec::new();
     for element in &mut root.children {
-        let id = identify(random, element, "Id")?;
+        let id = ensure_rule_id(random, element, "Id")?;
         let rule = rule(element, id, targets)?;
         if rules.iter().any(|other| other.id == rule.id) {
             return Err(S3Error::argument(
@@ -78,10 +79,10 @@ fn rule(element: &mut Element, id: String, targets: &Targets) -> Result<Notifica
     element
         .all("Event")
         .next()
-        .ok_or_else(|| element.malformed("lacks Event"))?;
+        .ok_or_else(|| element.malformed("is missing Event"))?;
     let mut events = Vec::new();
-    for asked in element.all("Event") {
-        for event in events_named(asked.as_str()?.trim_ascii())? {
+    for event_element in element.all("Event") {
+        for event in matching_events(event_element.as_str()?.trim_ascii())? {
             if !events.contains(&event) {
                 events.push(event);
             }
@@ -100,8 +101,8 @@ fn rule(element: &mut Element, id: String, targets: &Targets) -> Result<Notifica
         }
     };
     let target = *targets.get(name).ok_or_else(|| {
-        let message = "Unable to validate the following destination configurations: the bucket's account has no such target. \
-                       The store's operator makes one with `ullage admin target add`.";
+        let message = "Unable to validate the following destination configurations: the bucket's account has no such \
+         target. An operator can create it with `ullage admin target add`.";
         S3Error::argument(destination, &arn, message)
     })?;
     Ok(NotificationRule {
@@ -113,23 +114,24 @@ fn rule(element: &mut Element, id: String, targets: &Targets) -> Result<Notifica
     })
 }
 
-/// The events of a name like `s3:ObjectCreated:Put` or `s3:ObjectCreated:*`.
-fn events_named(asked: &str) -> Result<Vec<Event>> {
-    let name = asked.strip_prefix("s3:").unwrap_or_default();
+/// Returns the events that match a name such as `s3:ObjectCreated:Put` or `s3:ObjectCreated:*`.
+fn matching_events(pattern: &str) -> Result<Vec<Event>> {
+    let name = pattern.strip_prefix("s3:").unwrap_or_default();
     let family = name.strip_suffix('*').filter(|family| family.ends_with(':'));
-    let is_meant = |known: &str| family.map_or(known == name, |family| known.starts_with(family));
-    let meant: Vec<_> = NAMES.iter().filter(|(known, _)| is_meant(known)).collect();
-    if meant.is_empty() {
+    let is_match = |known: &str| family.map_or(known == name, |family| known.starts_with(family));
+    let matching: Vec<_> = NAMES.iter().filter(|(known, _)| is_match(known)).collect();
+    if matching.is_empty() {
         return Err(S3Error::argument(
             "Event",
-            asked,
-            format!("The event {asked:.64} is not supported for notifications"),
+            pattern,
+            format!("The event {pattern:.64} is not supported for notifications"),
         ));
     }
-    Ok(meant.into_iter().filter_map(|(_, event)| *event).collect())
+    Ok(matching.into_iter().filter_map(|(_, event)| *event).collect())
 }
 
-/// A rule's prefix and suffix, which are written as keys are in events. Their names get the capitals that S3 answers with.
+/// Returns a rule's prefix and suffix filters, which are URL-encoded like the keys in events. Also
+/// capitalizes the filter names in `rule`, as S3 does in its responses.
 fn filter(rule: &mut Element) -> Result<(String, String)> {
     rule.child("Filter")?;
     let (mut prefix, mut suffix) = (None, None);
@@ -139,7 +141,7 @@ fn filter(rule: &mut Element) -> Result<(String, String)> {
         }
         for part in filter.children.iter_mut().flat_map(|key| &mut key.children) {
             let name: String = part.only(&["Name", "Value"])?.required("Name")?.value()?;
-            let (slot, shown) = match name.to_ascii_lowercase().as_str() {
+            let (slot, capitalized) = match name.to_ascii_lowercase().as_str() {
                 "prefix" => (&mut prefix, "Prefix"),
                 "suffix" => (&mut suffix, "Suffix"),
                 _ => {
@@ -162,23 +164,27 @@ fn filter(rule: &mut Element) -> Result<(String, String)> {
                     "Cannot specify more than one {name} rule in a filter."
                 )));
             }
-            for named in part.children.iter_mut().filter(|it| it.name == "Name") {
-                named.text = shown.to_owned();
+            for name_element in part.children.iter_mut().filter(|it| it.name == "Name") {
+                name_element.text = capitalized.to_owned();
             }
         }
     }
     Ok((prefix.unwrap_or_default(), suffix.unwrap_or_default()))
 }
 
-/// Whether an event could match both.
+/// Returns whether a single event could match both rules.
 fn overlap(one: &NotificationRule, other: &NotificationRule) -> bool {
     one.events.iter().any(|event| other.events.contains(event))
         && (one.prefix.starts_with(&other.prefix) || other.prefix.starts_with(&one.prefix))
         && (one.suffix.ends_with(&other.suffix) || other.suffix.ends_with(&one.suffix))
 }
 
-/// A rule's id in its child `name`; one that has none gets one.
-pub(crate) fn identify(random: &dyn Fn() -> u64, rule: &mut Element, name: &'static str) -> Result<String> {
+/// Returns the rule's ID from the child element `name`, generating and inserting one if it is missing.
+pub(crate) fn ensure_rule_id(
+    random: &dyn Fn() -> u64,
+    rule: &mut Element,
+    name: &'static str,
+) -> Result<String> {
     if let Some(id) = rule.text_of(name)?.filter(|id| !id.is_empty()) {
         if id.chars().count() > ID_CHARACTERS_MAX {
             return Err(invalid(format!(

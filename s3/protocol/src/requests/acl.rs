@@ -5,17 +5,14 @@ use crate::acl::RequestAcl;
 use crate::error::Result;
 use crate::head::Head;
 
-/// PutBucketAcl.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PutBucketAcl {
-    /// The bucket.
     pub bucket: String,
-    /// The list, if it is not in the body.
+    /// The ACL from the headers. `None` if it is in the body.
     pub acl: Option<RequestAcl>,
 }
 
 impl PutBucketAcl {
-    /// Parses the request's head.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             bucket: BucketRequest::read(head)?.bucket,
@@ -24,17 +21,14 @@ impl PutBucketAcl {
     }
 }
 
-/// PutObjectAcl.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PutObjectAcl {
-    /// The object.
     pub object: ObjectRequest,
-    /// The list, if it is not in the body.
+    /// The ACL from the headers. `None` if it is in the body.
     pub acl: Option<RequestAcl>,
 }
 
 impl PutObjectAcl {
-    /// Parses the request's head.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             object: ObjectRequest::read(head)?,

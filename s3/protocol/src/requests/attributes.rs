@@ -1,6 +1,6 @@
 //! GetObjectAttributes.
 
-use super::needs::{Need, Needs, READ};
+use super::needs::{READ, RequiredPermission, RequiredPermissions};
 use super::{bucket, key};
 use crate::error::{Result, S3Error};
 use crate::head::Head;
@@ -11,29 +11,25 @@ use ullage_s3_policy::Action;
 
 const ATTRIBUTES: &str = "x-amz-object-attributes";
 
-/// GetObjectAttributes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GetObjectAttributes {
-    /// The bucket.
     pub bucket: String,
-    /// The key.
     pub key: String,
-    /// `versionId`; without it the current version is meant.
+    /// `versionId`. `None` means the current version.
     pub version_id: Option<String>,
-    /// What is asked for.
-    pub wanted: WantedAttributes,
+    pub requested: RequestedAttributes,
     /// `x-amz-max-parts`, at most 1000.
     pub max_parts: u32,
-    /// `x-amz-part-number-marker`: parts behind this one.
+    /// `x-amz-part-number-marker`: list only the parts after this one.
     pub part_number_marker: u32,
-    /// The key that the request brings for SSE-C.
+    /// The customer-provided key for SSE-C.
     pub customer_key: Option<CustomerKey>,
 }
 
-/// The attributes that a request names.
+/// The attributes that the client requested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[allow(clippy::struct_excessive_bools)] // Each is an attribute of S3's own.
-pub struct WantedAttributes {
+#[allow(clippy::struct_excessive_bools)] // Each flag corresponds to an S3 attribute.
+pub struct RequestedAttributes {
     /// `ETag`
     pub etag: bool,
     /// `Checksum`
@@ -47,41 +43,42 @@ pub struct WantedAttributes {
 }
 
 impl GetObjectAttributes {
-    /// Reads the request.
+    /// Parses the request head.
     ///
     /// # Errors
-    /// InvalidArgument for no attributes, or unknown ones, and for what is no number.
+    /// InvalidArgument for missing or unknown attributes, or for an invalid number.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             bucket: bucket(head)?,
             key: key(head)?,
             version_id: version_id(head)?,
             customer_key: sse::customer_key(head)?,
-            wanted: WantedAttributes::parse(&head.list_header(ATTRIBUTES)?.unwrap_or_default())?,
+            requested: RequestedAttributes::parse(&head.list_header(ATTRIBUTES)?.unwrap_or_default())?,
             max_parts: number(head, "x-amz-max-parts", limits::LIST_KEYS_MAX)?.min(limits::LIST_KEYS_MAX),
             part_number_marker: number(head, "x-amz-part-number-marker", 0)?,
         })
     }
 
-    /// The permissions that the caller needs.
-    pub fn needs(&self) -> Needs {
+    /// Returns the permissions that the caller needs.
+    pub fn needs(&self) -> RequiredPermissions {
         let own = (Action::GetObjectAttributes, Action::GetObjectVersionAttributes);
         let version = self.version_id.as_deref();
-        let needs = [READ, own].map(|actions| Need::version(actions, &self.bucket, &self.key, version));
-        Needs::Of(needs.into())
+        let needs =
+            [READ, own].map(|actions| RequiredPermission::version(actions, &self.bucket, &self.key, version));
+        RequiredPermissions::Of(needs.into())
     }
 }
 
-impl WantedAttributes {
+impl RequestedAttributes {
     fn parse(text: &str) -> Result<Self> {
-        let mut wanted = Self::default();
+        let mut requested = Self::default();
         for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
             let slot = match name {
-                "ETag" => &mut wanted.etag,
-                "Checksum" => &mut wanted.checksum,
-                "ObjectParts" => &mut wanted.parts,
-                "StorageClass" => &mut wanted.storage_class,
-                "ObjectSize" => &mut wanted.size,
+                "ETag" => &mut requested.etag,
+                "Checksum" => &mut requested.checksum,
+                "ObjectParts" => &mut requested.parts,
+                "StorageClass" => &mut requested.storage_class,
+                "ObjectSize" => &mut requested.size,
                 _ => {
                     return Err(S3Error::argument(
                         ATTRIBUTES,
@@ -92,18 +89,18 @@ impl WantedAttributes {
             };
             *slot = true;
         }
-        if wanted == Self::default() {
+        if requested == Self::default() {
             return Err(S3Error::argument(
                 ATTRIBUTES,
                 text,
                 "The x-amz-object-attributes header specifying the attributes to be retrieved is either missing or empty",
             ));
         }
-        Ok(wanted)
+        Ok(requested)
     }
 }
 
-/// A header that is a number from 0 to 2^31 - 1.
+/// Parses a header as an integer between 0 and 2^31 - 1.
 fn number(head: &Head<'_>, name: &'static str, default: u32) -> Result<u32> {
     let Some(text) = head.amz(name)? else {
         return Ok(default);
@@ -132,8 +129,8 @@ mod tests {
     }
 
     #[test]
-    fn attributes_and_pages_are_read() {
-        let asked = attributes(&[
+    fn parses_attributes_and_pagination() {
+        let parsed = attributes(&[
             (ATTRIBUTES, "ETag, ObjectParts,ObjectSize"),
             ("x-amz-max-parts", "7"),
             ("x-amz-part-number-marker", "3"),
@@ -143,22 +140,22 @@ mod tests {
             key: "k".into(),
             version_id: None,
             customer_key: None,
-            wanted: WantedAttributes {
+            requested: RequestedAttributes {
                 etag: true,
                 parts: true,
                 size: true,
-                ..WantedAttributes::default()
+                ..RequestedAttributes::default()
             },
             max_parts: 7,
             part_number_marker: 3,
         };
-        assert_eq!(asked, Ok(expected));
-        let most = attributes(&[(ATTRIBUTES, "Checksum"), ("x-amz-max-parts", "5000")]).unwrap();
-        assert_eq!((most.max_parts, most.part_number_marker), (1000, 0));
+        assert_eq!(parsed, Ok(expected));
+        let clamped = attributes(&[(ATTRIBUTES, "Checksum"), ("x-amz-max-parts", "5000")]).unwrap();
+        assert_eq!((clamped.max_parts, clamped.part_number_marker), (1000, 0));
     }
 
     #[test]
-    fn what_is_no_attribute_or_number_is_refused() {
+    fn rejects_invalid_attributes_and_numbers() {
         let etag = (ATTRIBUTES, "ETag");
         for headers in [
             vec![],

@@ -1,7 +1,7 @@
 //! ListBuckets and CreateBucket.
 
 use super::bucket;
-use super::listing::{digits, owned, position};
+use super::listing::{digits, key_parameter, position};
 use crate::acl::{RequestAcl, parse_ownership_header};
 use crate::error::{Result, S3Error};
 use crate::head::Head;
@@ -11,21 +11,19 @@ use ullage_model::namespace::rows::ObjectOwnership;
 
 const OBJECT_LOCK: &str = "x-amz-bucket-object-lock-enabled";
 
-/// ListBuckets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListBuckets {
-    /// Only names that begin so.
+    /// List only buckets whose names start with this prefix.
     pub prefix: Option<String>,
-    /// Most buckets to list; S3 pages only if asked to.
+    /// The page size. S3 paginates only if this is set.
     pub max_buckets: Option<u32>,
-    /// Where to go on.
+    /// The position from the continuation token.
     pub after: Option<Position>,
-    /// Only buckets of this region.
+    /// List only buckets in this region.
     pub bucket_region: Option<String>,
 }
 
 impl ListBuckets {
-    /// Parses the request's head.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         let max_buckets = match head.parameter("max-buckets")? {
             None => None,
@@ -41,18 +39,16 @@ impl ListBuckets {
             }
         };
         Ok(Self {
-            prefix: owned(head, "prefix")?,
+            prefix: key_parameter(head, "prefix")?,
             max_buckets,
             after: position(head)?,
-            bucket_region: owned(head, "bucket-region")?,
+            bucket_region: key_parameter(head, "bucket-region")?,
         })
     }
 }
 
-/// CreateBucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreateBucket {
-    /// The bucket.
     pub bucket: String,
     /// `x-amz-acl` or `x-amz-grant-*`
     pub acl: Option<RequestAcl>,
@@ -63,7 +59,6 @@ pub struct CreateBucket {
 }
 
 impl CreateBucket {
-    /// Parses the request's head.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             bucket: bucket(head)?,
@@ -77,7 +72,13 @@ impl CreateBucket {
             {
                 "" | "false" => false,
                 "true" => true,
-                other => return Err(S3Error::argument(OBJECT_LOCK, other, "It must be true or false")),
+                other => {
+                    return Err(S3Error::argument(
+                        OBJECT_LOCK,
+                        other,
+                        "The value must be true or false",
+                    ));
+                }
             },
         })
     }

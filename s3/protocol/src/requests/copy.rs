@@ -1,10 +1,10 @@
-//! CopyObject and UploadPartCopy, and the source that both name.
+//! CopyObject and UploadPartCopy, and the copy source that they share.
 
-use super::needs::{Need, Needs, READ, Stored};
+use super::needs::{ObjectWrite, READ, RequiredPermission, RequiredPermissions};
 use super::object_options::ObjectOptions;
 use super::{UploadRequest, bucket, key, storage_class};
 use crate::checksum::ChecksumAlgorithm;
-use crate::conditions::{ReadConditions, ReadVerdict, WriteCondition, conditions_named};
+use crate::conditions::{ReadConditions, ReadVerdict, WriteCondition, parse_source_conditions};
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::etag::ETag;
 use crate::head::Head;
@@ -20,34 +20,31 @@ use crate::versioning::check_version_id;
 
 pub(crate) const RANGE: &str = "x-amz-copy-source-range";
 
-/// CopyObject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopyObject {
-    /// What is copied.
     pub source: CopySource,
-    /// The bucket of the copy.
+    /// The destination bucket.
     pub bucket: String,
-    /// The key of the copy.
+    /// The destination key.
     pub key: String,
-    /// The copy's headers and metadata, if they are not the source's (`x-amz-metadata-directive: REPLACE`).
+    /// Headers and metadata that replace the source's (`x-amz-metadata-directive: REPLACE`).
     pub headers: Option<ObjectHeaders>,
-    /// The copy's tags, if they are not the source's (`x-amz-tagging-directive: REPLACE`).
+    /// Tags that replace the source's (`x-amz-tagging-directive: REPLACE`).
     pub tags: Option<Tags>,
-    /// Its access control list, its lock, and the like.
     pub options: ObjectOptions,
     /// `x-amz-storage-class` as sent.
     pub storage_class: Option<String>,
-    /// To be decided together with the write.
+    /// Evaluated atomically with the write.
     pub condition: WriteCondition,
-    /// The checksum that the copy shall have, if one was asked for.
+    /// The checksum algorithm requested for the copy, if any.
     pub checksum: Option<ChecksumAlgorithm>,
 }
 
 impl CopyObject {
-    /// Reads the request.
+    /// Parses the request head.
     ///
     /// # Errors
-    /// InvalidArgument for a source that is none, or a directive that S3 does not have.
+    /// InvalidArgument for an invalid source or an unknown directive.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             source: CopySource::read(head)?,
@@ -73,7 +70,8 @@ impl CopyObject {
         })
     }
 
-    /// Whether it copies an object to itself and asks for no change. Naming a version brings an old one back.
+    /// Returns whether the request copies an object onto itself without changing anything. Specifying a
+    /// source version counts as a change, because it restores that version.
     pub fn changes_nothing(&self) -> bool {
         let to_itself = (&self.source.bucket, &self.source.key) == (&self.bucket, &self.key);
         let changes = self.headers.is_some()
@@ -84,54 +82,51 @@ impl CopyObject {
         to_itself && !changes && self.source.version_id.is_none()
     }
 
-    /// The target as for any object, and the source as a read. Tags that come along are asked for when it is known
-    /// whether there are any.
-    pub fn needs(&self) -> Needs {
-        let stored = Stored {
+    /// Returns the permissions for writing the destination and reading the source. Permissions for copied
+    /// tags are checked later, once it is known whether the source has any.
+    pub fn needs(&self) -> RequiredPermissions {
+        let write = ObjectWrite {
             bucket: &self.bucket,
             key: &self.key,
             tags: self.tags.as_ref(),
             copy_source: Some(self.source.name()),
         };
-        let mut needs = self.options.needs(stored);
+        let mut needs = self.options.needs(write);
         needs.push(self.source.need());
-        Needs::Of(needs)
+        RequiredPermissions::Of(needs)
     }
 }
 
-/// Whether a directive says `REPLACE`; without one it is `COPY`.
-fn replaces(head: &Head<'_>, name: &'static str, unknown: &'static str) -> Result<bool> {
+/// Returns whether a directive is `REPLACE`. The default is `COPY`.
+fn replaces(head: &Head<'_>, name: &'static str, error_message: &'static str) -> Result<bool> {
     match head.amz(name)? {
         None | Some("COPY") => Ok(false),
         Some("REPLACE") => Ok(true),
-        Some(other) => Err(S3Error::argument(name, other, unknown)),
+        Some(other) => Err(S3Error::argument(name, other, error_message)),
     }
 }
 
-/// UploadPartCopy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UploadPartCopy {
-    /// What is copied.
     pub source: CopySource,
-    /// Which bytes of it, first and last; all of them if none are named.
+    /// The first and last byte to copy. `None` means the whole source.
     pub range: Option<(u64, u64)>,
-    /// The upload.
     pub upload: UploadRequest,
-    /// 1 to 10,000.
+    /// Between 1 and 10,000.
     pub part_number: u32,
-    /// The key that the request brings for SSE-C.
+    /// The customer-provided key for SSE-C.
     pub customer_key: Option<CustomerKey>,
 }
 
 impl UploadPartCopy {
-    /// Reads the request.
+    /// Parses the request head.
     ///
     /// # Errors
-    /// InvalidArgument for a source that is none, a range that is none, or a part number out of bounds.
+    /// InvalidArgument for an invalid source, range or part number.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         let range = match head.amz(RANGE)? {
             None => None,
-            Some(text) => Some(first_and_last(text).ok_or_else(|| {
+            Some(text) => Some(parse_copy_range(text).ok_or_else(|| {
                 S3Error::argument(
                     RANGE,
                     text,
@@ -149,25 +144,26 @@ impl UploadPartCopy {
         })
     }
 
-    /// The permissions that the caller needs.
-    pub fn needs(&self) -> Needs {
-        let stored = Stored {
+    pub fn needs(&self) -> RequiredPermissions {
+        let write = ObjectWrite {
             bucket: &self.upload.bucket,
             key: &self.upload.key,
             tags: None,
             copy_source: Some(self.source.name()),
         };
-        let mut needs = stored.needs();
+        let mut needs = write.needs();
         needs.push(self.source.need());
-        Needs::Of(needs)
+        RequiredPermissions::Of(needs)
     }
 
-    /// The bytes to be copied of a source of `source_bytes`; their number is 0 only if it has none.
+    /// Returns the range to copy from a source of `source_bytes` bytes. The range is empty only if the source
+    /// is.
     ///
     /// # Errors
-    /// InvalidArgument for a range that is not in the source, InvalidRequest for more than a part may have.
+    /// InvalidArgument if the range extends past the source; InvalidRequest if it exceeds the maximum part
+    /// size.
     pub fn resolve(&self, source_bytes: u64) -> Result<ByteRange> {
-        let wanted = match self.range {
+        let range = match self.range {
             None => ByteRange {
                 start: 0,
                 length: source_bytes,
@@ -184,65 +180,62 @@ impl UploadPartCopy {
                 ));
             }
         };
-        check_length(wanted.length)?;
-        Ok(wanted)
+        check_length(range.length)?;
+        Ok(range)
     }
 }
 
-/// `bytes=first-last` to the letter: what Range forgives, this does not.
-fn first_and_last(text: &str) -> Option<(u64, u64)> {
+/// Parses exactly `bytes=first-last`. This is stricter than the Range header.
+fn parse_copy_range(text: &str) -> Option<(u64, u64)> {
     let (first, last) = text.strip_prefix("bytes=")?.split_once('-')?;
     let (first, last) = (number(first)?, number(last)?);
     (first <= last).then_some((first, last))
 }
 
-/// The source of a copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CopySource {
-    /// Its bucket.
     pub bucket: String,
-    /// Its key.
     pub key: String,
-    /// `?versionId=` behind the key; without it the current version is meant.
+    /// The `?versionId=` after the key. `None` means the current version.
     pub version_id: Option<String>,
     /// `x-amz-copy-source-if-…`
     pub conditions: ReadConditions,
     /// `x-amz-source-expected-bucket-owner`
     pub expected_owner: Option<String>,
-    /// The key that the request brings for SSE-C.
+    /// The customer-provided key for SSE-C.
     pub customer_key: Option<CustomerKey>,
 }
 
 impl CopySource {
-    /// Reads `x-amz-copy-source` and what belongs to it. The header is percent-encoded, and `+` is a blank in it, as
-    /// Go and PHP write one; a slash in front is no matter.
+    /// Parses `x-amz-copy-source` and the related headers. The value is percent-encoded, with `+` for a
+    /// space, as Go and PHP write it. A leading slash is optional.
     ///
     /// # Errors
-    /// InvalidArgument, InvalidBucketName.
+    /// InvalidArgument or InvalidBucketName.
     pub(crate) fn read(head: &Head<'_>) -> Result<Self> {
         const NAME: &str = "x-amz-copy-source";
         let text = head.amz(NAME)?.unwrap_or("");
-        let wrong = || {
+        let invalid_source = || {
             S3Error::argument(
                 NAME,
                 text,
                 "Copy Source must mention the source bucket and key: sourcebucket/sourcekey",
             )
         };
-        // A question mark of the key's own is sent as %3F.
+        // A question mark that is part of the key is sent as %3F.
         let (path, version) = match text.split_once("?versionId=") {
             Some((path, version)) => (path, Some(version)),
             None => (text, None),
         };
         let version = version
-            .map(|version| percent::decode_query(version).ok_or_else(wrong))
+            .map(|version| percent::decode_query(version).ok_or_else(invalid_source))
             .transpose()?;
-        let path = percent::decode_query(path).ok_or_else(wrong)?;
+        let path = percent::decode_query(path).ok_or_else(invalid_source)?;
         let path = path.strip_prefix('/').unwrap_or(&path);
-        let (bucket, key) = path.split_once('/').ok_or_else(wrong)?;
+        let (bucket, key) = path.split_once('/').ok_or_else(invalid_source)?;
         check_bucket_name(bucket)?;
         if key.is_empty() || key.len() > KEY_BYTES_MAX {
-            return Err(wrong());
+            return Err(invalid_source());
         }
         Ok(Self {
             bucket: bucket.to_owned(),
@@ -256,11 +249,11 @@ impl CopySource {
         })
     }
 
-    /// Judges the conditions on the source.
+    /// Evaluates the preconditions on the source.
     ///
     /// # Errors
-    /// PreconditionFailed: a copy has no "not modified".
-    pub fn judge(&self, etag: &ETag, last_modified: UnixMs) -> Result<()> {
+    /// PreconditionFailed for every failed condition, because a copy never returns Not Modified.
+    pub fn check_preconditions(&self, etag: &ETag, last_modified: UnixMs) -> Result<()> {
         let conditions = &self.conditions;
         match conditions.evaluate(etag, last_modified) {
             ReadVerdict::Proceed => Ok(()),
@@ -277,19 +270,19 @@ impl CopySource {
         }
     }
 
-    /// `bucket/key`, as policies know it.
+    /// Returns `bucket/key`, the form used in policies.
     pub(crate) fn name(&self) -> String {
         format!("{}/{}", self.bucket, self.key)
     }
 
-    /// What whoever copies must be allowed there.
-    pub fn need(&self) -> Need {
-        Need::version(READ, &self.bucket, &self.key, self.version_id.as_deref())
+    /// Returns the permission that the caller needs on the source.
+    pub fn need(&self) -> RequiredPermission {
+        RequiredPermission::version(READ, &self.bucket, &self.key, self.version_id.as_deref())
     }
 }
 
 fn source_conditions(head: &Head<'_>) -> Result<ReadConditions> {
-    conditions_named(
+    parse_source_conditions(
         head,
         [
             "x-amz-copy-source-if-match",
@@ -300,10 +293,7 @@ fn source_conditions(head: &Head<'_>) -> Result<ReadConditions> {
     )
 }
 
-/// Refuses to copy more bytes at once than one body may have.
-///
-/// # Errors
-/// InvalidRequest.
+/// Returns InvalidRequest if a single copy would exceed the maximum body size.
 pub fn check_length(bytes: u64) -> Result<()> {
     if bytes <= PUT_BYTES_MAX {
         return Ok(());
@@ -326,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn dates_of_conditions_must_be_dates() {
+    fn rejects_invalid_dates_in_conditions() {
         let date = |text| {
             let headers = [
                 ("x-amz-copy-source", "from/key"),
@@ -350,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_copied_whole_or_in_a_range() {
+    fn part_copy_resolves_whole_source_or_range() {
         let whole = part(&[]).unwrap();
         assert_eq!((whole.range, whole.part_number), (None, 3));
         assert_eq!(
@@ -368,7 +358,7 @@ mod tests {
         let some = part(&[(RANGE, "bytes=10-19")]).unwrap();
         assert_eq!(resolved(&some, 20), Ok((10, 10)));
         assert_eq!(resolved(&some, 19), Err(ErrorCode::InvalidArgument));
-        for wrong in [
+        for invalid in [
             "bytes=10-",
             "bytes=-10",
             "10-19",
@@ -381,9 +371,9 @@ mod tests {
             "",
         ] {
             assert_eq!(
-                part(&[(RANGE, wrong)]),
+                part(&[(RANGE, invalid)]),
                 Err(ErrorCode::InvalidArgument),
-                "{wrong}"
+                "{invalid}"
             );
         }
         assert!(part(&[("x-amz-meta-a", "b"), ("x-amz-metadata-directive", "MERGE")]).is_ok());
@@ -398,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn sources_are_read_with_and_without_a_slash_and_decoded_once() {
+    fn source_has_optional_leading_slash_and_is_decoded_once() {
         let named = |key: &str| Ok(("from".to_owned(), key.to_owned()));
         assert_eq!(source("from/a/b"), named("a/b"));
         assert_eq!(source("/from/a%20b"), named("a b"));
@@ -411,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_source_is_refused() {
+    fn rejects_invalid_copy_source() {
         for (text, code) in [
             ("", ErrorCode::InvalidArgument),
             ("from", ErrorCode::InvalidArgument),
@@ -425,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_are_the_sources_unless_replaced() {
+    fn copy_keeps_source_headers_unless_replaced() {
         let from = ("x-amz-copy-source", "from/key");
         let given = ("x-amz-meta-colour", "red");
         assert_eq!(copy("/buck/to", &[from, given]).unwrap().headers, None);
@@ -435,15 +425,15 @@ mod tests {
             .headers
             .unwrap();
         assert_eq!(headers.metadata.get("colour").map(String::as_str), Some("red"));
-        let strange = copy("/buck/to", &[from, ("x-amz-metadata-directive", "MERGE")]);
+        let unknown_directive = copy("/buck/to", &[from, ("x-amz-metadata-directive", "MERGE")]);
         assert_eq!(
-            strange.map_err(|error| error.code()),
+            unknown_directive.map_err(|error| error.code()),
             Err(ErrorCode::InvalidArgument)
         );
     }
 
     #[test]
-    fn a_copy_to_itself_must_change_something() {
+    fn copy_onto_itself_must_change_something() {
         let from = ("x-amz-copy-source", "buck/a%2Fb");
         assert!(copy("/buck/a/b", &[from]).unwrap().changes_nothing());
         for change in [
@@ -459,32 +449,34 @@ mod tests {
     }
 
     #[test]
-    fn conditions_on_the_source_are_judged_and_named() {
-        let judged = |name: &'static str, value: &str| {
+    fn failed_source_condition_is_named_in_error() {
+        let evaluate = |name: &'static str, value: &str| {
             let headers = [("x-amz-copy-source", "from/key"), (name, value)];
             let copy = copy("/buck/to", &headers).unwrap();
-            let verdict = copy.source.judge(&ETag::parse("a"), UnixMs(1_445_412_480_500));
+            let verdict = copy
+                .source
+                .check_preconditions(&ETag::parse("a"), UnixMs(1_445_412_480_500));
             verdict.map_err(|error| error.detail("Condition").map(str::to_owned))
         };
         let failed = |name: &str| Err(Some(name.to_owned()));
-        assert_eq!(judged("x-amz-copy-source-if-match", "\"a\""), Ok(()));
+        assert_eq!(evaluate("x-amz-copy-source-if-match", "\"a\""), Ok(()));
         assert_eq!(
-            judged("x-amz-copy-source-if-match", "\"b\""),
+            evaluate("x-amz-copy-source-if-match", "\"b\""),
             failed("x-amz-copy-source-If-Match")
         );
         assert_eq!(
-            judged("x-amz-copy-source-if-none-match", "\"a\""),
+            evaluate("x-amz-copy-source-if-none-match", "\"a\""),
             failed("x-amz-copy-source-If-None-Match")
         );
         assert_eq!(
-            judged(
+            evaluate(
                 "x-amz-copy-source-if-modified-since",
                 "Wed, 21 Oct 2015 07:28:00 GMT"
             ),
             failed("x-amz-copy-source-If-Modified-Since")
         );
         assert_eq!(
-            judged(
+            evaluate(
                 "x-amz-copy-source-if-unmodified-since",
                 "Wed, 21 Oct 2015 07:27:59 GMT"
             ),

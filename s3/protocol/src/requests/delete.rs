@@ -1,6 +1,6 @@
 //! DeleteObject.
 
-use super::needs::{DELETE, Need, Needs};
+use super::needs::{DELETE, RequiredPermission, RequiredPermissions};
 use super::{bucket, key};
 use crate::conditions::DeleteCondition;
 use crate::error::Result;
@@ -8,17 +8,14 @@ use crate::head::Head;
 use crate::request_xml::ObjectToDelete;
 use crate::versioning::version_id;
 
-/// DeleteObject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteObject {
-    /// The bucket.
     pub bucket: String,
-    /// What is deleted there, and on which condition.
+    /// The key and version to delete, and the conditions for deleting it.
     pub object: ObjectToDelete,
 }
 
 impl DeleteObject {
-    /// Parses the request's head.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             bucket: bucket(head)?,
@@ -30,9 +27,13 @@ impl DeleteObject {
         })
     }
 
-    /// The permissions that the caller needs.
-    pub fn needs(&self) -> Needs {
+    pub fn needs(&self) -> RequiredPermissions {
         let (key, version) = (&self.object.key, self.object.version_id.as_deref());
-        Needs::Of(vec![Need::version(DELETE, &self.bucket, key, version)])
+        RequiredPermissions::Of(vec![RequiredPermission::version(
+            DELETE,
+            &self.bucket,
+            key,
+            version,
+        )])
     }
 }

@@ -1,5 +1,5 @@
-//! ListObjects, ListObjectsV2 and ListObjectVersions, and the parameters that all listings share. The metadata service decides
-//! where a page ends and which common prefixes it has.
+//! ListObjects, ListObjectsV2 and ListObjectVersions, and the parameters common to all listings. The metadata
+//! service computes page boundaries and common prefixes.
 
 use super::bucket;
 use crate::error::{Result, S3Error};
@@ -8,28 +8,27 @@ use crate::limits;
 use crate::token::Position;
 use crate::versioning::version_name;
 
-/// What all listings of keys ask for.
+/// The parameters common to all key listings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListingScope {
-    /// The bucket.
     pub bucket: String,
-    /// Only keys that begin so; "" for all.
+    /// List only keys that start with this prefix. Empty means all keys.
     pub prefix: String,
-    /// Keys are rolled up at the first of these after the prefix.
+    /// Keys are rolled up into a common prefix at the first delimiter after the prefix.
     pub delimiter: Option<String>,
-    /// Most entries (keys and common prefixes) of the page: 0 to 1000.
+    /// The maximum number of keys and common prefixes in the page, between 0 and 1000.
     pub max_keys: u32,
-    /// `encoding-type=url`: keys are percent-encoded in the answer.
+    /// `encoding-type=url`: keys are percent-encoded in the response.
     pub encode_urls: bool,
-    /// `x-amz-optional-object-attributes` asks for `RestoreStatus`.
+    /// Whether `x-amz-optional-object-attributes` requests `RestoreStatus`.
     pub restore_status: bool,
 }
 
-/// What every listing of keys asks for.
+/// Parses the parameters common to all key listings.
 pub(crate) fn scope(head: &Head<'_>) -> Result<ListingScope> {
     let max_keys = match head.parameter("max-keys")? {
         None | Some("") => limits::LIST_KEYS_MAX,
-        // More than a page holds is cut to a page, as in S3.
+        // As in S3, larger values are clamped to the maximum page size.
         Some(text) => digits(text)
             .filter(|n| i32::try_from(*n).is_ok())
             .map(|n| n.min(limits::LIST_KEYS_MAX))
@@ -43,8 +42,8 @@ pub(crate) fn scope(head: &Head<'_>) -> Result<ListingScope> {
     };
     Ok(ListingScope {
         bucket: bucket(head)?,
-        prefix: owned(head, "prefix")?.unwrap_or_default(),
-        delimiter: owned(head, "delimiter")?.filter(|text| !text.is_empty()),
+        prefix: key_parameter(head, "prefix")?.unwrap_or_default(),
+        delimiter: key_parameter(head, "delimiter")?.filter(|text| !text.is_empty()),
         max_keys,
         encode_urls: encode_urls(head)?,
         restore_status: head
@@ -53,7 +52,7 @@ pub(crate) fn scope(head: &Head<'_>) -> Result<ListingScope> {
     })
 }
 
-/// `encoding-type`
+/// Parses `encoding-type`.
 pub(crate) fn encode_urls(head: &Head<'_>) -> Result<bool> {
     match head.parameter("encoding-type")? {
         None | Some("") => Ok(false),
@@ -66,7 +65,7 @@ pub(crate) fn encode_urls(head: &Head<'_>) -> Result<bool> {
     }
 }
 
-/// The position a continuation token names. Clients may send an empty one with their first request.
+/// Decodes the continuation token. Clients may send an empty token with their first request.
 pub(crate) fn position(head: &Head<'_>) -> Result<Option<Position>> {
     head.parameter("continuation-token")?
         .filter(|token| !token.is_empty())
@@ -74,10 +73,10 @@ pub(crate) fn position(head: &Head<'_>) -> Result<Option<Position>> {
         .transpose()
 }
 
-/// A parameter that names a key, or a part of one.
-pub fn owned(head: &Head<'_>, name: &'static str) -> Result<Option<String>> {
+/// Returns a query parameter that holds a key or part of one, after checking its length.
+pub fn key_parameter(head: &Head<'_>, name: &'static str) -> Result<Option<String>> {
     let value = head.parameter(name)?;
-    // Nothing in a bucket is longer than a key.
+    // A useful value is no longer than a key.
     if let Some(text) = value.filter(|text| text.len() > 4 * limits::KEY_BYTES_MAX) {
         return Err(S3Error::argument(
             name,
@@ -88,7 +87,7 @@ pub fn owned(head: &Head<'_>, name: &'static str) -> Result<Option<String>> {
     Ok(value.map(str::to_owned))
 }
 
-/// A number without sign.
+/// Parses an unsigned decimal number.
 pub(crate) fn digits(text: &str) -> Option<u32> {
     text.bytes()
         .all(|b| b.is_ascii_digit())
@@ -96,48 +95,42 @@ pub(crate) fn digits(text: &str) -> Option<u32> {
         .flatten()
 }
 
-/// ListObjects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListObjects {
-    /// What to list.
     pub scope: ListingScope,
-    /// Only what comes after this key or common prefix; "" from the start.
+    /// List only entries after this key or common prefix. Empty means from the start.
     pub marker: String,
 }
 
-/// ListObjectsV2.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListObjectsV2 {
-    /// What to list.
     pub scope: ListingScope,
-    /// The token as sent, to be echoed.
+    /// The token as sent, which is echoed in the response.
     pub continuation_token: Option<String>,
-    /// What the token says; it wins over `start_after`.
+    /// The decoded token. It takes precedence over `start_after`.
     pub after: Option<Position>,
-    /// Only what comes after this key.
+    /// List only entries after this key.
     pub start_after: Option<String>,
-    /// Whether the answer names owners.
+    /// Whether the response includes owners.
     pub fetch_owner: bool,
 }
 
 impl ListObjects {
-    /// Parses the request's head.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             scope: scope(head)?,
-            marker: owned(head, "marker")?.unwrap_or_default(),
+            marker: key_parameter(head, "marker")?.unwrap_or_default(),
         })
     }
 }
 
 impl ListObjectsV2 {
-    /// Parses the request's head.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             scope: scope(head)?,
-            continuation_token: owned(head, "continuation-token")?.filter(|token| !token.is_empty()),
+            continuation_token: key_parameter(head, "continuation-token")?.filter(|token| !token.is_empty()),
             after: position(head)?,
-            start_after: owned(head, "start-after")?,
+            start_after: key_parameter(head, "start-after")?,
             fetch_owner: match head.parameter("fetch-owner")? {
                 None | Some("" | "false") => false,
                 Some("true") => true,
@@ -153,23 +146,20 @@ impl ListObjectsV2 {
     }
 }
 
-/// ListObjectVersions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListObjectVersions {
-    /// What to list.
     pub scope: ListingScope,
-    /// Only what comes after this key or common prefix; "" from the start.
+    /// List only entries after this key or common prefix. Empty means from the start.
     pub key_marker: String,
-    /// With a key marker: also the versions of that key after this one.
+    /// Also list the versions of the `key_marker` key that come after this version. Requires a key marker.
     pub version_id_marker: Option<String>,
 }
 
 impl ListObjectVersions {
-    /// Parses the request's head.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         const MARKER: &str = "version-id-marker";
-        let key_marker = owned(head, "key-marker")?.unwrap_or_default();
-        let version_id_marker = owned(head, MARKER)?;
+        let key_marker = key_parameter(head, "key-marker")?.unwrap_or_default();
+        let version_id_marker = key_parameter(head, MARKER)?;
         if let Some(marker) = &version_id_marker {
             if key_marker.is_empty() {
                 version_name(Some(marker.as_str()))?;
@@ -200,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn listings_are_read_with_both_markers_or_the_keys_alone() {
+    fn version_listing_accepts_key_marker_with_or_without_version_marker() {
         let whole = list(
             "/buck?versions&prefix=a%2F&delimiter=%2F&key-marker=a%2Fb&version-id-marker=null&max-keys=5&encoding-type=url",
         );
@@ -223,8 +213,8 @@ mod tests {
             "/buck?versions&key-marker=k&version-id-marker=",
             "/buck?versions&max-keys=-1",
         ] {
-            let refused = list(target).map_err(|error| error.code());
-            assert_eq!(refused, Err(ErrorCode::InvalidArgument), "{target}");
+            let result = list(target).map_err(|error| error.code());
+            assert_eq!(result, Err(ErrorCode::InvalidArgument), "{target}");
         }
     }
 }

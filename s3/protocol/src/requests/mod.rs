@@ -1,5 +1,6 @@
-//! Typed requests: what each operation reads from a request's head, and which permissions it needs. This file has the parts that
-//! several operations share. Documents in bodies are parsed only after the body has been verified.
+//! Typed requests: what each operation parses from the request head, and which permissions it requires. This
+//! file contains the parts shared by several operations. XML bodies are parsed only after the body has been
+//! verified.
 
 pub mod acl;
 pub mod attributes;
@@ -22,29 +23,26 @@ use crate::head::Head;
 use crate::limits;
 use crate::versioning::version_id;
 
-/// Of a bucket, and no more.
+/// A request whose only parameter is a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BucketRequest {
-    /// The bucket.
     pub bucket: String,
 }
 
-/// Of an object or one of its versions, and no more.
+/// A request whose only parameter is an object or one of its versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectRequest {
-    /// The bucket.
     pub bucket: String,
-    /// The key.
     pub key: String,
-    /// `versionId`; without it the current version is meant.
+    /// `versionId`. `None` means the current version.
     pub version_id: Option<String>,
 }
 
 impl BucketRequest {
-    /// Reads it.
+    /// Parses the request head.
     ///
     /// # Errors
-    /// InvalidBucketName if there is none.
+    /// InvalidBucketName if the request has no bucket.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             bucket: bucket(head)?,
@@ -53,10 +51,10 @@ impl BucketRequest {
 }
 
 impl ObjectRequest {
-    /// Reads it.
+    /// Parses the request head.
     ///
     /// # Errors
-    /// InvalidArgument for what is no version.
+    /// InvalidArgument for an invalid version ID.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             bucket: bucket(head)?,
@@ -65,28 +63,26 @@ impl ObjectRequest {
         })
     }
 
-    /// Bucket, key, and version if one is named.
-    pub fn named(&self) -> (&str, &str, Option<&str>) {
+    /// Returns the bucket, the key and the version ID, if any.
+    pub fn as_parts(&self) -> (&str, &str, Option<&str>) {
         (&self.bucket, &self.key, self.version_id.as_deref())
     }
 }
 
-/// Of one upload, and no more.
+/// A request whose only parameter is a multipart upload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UploadRequest {
-    /// The bucket.
     pub bucket: String,
-    /// The key.
     pub key: String,
-    /// As CreateMultipartUpload gave it; opaque here.
+    /// The ID returned by CreateMultipartUpload. Opaque to this crate.
     pub upload_id: String,
 }
 
 impl UploadRequest {
-    /// Reads it.
+    /// Parses the request head.
     ///
     /// # Errors
-    /// NoSuchUpload for what cannot name one.
+    /// NoSuchUpload if the upload ID is missing, empty or too long.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         let upload_id = head.parameter("uploadId")?.unwrap_or("");
         if upload_id.is_empty() || upload_id.len() > limits::UPLOAD_ID_BYTES_MAX {
@@ -100,21 +96,21 @@ impl UploadRequest {
     }
 }
 
-/// The bucket of a request that has one.
+/// Returns the request's bucket, which is required.
 pub(crate) fn bucket(head: &Head<'_>) -> Result<String> {
     head.bucket()
         .map(str::to_owned)
         .ok_or_else(|| ErrorCode::InvalidBucketName.into())
 }
 
-/// The key of a request that has one.
+/// Returns the request's key, which is required.
 pub(crate) fn key(head: &Head<'_>) -> Result<String> {
     head.key()
         .map(str::to_owned)
         .ok_or_else(|| ErrorCode::InvalidURI.into())
 }
 
-/// `x-amz-storage-class`, which may be that of a class.
+/// Returns `x-amz-storage-class`, checking only that its length is valid for a class name.
 pub(crate) fn storage_class(head: &Head<'_>) -> Result<Option<String>> {
     match head.amz("x-amz-storage-class")? {
         Some(class) if class.is_empty() || class.len() > limits::STORAGE_CLASS_BYTES_MAX => {

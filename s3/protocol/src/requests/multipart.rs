@@ -1,6 +1,6 @@
 //! CreateMultipartUpload and CompleteMultipartUpload.
 
-use super::needs::{Needs, Stored};
+use super::needs::{ObjectWrite, RequiredPermissions};
 use super::object_options::ObjectOptions;
 use super::{UploadRequest, bucket, key, storage_class};
 use crate::checksum::{ChecksumAlgorithm, ChecksumType, ObjectChecksum};
@@ -11,27 +11,21 @@ use crate::metadata::ObjectHeaders;
 use crate::sse::{self, CustomerKey};
 use crate::tagging::Tags;
 
-/// CreateMultipartUpload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreateMultipartUpload {
-    /// The bucket.
     pub bucket: String,
-    /// The key.
     pub key: String,
-    /// System headers and user metadata of the object to be.
+    /// The system headers and user metadata of the final object.
     pub headers: ObjectHeaders,
-    /// Its tags.
     pub tags: Tags,
-    /// Its access control list, its lock, and the like.
     pub options: ObjectOptions,
     /// As in PutObject.
     pub storage_class: Option<String>,
-    /// The checksum that parts and object shall have, if one was asked for.
+    /// The checksum algorithm and type requested for the parts and the object, if any.
     pub checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
 }
 
 impl CreateMultipartUpload {
-    /// Parses the request's head.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             bucket: bucket(head)?,
@@ -44,15 +38,14 @@ impl CreateMultipartUpload {
         })
     }
 
-    /// The permissions that the caller needs.
-    pub fn needs(&self) -> Needs {
-        let stored = Stored {
+    pub fn needs(&self) -> RequiredPermissions {
+        let write = ObjectWrite {
             bucket: &self.bucket,
             key: &self.key,
             tags: Some(&self.tags),
             copy_source: None,
         };
-        Needs::Of(self.options.needs(stored))
+        RequiredPermissions::Of(self.options.needs(write))
     }
 }
 
@@ -86,25 +79,22 @@ fn upload_checksum(head: &Head<'_>) -> Result<Option<(ChecksumAlgorithm, Checksu
     }
 }
 
-/// CompleteMultipartUpload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompleteMultipartUpload {
-    /// The upload.
     pub upload: UploadRequest,
-    /// To be decided together with the write.
+    /// Evaluated atomically with the write.
     pub condition: WriteCondition,
-    /// The object's checksum as the client knows it, to be compared.
+    /// The checksum that the client expects the object to have.
     pub checksum: Option<ObjectChecksum>,
-    /// The type the client expects, to be compared with the upload's.
+    /// The checksum type that the client expects the upload to have.
     pub checksum_type: Option<ChecksumType>,
-    /// `x-amz-mp-object-size`: the sum of all parts, to be compared.
+    /// `x-amz-mp-object-size`: the total size that the client expects the parts to have.
     pub object_bytes: Option<u64>,
-    /// The key that the request brings for SSE-C.
+    /// The customer-provided key for SSE-C.
     pub customer_key: Option<CustomerKey>,
 }
 
 impl CompleteMultipartUpload {
-    /// Parses the request's head.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         let mut checksum = None;
         for algorithm in ChecksumAlgorithm::ALL {

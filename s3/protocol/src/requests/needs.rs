@@ -1,4 +1,5 @@
-//! Which actions an operation is, and on what: its family says it.
+//! The policy actions that an operation requires, and the resources that they apply to. Each operation family
+//! declares its own.
 
 use super::ObjectRequest;
 use crate::etag::{ETag, ETagCondition};
@@ -6,71 +7,72 @@ use crate::tagging::Tags;
 use ullage_model::namespace::lock::Retention;
 use ullage_s3_policy::Action;
 
-/// One action on one resource that an operation needs to be allowed.
+/// One action on one resource that the caller must be allowed to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Need {
-    /// What.
+pub struct RequiredPermission {
     pub action: Action,
-    /// In which bucket; "" for the service.
+    /// Empty for service-level actions.
     pub bucket: String,
-    /// With which object; `None` for the bucket itself.
+    /// `None` for actions on the bucket itself.
     pub key: Option<String>,
-    /// Whether it is about an object that is there already, and not about one that is made.
+    /// Whether the action applies to an existing object rather than one being created.
     pub of_existing: bool,
-    /// What conditions may ask of this need, and the request's head does not say, or not in one way only.
+    /// Values for policy conditions that are missing from the request head, or that it can express in more
+    /// than one way.
     pub details: RequestDetails,
 }
 
-/// Facts of one need.
+/// The inputs to policy conditions that are specific to one required permission.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestDetails {
-    /// The version named.
+    /// The requested version ID.
     pub version: Option<String>,
-    /// `bucket/key` of a copy's source, decoded: however its header is written, a policy sees the same.
+    /// The decoded `bucket/key` of a copy source, so that a policy sees the same value however the header is
+    /// encoded.
     pub copy_source: Option<String>,
-    /// The region that a new bucket is asked for in.
+    /// The region requested for a new bucket.
     pub location: Option<String>,
-    /// The prefix of a listing that the request does not ask for itself.
+    /// The prefix of a listing that the operation performs implicitly.
     pub prefix: Option<String>,
     /// The ETag condition on an existing object, if it does not come from the If-Match header.
     pub if_match: Option<String>,
-    /// Tags that the request sets.
+    /// The tags that the request sets.
     pub tags: Vec<(String, String)>,
-    /// The retention that it sets.
+    /// The retention that the request sets.
     pub retention: Option<Retention>,
-    /// The legal hold that it sets.
+    /// The legal hold that the request sets.
     pub legal_hold: Option<bool>,
 }
 
-/// What an operation needs.
+/// The permissions that an operation requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Needs {
-    /// All of these.
-    Of(Vec<Need>),
-    /// What the body names, or what is asked of each thing found: the handler says it.
+pub enum RequiredPermissions {
+    /// All of these permissions are required.
+    Of(Vec<RequiredPermission>),
+    /// The handler checks permissions itself, because they depend on the body or on each item that it finds.
     ByHandler,
 }
 
-impl Needs {
-    /// One action on a bucket.
+impl RequiredPermissions {
+    /// Requires one action on a bucket.
     pub fn of_bucket(action: Action, bucket: &str) -> Self {
-        Self::Of(vec![Need::bucket(action, bucket)])
+        Self::Of(vec![RequiredPermission::bucket(action, bucket)])
     }
 
-    /// One action on an object that is made, or on an upload of it.
+    /// Requires one action on a new object, or on its multipart upload.
     pub fn of_object(action: Action, bucket: &str, key: &str) -> Self {
-        Self::Of(vec![Need::object(action, bucket, key)])
+        Self::Of(vec![RequiredPermission::object(action, bucket, key)])
     }
 
-    /// One action on an object, or the second one of `actions` on the version that is named.
+    /// Requires the first of `actions` on an object, or the second if the request specifies a version.
     pub fn of_version(actions: (Action, Action), request: &ObjectRequest) -> Self {
-        let (bucket, key, version) = request.named();
-        Self::Of(vec![Need::version(actions, bucket, key, version)])
+        let (bucket, key, version) = request.as_parts();
+        Self::Of(vec![RequiredPermission::version(actions, bucket, key, version)])
     }
 }
 
-impl Need {
-    /// Of a bucket.
+impl RequiredPermission {
+    /// An action on a bucket.
     pub fn bucket(action: Action, bucket: &str) -> Self {
         Self {
             action,
@@ -81,7 +83,7 @@ impl Need {
         }
     }
 
-    /// Of an object that is made.
+    /// An action on an object that is being created.
     pub fn object(action: Action, bucket: &str, key: &str) -> Self {
         Self {
             key: Some(key.to_owned()),
@@ -89,7 +91,7 @@ impl Need {
         }
     }
 
-    /// Of an object that is there, or of one version of it, which is an action of its own: the second of `actions`.
+    /// An action on an existing object: the first of `actions`, or the second if a version is specified.
     pub fn version(actions: (Action, Action), bucket: &str, key: &str, version: Option<&str>) -> Self {
         let action = if version.is_some() { actions.1 } else { actions.0 };
         let details = RequestDetails {
@@ -102,12 +104,11 @@ impl Need {
         }
     }
 
-    /// The same, with what is known besides.
     pub fn with_details(self, details: RequestDetails) -> Self {
         Self { details, ..self }
     }
 
-    /// The same, with an ETag condition on the object.
+    /// Adds an ETag condition on the object.
     pub fn if_match(mut self, condition: Option<&ETagCondition>) -> Self {
         self.details.if_match = condition.map(|condition| match condition {
             ETagCondition::Any => "*".to_owned(),
@@ -116,7 +117,8 @@ impl Need {
         self
     }
 
-    /// Whether it is part of storing an object's data, so that conditions see the KMS key of that data.
+    /// Returns whether the action is part of storing an object's data, in which case policy conditions see
+    /// that data's KMS key.
     pub fn stores_data(&self) -> bool {
         match self.action {
             Action::PutObject | Action::ReplicateObject | Action::UpdateObjectEncryption => true,
@@ -128,7 +130,7 @@ impl Need {
         }
     }
 
-    /// What policies call the resource.
+    /// Returns the resource name used in policies.
     pub fn resource(&self) -> std::borrow::Cow<'_, str> {
         match &self.key {
             None => self.bucket.as_str().into(),
@@ -137,27 +139,25 @@ impl Need {
     }
 }
 
-/// Deleting what is current, and removing a version for good.
+/// The actions for deleting the current version and for permanently deleting a specific version.
 pub const DELETE: (Action, Action) = (Action::DeleteObject, Action::DeleteObjectVersion);
 
-/// Reading what is current, and reading a version.
+/// The actions for reading the current version and for reading a specific version.
 pub const READ: (Action, Action) = (Action::GetObject, Action::GetObjectVersion);
 
-/// Storing an object, and what is stored with it.
-pub struct Stored<'a> {
-    /// Where.
+/// A write of an object, with the attributes that affect authorization.
+pub struct ObjectWrite<'a> {
     pub bucket: &'a str,
-    /// As what.
     pub key: &'a str,
-    /// The tags that it comes with.
     pub tags: Option<&'a Tags>,
-    /// `bucket/key` of what it is a copy of.
+    /// The `bucket/key` of the source, if the write is a copy.
     pub copy_source: Option<String>,
 }
 
-impl Stored<'_> {
-    /// All that it needs but for its options; storing itself comes first.
-    pub fn needs(self) -> Vec<Need> {
+impl ObjectWrite<'_> {
+    /// Returns the permissions for the write, excluding those for its `ObjectOptions`. The `s3:PutObject`
+    /// action is always first.
+    pub fn needs(self) -> Vec<RequiredPermission> {
         let tags = self.tags.map(|tags| tags.0.clone()).unwrap_or_default();
         let mut actions = vec![Action::PutObject];
         if !tags.is_empty() {
@@ -168,9 +168,9 @@ impl Stored<'_> {
             tags,
             ..RequestDetails::default()
         };
-        let needs = actions
-            .into_iter()
-            .map(|action| Need::object(action, self.bucket, self.key).with_details(details.clone()));
+        let needs = actions.into_iter().map(|action| {
+            RequiredPermission::object(action, self.bucket, self.key).with_details(details.clone())
+        });
         needs.collect()
     }
 }

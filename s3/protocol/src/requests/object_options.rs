@@ -1,27 +1,27 @@
 //! The options of every request that creates an object: ACL, encryption, object lock and website redirect.
 
-use super::needs::{Need, Stored};
+use super::needs::{ObjectWrite, RequiredPermission};
 use crate::acl::RequestAcl;
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::head::Head;
-use crate::object_lock::AskedLock;
-use crate::sse::AskedEncryption;
+use crate::object_lock::RequestedLock;
+use crate::sse::RequestedEncryption;
 use ullage_s3_policy::Action;
 
-/// Where a website sends those who ask for an object.
+/// The header that sets where website visitors who request an object are redirected.
 pub const REDIRECT: &str = "x-amz-website-redirect-location";
-/// Bytes of such a location, as in S3.
+/// Maximum length of a redirect location, as in Amazon S3.
 const REDIRECT_BYTES_MAX: usize = 2048;
 
-/// Options of an object that is made. A copy has its own, never its source's.
+/// The options of a new object. A copy never inherits them from its source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObjectOptions {
     /// The canned ACL or the grants.
-    pub acl: AskedAcl,
-    /// Applied by whoever stores the bytes, as they depend on it.
-    pub encryption: AskedEncryption,
+    pub acl: NewObjectAcl,
+    /// Applied by the code that stores the object's data, because the stored bytes depend on it.
+    pub encryption: RequestedEncryption,
     /// The retention and the legal hold.
-    pub lock: AskedLock,
+    pub lock: RequestedLock,
     /// `x-amz-website-redirect-location`.
     pub redirect: Option<String>,
 }
@@ -29,27 +29,27 @@ pub struct ObjectOptions {
 impl ObjectOptions {
     pub(crate) fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
-            acl: AskedAcl::read(head)?,
-            encryption: AskedEncryption::read(head)?,
-            lock: AskedLock::read(head)?,
-            redirect: asked_redirect(head)?,
+            acl: NewObjectAcl::read(head)?,
+            encryption: RequestedEncryption::read(head)?,
+            lock: RequestedLock::read(head)?,
+            redirect: parse_redirect(head)?,
         })
     }
 
-    /// All that whoever stores an object with these options must be allowed.
-    pub(crate) fn needs(&self, stored: Stored<'_>) -> Vec<Need> {
-        let mut needs = stored.needs();
+    /// Returns all permissions that the caller needs to store an object with these options.
+    pub(crate) fn needs(&self, write: ObjectWrite<'_>) -> Vec<RequiredPermission> {
+        let mut needs = write.needs();
         for need in &mut needs {
             need.details.retention = self.lock.retention;
             need.details.legal_hold = self.lock.legal_hold;
         }
-        let besides = [
+        let extra_actions = [
             self.acl.is_given().then_some(Action::PutObjectAcl),
             self.lock.retention.map(|_| Action::PutObjectRetention),
             (self.lock.legal_hold == Some(true)).then_some(Action::PutObjectLegalHold),
         ];
-        for action in besides.into_iter().flatten() {
-            needs.push(Need {
+        for action in extra_actions.into_iter().flatten() {
+            needs.push(RequiredPermission {
                 action,
                 ..needs[0].clone()
             });
@@ -58,11 +58,11 @@ impl ObjectOptions {
     }
 }
 
-/// The list that a new object is asked to have.
+/// The ACL requested for a new object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AskedAcl(pub Option<RequestAcl>);
+pub struct NewObjectAcl(pub Option<RequestAcl>);
 
-impl AskedAcl {
+impl NewObjectAcl {
     pub(crate) fn read(head: &Head<'_>) -> Result<Self> {
         RequestAcl::parse_headers(head).map(Self)
     }
@@ -73,27 +73,27 @@ impl AskedAcl {
     }
 }
 
-/// The redirect that an object is to be stored with.
+/// Parses the redirect location to store with an object.
 ///
 /// # Errors
-/// InvalidRedirectLocation for what is neither a path nor a URL of the web, or is too long.
-pub(crate) fn asked_redirect(head: &Head<'_>) -> Result<Option<String>> {
-    let Some(to) = head.amz(REDIRECT)?.filter(|to| !to.is_empty()) else {
+/// InvalidRedirectLocation if it is neither an absolute path nor an HTTP(S) URL, or if it is too long.
+pub(crate) fn parse_redirect(head: &Head<'_>) -> Result<Option<String>> {
+    let Some(location) = head.amz(REDIRECT)?.filter(|location| !location.is_empty()) else {
         return Ok(None);
     };
     if !["/", "http://", "https://"]
         .iter()
-        .any(|start| to.starts_with(start))
+        .any(|start| location.starts_with(start))
     {
         return Err(ErrorCode::InvalidRedirectLocation.into());
     }
-    if to.len() > REDIRECT_BYTES_MAX || to.contains(char::is_control) {
+    if location.len() > REDIRECT_BYTES_MAX || location.contains(char::is_control) {
         return Err(S3Error::new(
             ErrorCode::InvalidRedirectLocation,
             format!(
-                "The website redirect location can have {REDIRECT_BYTES_MAX} bytes, and no control characters."
+                "The website redirect location must be at most {REDIRECT_BYTES_MAX} bytes long and must not contain control characters."
             ),
         ));
     }
-    Ok(Some(to.to_owned()))
+    Ok(Some(location.to_owned()))
 }

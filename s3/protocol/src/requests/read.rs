@@ -1,6 +1,6 @@
 //! GetObject and HeadObject.
 
-use super::needs::{Need, Needs, READ};
+use super::needs::{READ, RequiredPermission, RequiredPermissions};
 use super::{bucket, key, release};
 use crate::conditions::ReadConditions;
 use crate::error::{ErrorCode, Result, S3Error};
@@ -11,33 +11,30 @@ use crate::range::RangeRequest;
 use crate::sse::{self, CustomerKey};
 use crate::versioning::version_id;
 
-/// GetObject and HeadObject.
+/// A GetObject or HeadObject request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadObject {
-    /// The bucket.
     pub bucket: String,
-    /// The key.
     pub key: String,
-    /// `versionId`; without it the current version is meant.
+    /// `versionId`. `None` means the current version.
     pub version_id: Option<String>,
-    /// To be decided when ETag and time are known.
+    /// Evaluated once the object's ETag and modification time are known.
     pub conditions: ReadConditions,
-    /// One range, or the whole object.
+    /// `None` means the whole object.
     pub range: Option<RangeRequest>,
-    /// `partNumber`: this part of the object; not together with a range.
+    /// `partNumber`: read only this part. Mutually exclusive with `range`.
     pub part_number: Option<u32>,
     /// `response-…`
     pub overrides: ResponseOverrides,
     /// `x-amz-checksum-mode: ENABLED`
     pub checksum_mode: bool,
-    /// `x-ullage-release: offer`: the client wants to release the object once it has arrived.
+    /// `x-ullage-release: offer`: the client intends to release the object after downloading it.
     pub offer: bool,
-    /// The key that the request brings for SSE-C.
+    /// The customer-provided key for SSE-C.
     pub customer_key: Option<CustomerKey>,
 }
 
 impl ReadObject {
-    /// Parses the request's head.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         let checksum_mode = match head.amz("x-amz-checksum-mode")? {
             None => false,
@@ -46,18 +43,18 @@ impl ReadObject {
                 return Err(S3Error::argument(
                     "x-amz-checksum-mode",
                     mode,
-                    "Only ENABLED is a checksum mode",
+                    "The checksum mode must be ENABLED",
                 ));
             }
         };
         let offer = match head.header(release::OFFER)? {
             None => false,
-            Some(wish) if wish.eq_ignore_ascii_case("offer") => true,
-            Some(wish) => {
+            Some(value) if value.eq_ignore_ascii_case("offer") => true,
+            Some(value) => {
                 return Err(S3Error::argument(
                     release::OFFER,
-                    wish,
-                    "The only word for it is offer",
+                    value,
+                    "The only supported value is 'offer'",
                 ));
             }
         };
@@ -84,9 +81,13 @@ impl ReadObject {
         })
     }
 
-    /// The permissions that the caller needs.
-    pub fn needs(&self) -> Needs {
+    pub fn needs(&self) -> RequiredPermissions {
         let version = self.version_id.as_deref();
-        Needs::Of(vec![Need::version(READ, &self.bucket, &self.key, version)])
+        RequiredPermissions::Of(vec![RequiredPermission::version(
+            READ,
+            &self.bucket,
+            &self.key,
+            version,
+        )])
     }
 }

@@ -1,4 +1,4 @@
-//! ReleaseObject and GetReleaseReceipts, which are extensions of S3, with their tokens and digests.
+//! ReleaseObject and GetReleaseReceipts, the S3 extensions used for checkouts, and their tokens and digests.
 
 use super::{bucket, key};
 use crate::checksum::{Checksum, ChecksumAlgorithm};
@@ -13,51 +13,45 @@ use ullage_model::checksum::Etag;
 use ullage_model::fat::rows::CheckoutId;
 use ullage_model::namespace::rows::VersionRow;
 
-/// Asks for an offer, and names what a digest is made by.
+/// The header with which a client requests a release offer, which names the digest algorithm to use.
 pub const OFFER: &str = "x-ullage-release";
-/// The offer's token.
+/// The header for the offer's token.
 pub const TOKEN: &str = "x-ullage-release-token";
-/// The digest of what arrived; in an offer, the algorithm that costs least.
+/// The header for the digest of the downloaded bytes. In an offer, it names the algorithm that is cheapest to
+/// verify.
 pub const DIGEST: &str = "x-ullage-release-digest";
-/// Chooses these operations.
+/// The query parameter that selects these operations.
 pub const PARAMETER: &str = "ullage-release";
-/// Where the next page of receipts begins.
+/// The query parameter for the position at which the next page of receipts starts.
 pub const AFTER: &str = "after";
-/// Bytes of a digest at least: a shorter one may fit other bytes by chance.
+/// Minimum digest length. A shorter digest could match different data by chance.
 const DIGEST_BYTES_MIN: usize = 8;
 
-/// ReleaseObject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReleaseObject {
-    /// The bucket's name.
     pub bucket: String,
-    /// The object's key.
     pub key: String,
-    /// `versionId`; without it, the current version is meant.
+    /// `versionId`. `None` means the current version.
     pub version_id: Option<String>,
-    /// The release that the token names.
+    /// The checkout ID from the token.
     pub id: CheckoutId,
-    /// The rest of the token, which only a gateway can open.
+    /// The rest of the token, which only a gateway can decrypt.
     pub sealed: Bytes,
     /// The digest of the bytes that the client received.
     pub digest: Checksum,
 }
 
-/// GetReleaseReceipts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GetReleaseReceipts {
-    /// The bucket's name.
     pub bucket: String,
-    /// The object's key.
     pub key: String,
-    /// The release whose receipts are requested.
+    /// The checkout whose receipts are requested.
     pub id: CheckoutId,
     /// The position at which the previous page ended.
     pub after: Option<u64>,
 }
 
 impl ReleaseObject {
-    /// Parses the request's head.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         let required = |name: &'static str| {
             head.header(name)?
@@ -66,7 +60,7 @@ impl ReleaseObject {
                 .ok_or_else(|| {
                     S3Error::new(
                         ErrorCode::MissingSecurityHeader,
-                        format!("{name} is missing. Nothing was released."),
+                        format!("The {name} header is missing. Nothing was released."),
                     )
                     .with("MissingHeaderName", name)
                 })
@@ -84,40 +78,45 @@ impl ReleaseObject {
 }
 
 impl GetReleaseReceipts {
-    /// Parses the request's head.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         let id = head.parameter(PARAMETER)?.unwrap_or_default();
-        // A token begins with the id, and names it too.
+        // A token starts with the ID, so a whole token is also accepted.
         let first = id.get(..32).and_then(CheckoutId::parse);
-        let wrong = || {
+        let invalid_id = || {
             S3Error::argument(
                 PARAMETER,
                 id,
-                "This names no release: it has 32 hexadecimal digits",
+                "Invalid release ID: expected 32 hexadecimal digits",
             )
         };
         let after = head.parameter(AFTER)?.map(|text| {
             let number = text.parse().ok();
-            number.ok_or_else(|| S3Error::argument(AFTER, text, "This is no place in a list of receipts"))
+            number.ok_or_else(|| {
+                S3Error::argument(
+                    AFTER,
+                    text,
+                    "Invalid position in the list of receipts: expected a non-negative integer",
+                )
+            })
         });
         Ok(Self {
             bucket: bucket(head)?,
             key: key(head)?,
-            id: first.ok_or_else(wrong)?,
+            id: first.ok_or_else(invalid_id)?,
             after: after.transpose()?,
         })
     }
 }
 
-/// The error for a token that was not issued to this caller for this object.
+/// Returns the error for a token that was not issued to this caller for this object.
 pub fn no_such_offer() -> S3Error {
     S3Error::new(
         ErrorCode::InvalidToken,
-        "The token is not one that was offered to you for this object. Nothing was released.",
+        "The release token was not issued to you for this object. Nothing was released.",
     )
 }
 
-/// A token: the release's id, a point, and what only gateways can read.
+/// Parses a token, which consists of the checkout ID, a dot, and data that only gateways can decrypt.
 fn parse_token(text: &str) -> Result<(CheckoutId, Bytes)> {
     let parse = || {
         let (id, sealed) = text.split_once('.')?;
@@ -129,15 +128,16 @@ fn parse_token(text: &str) -> Result<(CheckoutId, Bytes)> {
     parse().ok_or_else(no_such_offer)
 }
 
-/// `ALGORITHM=DIGEST`, in hexadecimal digits as `sha256sum` prints them or in base64 as S3 has them.
+/// Parses `ALGORITHM=DIGEST`. The digest is in hex, as printed by `sha256sum`, or in base64, as used by S3.
 fn parse_digest(text: &str) -> Result<Checksum> {
-    let wrong = |why: &'static str| S3Error::argument(DIGEST, text, why);
-    const FORM: &str = "Give ALGORITHM=DIGEST, as in sha256=9f86d081... Nothing was released";
-    let (algorithm, value) = text.split_once(['=', ':']).ok_or_else(|| wrong(FORM))?;
-    let algorithm = ChecksumAlgorithm::parse(&algorithm.trim().replace('-', "")).map_err(|_| wrong(FORM))?;
+    let invalid_digest = |message: &'static str| S3Error::argument(DIGEST, text, message);
+    const FORM: &str = "Expected ALGORITHM=DIGEST, for example sha256=9f86d081... Nothing was released";
+    let (algorithm, value) = text.split_once(['=', ':']).ok_or_else(|| invalid_digest(FORM))?;
+    let algorithm =
+        ChecksumAlgorithm::parse(&algorithm.trim().replace('-', "")).map_err(|_| invalid_digest(FORM))?;
     if algorithm.digest_bytes() < DIGEST_BYTES_MIN {
-        return Err(wrong(
-            "A digest of 32 bits may fit other bytes by chance. Nothing was released",
+        return Err(invalid_digest(
+            "A 32-bit digest is too short: it could match different data by chance. Nothing was released",
         ));
     }
     let value = value.trim();
@@ -146,28 +146,31 @@ fn parse_digest(text: &str) -> Result<Checksum> {
         _ => STANDARD.decode(value).ok(),
     };
     let digest = bytes.and_then(|bytes| Checksum::from_bytes(algorithm, &bytes));
-    digest.ok_or_else(|| wrong("The digest is not as long as its algorithm says. Nothing was released"))
+    digest.ok_or_else(|| {
+        invalid_digest("The digest has the wrong length for its algorithm. Nothing was released")
+    })
 }
 
-/// The digest of all bytes of a version by this algorithm, if the store knows it.
-pub fn known(version: &VersionRow, algorithm: ChecksumAlgorithm) -> Option<Checksum> {
-    let kept = version.checksum.as_ref().and_then(checksum);
+/// Returns the version's full-object digest for `algorithm`, if one is stored.
+pub fn stored_digest(version: &VersionRow, algorithm: ChecksumAlgorithm) -> Option<Checksum> {
+    let stored = version.checksum.as_ref().and_then(checksum);
     let md5 = match version.etag {
         Etag::Md5(md5) => Checksum::from_bytes(ChecksumAlgorithm::Md5, &md5),
         Etag::Multipart(..) => None,
     };
-    [md5, kept]
+    [md5, stored]
         .into_iter()
         .flatten()
-        .find(|known| known.algorithm() == algorithm)
+        .find(|stored_digest| stored_digest.algorithm() == algorithm)
 }
 
-/// The algorithm whose digest of this version the store knows; SHA-256 if it must read all bytes again anyhow.
-pub fn cheapest(version: &VersionRow) -> ChecksumAlgorithm {
+/// Returns an algorithm for which the version's digest is already stored. Falls back to SHA-256 if the data
+/// has to be reread anyway.
+pub fn cheapest_algorithm(version: &VersionRow) -> ChecksumAlgorithm {
     let all = ChecksumAlgorithm::ALL.into_iter();
     let mut long = all.filter(|it| it.digest_bytes() >= DIGEST_BYTES_MIN);
-    let md5 = known(version, ChecksumAlgorithm::Md5).map(|_| ChecksumAlgorithm::Md5);
-    md5.or_else(|| long.find(|algorithm| known(version, *algorithm).is_some()))
+    let md5 = stored_digest(version, ChecksumAlgorithm::Md5).map(|_| ChecksumAlgorithm::Md5);
+    md5.or_else(|| long.find(|algorithm| stored_digest(version, *algorithm).is_some()))
         .unwrap_or(ChecksumAlgorithm::Sha256)
 }
 
@@ -176,15 +179,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn digests_are_read_as_programs_print_them() {
-        let right = Checksum::of(ChecksumAlgorithm::Sha256, b"test");
-        let hex = hex::encode(right.bytes());
+    fn parses_hex_and_base64_digests() {
+        let expected = Checksum::of(ChecksumAlgorithm::Sha256, b"test");
+        let hex = hex::encode(expected.bytes());
         for text in [
             format!("sha256={hex}"),
             format!("SHA-256: {}", hex.to_uppercase()),
-            format!("SHA256={}", right.to_base64()),
+            format!("SHA256={}", expected.to_base64()),
         ] {
-            assert_eq!(parse_digest(&text), Ok(right), "{text}");
+            assert_eq!(parse_digest(&text), Ok(expected), "{text}");
         }
         for text in [
             "",
@@ -200,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_token_is_refused() {
+    fn rejects_malformed_tokens() {
         let id = "0".repeat(32);
         assert!(parse_token(&format!("{id}.AAAA")).is_ok());
         for text in [

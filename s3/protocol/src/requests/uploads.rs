@@ -1,51 +1,47 @@
 //! ListMultipartUploads and ListParts.
 
-use super::listing::{digits, encode_urls, owned};
+use super::listing::{digits, encode_urls, key_parameter};
 use super::{UploadRequest, bucket};
 use crate::error::{Result, S3Error};
 use crate::head::Head;
 use crate::limits;
 
-/// ListMultipartUploads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListMultipartUploads {
-    /// The bucket.
     pub bucket: String,
-    /// Only keys that begin so; "" for all.
+    /// List only keys that start with this prefix. Empty means all keys.
     pub prefix: String,
-    /// Keys are rolled up at the first of these after the prefix.
+    /// Keys are rolled up into a common prefix at the first delimiter after the prefix.
     pub delimiter: Option<String>,
-    /// Only uploads of keys after this one; "" from the start.
+    /// List only uploads whose keys come after this one. Empty means from the start.
     pub key_marker: String,
-    /// With a key marker: also the uploads of that key after this one, as CreateMultipartUpload named it.
+    /// With a key marker, also list that key's uploads after this upload ID, as returned by
+    /// CreateMultipartUpload.
     pub upload_id_marker: Option<String>,
-    /// Most entries of the page: 0 to 1000.
+    /// The page size, between 0 and 1000.
     pub max_uploads: u32,
-    /// `encoding-type=url`: keys are percent-encoded in the answer.
+    /// `encoding-type=url`: keys are percent-encoded in the response.
     pub encode_urls: bool,
 }
 
-/// ListParts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListParts {
-    /// The upload.
     pub upload: UploadRequest,
-    /// Only parts after this one.
+    /// List only the parts after this one.
     pub part_number_marker: u32,
-    /// Most parts of the page: 0 to 1000.
+    /// The page size, between 0 and 1000.
     pub max_parts: u32,
 }
 
 impl ListMultipartUploads {
-    /// Parses the request's head.
     pub fn read(head: &Head<'_>) -> Result<Self> {
-        let key_marker = owned(head, "key-marker")?.unwrap_or_default();
-        let upload_id_marker = owned(head, "upload-id-marker")?.filter(|marker| !marker.is_empty());
+        let key_marker = key_parameter(head, "key-marker")?.unwrap_or_default();
+        let upload_id_marker = key_parameter(head, "upload-id-marker")?.filter(|marker| !marker.is_empty());
         Ok(Self {
             bucket: bucket(head)?,
-            prefix: owned(head, "prefix")?.unwrap_or_default(),
-            delimiter: owned(head, "delimiter")?.filter(|text| !text.is_empty()),
-            // S3 passes over an upload's marker without a key's.
+            prefix: key_parameter(head, "prefix")?.unwrap_or_default(),
+            delimiter: key_parameter(head, "delimiter")?.filter(|text| !text.is_empty()),
+            // S3 ignores an upload ID marker if there is no key marker.
             upload_id_marker: upload_id_marker.filter(|_| !key_marker.is_empty()),
             key_marker,
             max_uploads: number(head, "max-uploads", limits::LIST_KEYS_MAX)?.min(limits::LIST_KEYS_MAX),
@@ -55,7 +51,6 @@ impl ListMultipartUploads {
 }
 
 impl ListParts {
-    /// Parses the request's head.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             upload: UploadRequest::read(head)?,
@@ -65,15 +60,15 @@ impl ListParts {
     }
 }
 
-/// A parameter that is a number from 0 to 2^31 - 1.
+/// Parses a query parameter as an integer between 0 and 2^31 - 1.
 fn number(head: &Head<'_>, name: &'static str, default: u32) -> Result<u32> {
     match head.parameter(name)? {
         None | Some("") => Ok(default),
         Some(text) => digits(text)
             .filter(|number| i32::try_from(*number).is_ok())
             .ok_or_else(|| {
-                let what = format!("Provided {name} not an integer or within integer range");
-                S3Error::argument(name, text, what)
+                let message = format!("Provided {name} not an integer or within integer range");
+                S3Error::argument(name, text, message)
             }),
     }
 }
@@ -89,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn all_parameters_are_read() {
+    fn parses_all_parameters() {
         let list = uploads(
             "/buck?uploads&prefix=a%2F&delimiter=%2F&key-marker=a%2Fb&upload-id-marker=u&max-uploads=5&encoding-type=url",
         );
@@ -103,8 +98,8 @@ mod tests {
             encode_urls: true,
         };
         assert_eq!(list, Ok(expected));
-        let least = uploads("/buck?uploads=&upload-id-marker=u&max-uploads=5000").unwrap();
-        assert_eq!((least.upload_id_marker, least.max_uploads), (None, 1000));
+        let minimal = uploads("/buck?uploads=&upload-id-marker=u&max-uploads=5000").unwrap();
+        assert_eq!((minimal.upload_id_marker, minimal.max_uploads), (None, 1000));
         let parts = typed(
             "GET",
             "/buck/k?uploadId=up&part-number-marker=7&max-parts=2&x-id=ListParts",
@@ -120,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_number_is_refused() {
+    fn rejects_invalid_parameters() {
         for target in [
             "/buck?uploads&max-uploads=x",
             "/buck?uploads&max-uploads=-1",

@@ -1,6 +1,6 @@
 //! PutObject and UploadPart.
 
-use super::needs::{Needs, Stored};
+use super::needs::{ObjectWrite, RequiredPermissions};
 use super::object_options::ObjectOptions;
 use super::{UploadRequest, bucket, key, storage_class};
 use crate::conditions::WriteCondition;
@@ -14,32 +14,30 @@ use crate::tagging::Tags;
 /// The header that turns a PutObject into an append.
 pub const OFFSET: &str = "x-amz-write-offset-bytes";
 
-/// PutObject. Length and checksum are the [`BodyPlan`]'s.
+/// A PutObject request. Its length and checksum are in the [`BodyPlan`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PutObject {
-    /// The bucket.
     pub bucket: String,
-    /// The key.
     pub key: String,
     /// System headers and user metadata.
     pub headers: ObjectHeaders,
     /// `x-amz-tagging`
     pub tags: Tags,
-    /// Its access control list, its lock, and the like.
     pub options: ObjectOptions,
-    /// `x-amz-storage-class` as sent: a class of the FAT, or InvalidStorageClass.
+    /// `x-amz-storage-class` as sent. If the FAT has no such class, the request fails with
+    /// InvalidStorageClass.
     pub storage_class: Option<String>,
-    /// To be decided together with the write.
+    /// Evaluated atomically with the write.
     pub condition: WriteCondition,
     /// `x-amz-write-offset-bytes`
     pub offset: Option<u64>,
 }
 
 impl PutObject {
-    /// Reads it from a head, also from the one that a form comes to.
+    /// Parses a request head, which may have been synthesized from a POST form.
     ///
     /// # Errors
-    /// InvalidArgument and its kin for headers that cannot be read.
+    /// InvalidArgument or a related error for malformed headers.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             bucket: bucket(head)?,
@@ -53,31 +51,28 @@ impl PutObject {
         })
     }
 
-    /// What whoever stores it must be allowed.
-    pub fn needs(&self) -> Needs {
-        let stored = Stored {
+    pub fn needs(&self) -> RequiredPermissions {
+        let write = ObjectWrite {
             bucket: &self.bucket,
             key: &self.key,
             tags: Some(&self.tags),
             copy_source: None,
         };
-        Needs::Of(self.options.needs(stored))
+        RequiredPermissions::Of(self.options.needs(write))
     }
 }
 
-/// UploadPart. Length and checksum are the [`BodyPlan`]'s.
+/// An UploadPart request. Its length and checksum are in the [`BodyPlan`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UploadPart {
-    /// The upload.
     pub upload: UploadRequest,
-    /// 1 to 10,000.
+    /// Between 1 and 10,000.
     pub part_number: u32,
-    /// The key that the request brings for SSE-C.
+    /// The customer-provided key for SSE-C.
     pub customer_key: Option<CustomerKey>,
 }
 
 impl UploadPart {
-    /// Parses the request's head.
     pub fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             upload: UploadRequest::read(head)?,
@@ -87,8 +82,8 @@ impl UploadPart {
     }
 }
 
-/// The byte of the object at which the body is to begin, if the request appends. An empty header is refused: taken for
-/// none, it would have the body replace the object.
+/// Returns the offset at which to write the body, if the request is an append. An empty header is rejected,
+/// because treating it as absent would overwrite the object.
 pub(crate) fn offset(head: &Head<'_>) -> Result<Option<u64>> {
     let text = head.amz(OFFSET)?;
     text.map(|text| {

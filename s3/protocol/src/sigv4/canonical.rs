@@ -1,5 +1,5 @@
-//! The canonical request and the string to sign, after "Signature
-//! Calculations for the Authorization Header" of the S3 API reference.
+//! The canonical request and the string to sign, as specified in "Signature Calculations for the
+//! Authorization Header" in the S3 API reference.
 
 use super::ALGORITHM;
 use crate::head::Head;
@@ -7,19 +7,21 @@ use crate::percent::{self, Slash};
 use crate::sha256::sha256;
 use std::borrow::Cow;
 
-/// What becomes one blank within a header's value. The reference speaks of spaces; botocore takes tabs as well.
+/// Which white space within a header value is collapsed to a single space. The reference mentions only
+/// spaces, but botocore also collapses tabs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Folded {
+pub(super) enum WhitespaceFolding {
     /// Each run of spaces.
     Spaces,
     /// Each run of spaces and tabs.
     SpacesAndTabs,
 }
 
-/// The canonical request with the path as `path` writes it. Bytes, not text: header values may be any bytes.
+/// Builds the canonical request with `path` as its path. The result is bytes, because header values need not
+/// be UTF-8.
 pub(super) fn request(
     head: &Head<'_>,
-    (path, folded): (&str, Folded),
+    (path, folded): (&str, WhitespaceFolding),
     signed_headers: &str,
     payload: &str,
 ) -> Vec<u8> {
@@ -53,35 +55,36 @@ pub(super) fn request(
     out
 }
 
-/// The path, decoded and encoded again, so that two ways of writing the same
-/// key have one signature. Not normalised: `//` and `..` are parts of keys.
+/// Decodes and re-encodes the path, so that different encodings of the same key have the same signature. The
+/// path is not normalized, because `//` and `..` are valid in keys.
 fn path(raw: &str) -> String {
     match percent::decode_path(raw) {
         Some(decoded) if !decoded.is_empty() => percent::encode(&decoded, Slash::Keep),
-        // The head was parsed, so the path can be decoded, or it is empty.
+        // The head has already been parsed, so the path is decodable and this case means that it is empty.
         _ => "/".to_owned(),
     }
 }
 
-/// The ways in which signers write this request, the reference's own first: some sign the path as they send it, though
-/// it has characters that the reference encodes (`:`, `=`), and some fold tabs. Each way names the same key.
-pub(super) fn forms<'a>(head: &Head<'a>, signed_headers: &str) -> Vec<(Cow<'a, str>, Folded)> {
-    let mut forms = vec![(Cow::Owned(path(head.raw_path())), Folded::Spaces)];
+/// Returns the canonical forms that signers may have used for this request, starting with the one from the
+/// reference. Some signers use the path as sent even if it contains characters that the reference encodes
+/// (`:`, `=`), and some fold tabs. All forms refer to the same key.
+pub(super) fn forms<'a>(head: &Head<'a>, signed_headers: &str) -> Vec<(Cow<'a, str>, WhitespaceFolding)> {
+    let mut forms = vec![(Cow::Owned(path(head.raw_path())), WhitespaceFolding::Spaces)];
     let raw = head.raw_path();
     if !raw.is_empty() && raw != forms[0].0 {
-        forms.push((Cow::Borrowed(raw), Folded::Spaces));
+        forms.push((Cow::Borrowed(raw), WhitespaceFolding::Spaces));
     }
     if has_tabs(head, signed_headers) {
         let folded: Vec<_> = forms
             .iter()
-            .map(|(path, _)| (path.clone(), Folded::SpacesAndTabs))
+            .map(|(path, _)| (path.clone(), WhitespaceFolding::SpacesAndTabs))
             .collect();
         forms.extend(folded);
     }
     forms
 }
 
-/// All parameters but the signature itself, encoded and sorted.
+/// Appends the canonical query: all parameters except the signature, encoded and sorted.
 fn query(out: &mut String, head: &Head<'_>) {
     if head.query().is_empty() {
         return;
@@ -108,7 +111,8 @@ fn query(out: &mut String, head: &Head<'_>) {
     }
 }
 
-/// Whether signers may differ in the canonical form of this request: a signed value has a tab within.
+/// Returns whether a signed header value contains an inner tab, in which case signers disagree on the
+/// canonical form.
 fn has_tabs(head: &Head<'_>, signed_headers: &str) -> bool {
     signed_headers
         .split(';')
@@ -116,11 +120,11 @@ fn has_tabs(head: &Head<'_>, signed_headers: &str) -> bool {
         .any(|value| value.as_bytes().trim_ascii().contains(&b'\t'))
 }
 
-/// A header's value without outer white space and with inner runs of it as one blank.
-fn push_trimmed(out: &mut Vec<u8>, value: &[u8], folded: Folded) {
+/// Appends a header value, trimming it and collapsing each inner run of white space to one space.
+fn push_trimmed(out: &mut Vec<u8>, value: &[u8], folded: WhitespaceFolding) {
     let mut in_run = false;
     for &byte in value.trim_ascii() {
-        let is_space = byte == b' ' || (byte == b'\t' && folded == Folded::SpacesAndTabs);
+        let is_space = byte == b' ' || (byte == b'\t' && folded == WhitespaceFolding::SpacesAndTabs);
         if !is_space {
             out.push(byte);
         } else if !in_run {
@@ -130,7 +134,7 @@ fn push_trimmed(out: &mut Vec<u8>, value: &[u8], folded: Folded) {
     }
 }
 
-/// The string that the signature is made of.
+/// Builds the string to sign.
 pub(super) fn string_to_sign(timestamp: &str, scope: &str, canonical_request: &[u8]) -> String {
     let mut out = String::with_capacity(200);
     for part in [ALGORITHM, timestamp, scope] {
@@ -141,7 +145,7 @@ pub(super) fn string_to_sign(timestamp: &str, scope: &str, canonical_request: &[
     out
 }
 
-/// Appends lower case hex.
+/// Appends `bytes` as lower-case hex.
 pub(super) fn push_hex(out: &mut String, bytes: &[u8]) {
     const HEX: &[u8; 16] = b"0123456789abcdef";
     for byte in bytes {

@@ -1,4 +1,5 @@
-//! The checks of a Version 4 signature that need no secret: its scope, its time, and the headers that it covers.
+//! The checks of a Version 4 signature that do not need the secret: its scope, its timestamp and its signed
+//! headers.
 
 use super::claims::Claim;
 use super::{Realm, Scheme, malformed, payload};
@@ -7,9 +8,9 @@ use crate::head::Head;
 use crate::limits;
 use crate::time::UnixMs;
 
-/// Headers that carry nothing the gateway acts on: proxies and browsers add
-/// them after the signature was made.
-const NEVER_ACT: [&str; 2] = ["x-amz-user-agent", "x-amz-cf-id"];
+/// Headers that the gateway ignores. They may be unsigned, because proxies and browsers add them after the
+/// request is signed.
+const IGNORED_HEADERS: [&str; 2] = ["x-amz-user-agent", "x-amz-cf-id"];
 
 pub(super) struct Scope<'a> {
     pub(super) access_key: &'a str,
@@ -17,8 +18,8 @@ pub(super) struct Scope<'a> {
     pub(super) without_key: &'a str,
 }
 
-/// Splits `ACCESS/date/region/service/aws4_request` from the right, as an
-/// access key may hold a slash, and checks all but the date's day.
+/// Parses `ACCESS/date/region/service/aws4_request` and validates it, except for the value of the date.
+/// Splits from the right, because an access key may contain a slash.
 pub(super) fn check_scope<'a>(claim: &Claim<'a>, realm: Realm<'_>) -> Result<Scope<'a>> {
     let bad = |message: String| malformed(claim.scheme, message);
     let mut fields = claim.credential.rsplitn(5, '/');
@@ -62,7 +63,7 @@ pub(super) fn check_scope<'a>(claim: &Claim<'a>, realm: Realm<'_>) -> Result<Sco
         .bytes()
         .all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b));
     if claim.signature.len() != 64 || !hex {
-        // Not hex: it can match nothing, but the caller should learn why.
+        // Such a signature can never match, but a specific error is more useful to the client.
         return Err(bad(
             "The Signature is malformed; expecting 64 lower case hex digits.".into(),
         ));
@@ -74,7 +75,8 @@ pub(super) fn check_scope<'a>(claim: &Claim<'a>, realm: Realm<'_>) -> Result<Sco
     })
 }
 
-/// The time of a header-signed request: X-Amz-Date, else Date. It must be near the server's.
+/// Returns the timestamp of a header-signed request, from X-Amz-Date or else Date. It must be within the
+/// allowed clock skew.
 pub(super) fn check_clock(head: &Head<'_>, now: UnixMs) -> Result<UnixMs> {
     let text = head.header("x-amz-date")?.or(head.header("date")?);
     let time = text.and_then(|t| UnixMs::parse_amz_date(t).or_else(|| UnixMs::parse_http_date(t)));
@@ -96,7 +98,7 @@ pub(super) fn check_clock(head: &Head<'_>, now: UnixMs) -> Result<UnixMs> {
     Ok(time)
 }
 
-/// The time of a presigned URL, which must be within its life.
+/// Returns the timestamp of a presigned URL, after checking that the URL is currently valid.
 pub(super) fn check_presigned_time(head: &Head<'_>, now: UnixMs) -> Result<String> {
     let bad = |message: &'static str| malformed(Scheme::Presigned, message);
     let text = head.parameter("X-Amz-Date")?.unwrap_or("");
@@ -130,21 +132,20 @@ pub(super) fn check_presigned_time(head: &Head<'_>, now: UnixMs) -> Result<Strin
     Ok(time.amz_date())
 }
 
-/// Host and every `x-amz-…` header that acts must be covered by the
-/// signature: an unsigned one could have been added by anyone on the way.
-/// But clients of presigned URLs may say once more that the payload is
-/// unsigned, which is how [`payload::of_request`] takes it without the header.
+/// Checks that the signature covers Host and every `x-amz-…` header that affects the request, because an
+/// unsigned header could have been added in transit. As an exception, clients of presigned URLs may add a
+/// header that declares the payload unsigned, which is what [`payload::of_request`] assumes without it.
 pub(super) fn check_signed_headers(head: &Head<'_>, signed: &str, scheme: Scheme) -> Result<()> {
     let mut previous = "";
     for (index, name) in signed.split(';').enumerate() {
-        // Sorted, hence without repetitions; lower case, hence comparable.
+        // Strict ordering rules out duplicates, and lower case makes the names comparable.
         if name <= previous
             || name.bytes().any(|b| b.is_ascii_uppercase())
             || index >= limits::SIGNED_HEADERS_MAX
         {
             return Err(malformed(
                 scheme,
-                "SignedHeaders must be a sorted list of names in lower case.",
+                "SignedHeaders must be a sorted list of lower-case header names.",
             ));
         }
         previous = name;
@@ -160,7 +161,7 @@ pub(super) fn check_signed_headers(head: &Head<'_>, signed: &str, scheme: Scheme
             && values.all(|value| value.as_bytes() == payload::UNSIGNED.as_bytes())
     };
     let unsigned = head.headers().keys().map(http::HeaderName::as_str).find(|name| {
-        name.starts_with("x-amz-") && !NEVER_ACT.contains(name) && !covers(name) && !repeats_url(name)
+        name.starts_with("x-amz-") && !IGNORED_HEADERS.contains(name) && !covers(name) && !repeats_url(name)
     });
     match unsigned {
         None => Ok(()),

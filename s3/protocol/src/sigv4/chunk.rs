@@ -1,5 +1,5 @@
-//! Signatures of aws-chunked chunks and trailers: each is made of the one
-//! before it, the first of the request's own.
+//! Signatures of aws-chunked chunks and trailers. Each signature is chained to the previous one, starting
+//! with the request's signature.
 
 use super::Credential;
 use super::canonical::push_hex;
@@ -37,10 +37,7 @@ impl ChunkSigner {
         }
     }
 
-    /// Checks a chunk's signature, given the SHA-256 of its data.
-    ///
-    /// # Errors
-    /// SignatureDoesNotMatch.
+    /// Verifies a chunk's signature, given the SHA-256 of its data. Fails with SignatureDoesNotMatch.
     pub fn verify_chunk(&mut self, data_sha256: &[u8; 32], signature: &[u8]) -> Result<()> {
         let mut text = self.start("AWS4-HMAC-SHA256-PAYLOAD\n");
         push_hex(&mut text, &sha256(b""));
@@ -49,10 +46,7 @@ impl ChunkSigner {
         self.compare(&text, signature)
     }
 
-    /// Checks the trailer's signature, given its canonical form: one
-    /// `name:value\n` for each line.
-    ///
-    /// # Errors
+    /// Verifies the trailer's signature, given its canonical form (`name:value\n` for each line). Fails with
     /// SignatureDoesNotMatch.
     pub fn verify_trailer(&mut self, canonical: &[u8], signature: &[u8]) -> Result<()> {
         let mut text = self.start("AWS4-HMAC-SHA256-TRAILER\n");

@@ -1,13 +1,13 @@
 //! Finds the credentials of a request in its Authorization header or in its query, without validating them.
 
-use super::{ALGORITHM, SESSION_TOKEN, Scheme, malformed, version_2, version_2_refused};
+use super::{ALGORITHM, SESSION_TOKEN, Scheme, malformed, version_2, version_2_unsupported};
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::head::Head;
 
 const INCOMPLETE_QUERY: &str = "Query-string authentication version 4 requires the X-Amz-Algorithm, X-Amz-Credential, \
      X-Amz-Signature, X-Amz-Date, X-Amz-SignedHeaders, and X-Amz-Expires parameters.";
 
-/// The parts of a claim, wherever they came from.
+/// The unverified fields of a Version 4 signature, from the header, the query or a form.
 pub(super) struct Claim<'a> {
     pub(super) scheme: Scheme,
     pub(super) credential: &'a str,
@@ -15,23 +15,23 @@ pub(super) struct Claim<'a> {
     pub(super) signature: &'a str,
 }
 
-/// A claim of either version.
-pub(super) enum Found<'a> {
+/// The unverified credentials of either signature version.
+pub(super) enum VersionedClaim<'a> {
     Two(version_2::Claim<'a>),
     Four(Claim<'a>),
 }
 
-/// Where the credentials stand; `None` if there is nothing of any.
-pub(super) fn claim<'a>(head: &'a Head<'_>) -> Result<Option<Found<'a>>> {
+/// Extracts the request's credentials. Returns `None` if it has none, not even incomplete ones.
+pub(super) fn claim<'a>(head: &'a Head<'_>) -> Result<Option<VersionedClaim<'a>>> {
     let header = head.header("authorization")?;
     let any = |names: &[&str]| names.iter().any(|name| head.has_parameter(name));
     let query = any(&["X-Amz-Algorithm", "X-Amz-Credential", "X-Amz-Signature"]);
     let version_2 = any(&["AWSAccessKeyId", "Signature"]);
     match (header, query, version_2) {
-        (None, false, false) => no_claim(head).map(|()| None),
+        (None, false, false) => reject_partial_credentials(head).map(|()| None),
         (Some(header), false, false) => header_claim(header).map(Some),
-        (None, true, false) => presigned_claim(head).map(|claim| Some(Found::Four(claim))),
-        (None, false, true) => version_2::presigned_claim(head).map(|claim| Some(Found::Two(claim))),
+        (None, true, false) => presigned_claim(head).map(|claim| Some(VersionedClaim::Four(claim))),
+        (None, false, true) => version_2::presigned_claim(head).map(|claim| Some(VersionedClaim::Two(claim))),
         _ => Err(S3Error::argument(
             "Authorization",
             "",
@@ -41,9 +41,10 @@ pub(super) fn claim<'a>(head: &'a Head<'_>) -> Result<Option<Found<'a>>> {
     }
 }
 
-/// Refuses what belongs to credentials and stands without them: such a request was meant to be somebody's.
-fn no_claim(head: &Head<'_>) -> Result<()> {
-    let belongs = [
+/// Rejects signing parameters or a session token without credentials. Such a request was meant to be
+/// authenticated, so it must not be treated as anonymous.
+fn reject_partial_credentials(head: &Head<'_>) -> Result<()> {
+    let signing_parameters = [
         "x-amz-algorithm",
         "x-amz-credential",
         "x-amz-signature",
@@ -53,28 +54,32 @@ fn no_claim(head: &Head<'_>) -> Result<()> {
         SESSION_TOKEN,
     ];
     let mut names = head.query().iter().map(|(name, _)| name);
-    if names.any(|name| belongs.iter().any(|known| name.eq_ignore_ascii_case(known))) {
+    if names.any(|name| {
+        signing_parameters
+            .iter()
+            .any(|known| name.eq_ignore_ascii_case(known))
+    }) {
         return Err(malformed(Scheme::Presigned, INCOMPLETE_QUERY));
     }
     if head.headers().contains_key(SESSION_TOKEN) {
         return Err(S3Error::new(
             ErrorCode::AccessDenied,
-            "The request has a session token and no signature.",
+            "The request has a session token but no signature.",
         ));
     }
     Ok(())
 }
 
-fn header_claim(header: &str) -> Result<Found<'_>> {
+fn header_claim(header: &str) -> Result<VersionedClaim<'_>> {
     if let Some(rest) = header.strip_prefix("AWS ") {
-        return version_2::header_claim(rest).map(Found::Two);
+        return version_2::header_claim(rest).map(VersionedClaim::Two);
     }
     let rest = header
         .strip_prefix(ALGORITHM)
         .filter(|rest| rest.is_empty() || rest.starts_with([' ', '\t']));
     let Some(rest) = rest else {
         return Err(if header.starts_with("AWS") {
-            version_2_refused()
+            version_2_unsupported()
         } else {
             S3Error::argument("Authorization", "", "Unsupported Authorization Type")
         });
@@ -93,7 +98,7 @@ fn header_claim(header: &str) -> Result<Found<'_>> {
         }
     }
     match (credential, signed_headers, signature) {
-        (Some(credential), Some(signed_headers), Some(signature)) => Ok(Found::Four(Claim {
+        (Some(credential), Some(signed_headers), Some(signature)) => Ok(VersionedClaim::Four(Claim {
             scheme: Scheme::Header,
             credential,
             signed_headers,

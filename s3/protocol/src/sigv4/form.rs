@@ -1,42 +1,43 @@
-//! The credential of a POST form: its fields carry the signature, of the policy and nothing else.
+//! The credentials of a POST form. The signature is in the form's fields and covers only the policy.
 
 use super::checks::check_scope;
 use super::claims::{Claim, claim};
 use super::{
     ALGORITHM, Credential, Payload, Realm, SESSION_TOKEN, Scheme, Version, malformed, version_2,
-    version_2_refused,
+    version_2_unsupported,
 };
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::form::FormFields;
 use crate::head::Head;
 use crate::time::UnixMs;
 
-/// Refuses credentials in the head of a form's request, and what belongs to some.
+/// Rejects complete or incomplete credentials in the head of a form request.
 ///
 /// # Errors
-/// InvalidArgument; for a part of credentials, what is said of malformed ones.
-pub fn refuse_claim(head: &Head<'_>) -> Result<()> {
+/// InvalidArgument. Incomplete credentials are reported as malformed.
+pub fn reject_head_credentials(head: &Head<'_>) -> Result<()> {
     match claim(head)? {
         None => Ok(()),
         Some(_) => Err(S3Error::argument(
             "X-Amz-Algorithm",
             "",
-            "Only one auth mechanism allowed; a form carries its signature in its fields",
+            "Only one auth mechanism allowed; a POST form must carry its signature in its form fields",
         )),
     }
 }
 
 impl Credential {
-    /// Finds and checks a form's credentials, all but the signature. How long they hold is the policy's word.
+    /// Extracts a form's credentials and validates everything except the signature. The policy determines
+    /// when they expire.
     ///
     /// # Errors
-    /// InvalidArgument for a field that is missing; AuthorizationQueryParametersError;
-    /// InvalidRequest for Signature Version 2 where it is not taken.
+    /// InvalidArgument for a missing field; AuthorizationQueryParametersError; InvalidRequest for Signature
+    /// Version 2 if the realm does not accept it.
     pub fn of_form(fields: &FormFields, realm: Realm<'_>) -> Result<Self> {
         if fields.get("awsaccesskeyid").or(fields.get("signature")).is_some() {
             return match realm.version_2 {
                 Some(_) => version_2::of_form(fields),
-                None => Err(version_2_refused()),
+                None => Err(version_2_unsupported()),
             };
         }
         let policy = fields.require("policy")?;
@@ -47,7 +48,7 @@ impl Credential {
         let credential = fields.require("x-amz-credential")?;
         let claim = Claim {
             scheme: Scheme::Form,
-            // Older SDKs for .NET end it with a slash, which Amazon accepts.
+            // Older .NET SDKs append a slash, which Amazon S3 accepts.
             credential: credential.strip_suffix('/').unwrap_or(credential),
             signed_headers: "",
             signature: fields.require("x-amz-signature")?,

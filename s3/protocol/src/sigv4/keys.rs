@@ -1,6 +1,5 @@
-//! The day's signing keys, so that four HMACs are not made anew for each
-//! request. Bounded: two generations of limited size; when the young one is
-//! full it becomes the old one, and the old one is forgotten.
+//! A cache of daily signing keys, which saves four HMAC computations per request. It has two generations of
+//! limited size. When the young generation is full, it replaces the old one, which is discarded.
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::limits::SIGNING_KEYS_PER_GENERATION;
@@ -11,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-/// A signing key, wiped when dropped.
+/// A signing key, zeroed on drop.
 pub(super) type SigningKey = Zeroizing<[u8; 32]>;
 
 /// A bounded cache of signing keys, shared by all requests.
@@ -28,7 +27,7 @@ struct Generations {
 
 #[derive(Clone)]
 struct Entry {
-    /// SHA-256 of the secret: an access key may get another secret within a day.
+    /// The SHA-256 of the secret, because an access key's secret can change during the day.
     secret_digest: [u8; 32],
     key: SigningKey,
 }
@@ -40,12 +39,11 @@ impl std::fmt::Debug for SigningKeys {
 }
 
 impl SigningKeys {
-    /// An empty cache.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The signing key of `ACCESS/date/region/service/aws4_request`.
+    /// Returns the signing key for `ACCESS/date/region/service/aws4_request`.
     pub(super) fn signing_key(&self, full_scope: &str, secret: &str) -> Result<SigningKey> {
         let secret_digest = sha256(secret.as_bytes());
         if let Some(key) = self.cached(full_scope, &secret_digest) {
@@ -81,9 +79,9 @@ fn derive(full_scope: &str, secret: &str) -> Result<SigningKey> {
     };
     let day = UnixMs::parse_amz_date(&format!("{date}T000000Z"))
         .ok_or_else(|| S3Error::from(ErrorCode::AuthorizationHeaderMalformed))?;
-    let made = aws_sigv4::sign::v4::generate_signing_key(secret, day.to_system_time(), region, service);
+    let derived = aws_sigv4::sign::v4::generate_signing_key(secret, day.to_system_time(), region, service);
     let mut key = Zeroizing::new([0; 32]);
-    key.copy_from_slice(made.as_ref());
+    key.copy_from_slice(derived.as_ref());
     Ok(key)
 }
 
@@ -96,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cache_is_bounded_and_a_new_secret_gets_a_new_key() {
+    fn cache_is_bounded_and_changed_secret_gets_new_key() {
         let keys = SigningKeys::new();
         let first = keys.signing_key(&scope(0), "a").unwrap();
         assert_eq!(first, keys.signing_key(&scope(0), "a").unwrap());

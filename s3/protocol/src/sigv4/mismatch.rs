@@ -1,4 +1,4 @@
-//! What a client is shown of a signature that does not match: what it sent, and what was signed here.
+//! The details of a SignatureDoesNotMatch error: what the client sent and what the server signed.
 
 use super::Credential;
 use super::canonical::push_hex;
@@ -18,7 +18,7 @@ impl SignedRequest {
         }
     }
 
-    /// SignatureDoesNotMatch, of the request itself or of one of its chunks.
+    /// Builds a SignatureDoesNotMatch error for the request or one of its chunks.
     pub(super) fn mismatch(&self, string_to_sign: &str, signature: &str) -> S3Error {
         S3Error::from(ErrorCode::SignatureDoesNotMatch)
             .with("AWSAccessKeyId", &self.access_key)
@@ -30,7 +30,7 @@ impl SignedRequest {
     }
 }
 
-/// `47 45 54`: shows the white space and the encoding, which text in XML does not.
+/// Formats bytes as `47 45 54`, which reveals white space and encoding differences that XML text would hide.
 fn spaced_hex(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len() * 3);
     for byte in bytes {

@@ -1,12 +1,13 @@
-//! Signatures, server side: Version 4, and Version 2 where a realm takes it. In two steps, since finding the secret
-//! waits for others: [`Credential::parse`] checks everything that needs no
-//! secret and names the access key; the caller looks the secret up;
-//! [`Credential::verify`] compares. Canonicalisation is ours, keys and
-//! signatures are aws-sigv4's. No secret is looked up or kept here beyond
-//! the day's signing keys.
+//! Server-side verification of Signature Version 4, and of Version 2 in realms that accept it.
 //!
-//! The service name is a parameter: `s3` for S3, `ullage` for the admin API.
-//! Both follow S3's rule for paths: encoded once, never normalised.
+//! Verification has two steps, because looking up the secret can wait on other services.
+//! [`Credential::parse`] checks everything that does not need the secret and extracts the access key. The
+//! caller then looks up the secret and passes it to [`Credential::verify`], which compares the signatures.
+//! Canonicalization is implemented here; key derivation and signing come from aws-sigv4. This module never
+//! looks up or stores secrets, apart from caching the daily signing keys.
+//!
+//! The service name is a parameter: `s3` for S3 and `ullage` for the admin API. Both follow S3's rule for
+//! paths, which are encoded once and never normalized.
 
 mod canonical;
 mod checks;
@@ -20,7 +21,7 @@ mod region;
 mod version_2;
 
 pub use chunk::ChunkSigner;
-pub use form::refuse_claim;
+pub use form::reject_head_credentials;
 pub use keys::SigningKeys;
 pub use payload::Payload;
 pub use region::signed_region;
@@ -29,17 +30,17 @@ use crate::error::{ErrorCode, Result, S3Error};
 use crate::head::Head;
 use crate::time::UnixMs;
 use checks::{check_clock, check_presigned_time, check_scope, check_signed_headers};
-use claims::{Claim, Found, claim};
+use claims::{Claim, VersionedClaim, claim};
 use mismatch::SignedRequest;
 use std::borrow::Cow;
 use subtle::ConstantTimeEq;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const SESSION_TOKEN: &str = "x-amz-security-token";
-/// Bounds what signing keys are cached under, where a caller may name any region.
+/// Limits the size of the signing key cache's keys for APIs that accept any region.
 const REGION_BYTES_MAX: usize = 255;
 
-/// What every signature must be made for.
+/// The region and service that a signature must be scoped to.
 #[derive(Clone, Copy, Debug)]
 pub struct Realm<'a> {
     /// This gateway's region.
@@ -51,28 +52,28 @@ pub struct Realm<'a> {
     pub version_2: Option<fn(&str) -> bool>,
 }
 
-/// How a signature is made.
+/// The signature version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
-    /// HMAC-SHA1, known from 2006 on.
+    /// HMAC-SHA1, in use since 2006.
     Two,
-    /// HMAC-SHA256 with keys of the day, region and service.
+    /// HMAC-SHA256, with a key derived from the date, region and service.
     Four,
 }
 
-/// Where the signature came.
+/// Where the request carries its signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scheme {
     /// In the Authorization header.
     Header,
-    /// Made beforehand, in the query of a presigned URL.
+    /// In the query of a presigned URL.
     Presigned,
-    /// Made beforehand, in the fields of a form.
+    /// In the fields of a presigned POST form.
     Form,
 }
 
-/// A request's claim, complete but for the secret. Owns what it needs, so
-/// that no other request can be verified with it.
+/// A request's parsed credentials, with everything needed for verification except the secret. It owns its
+/// data, so that it cannot be used to verify a different request.
 #[derive(Debug)]
 pub struct Credential {
     version: Version,
@@ -86,12 +87,12 @@ pub struct Credential {
     payload: Payload,
     canonical_request: Vec<u8>,
     string_to_sign: String,
-    /// As other clients make it of the same words: with the path as it came, with tabs folded, or with another slash
-    /// behind a bucket's name.
+    /// Variants that other clients compute for the same request: with the path as sent, with tabs folded, or
+    /// with or without a slash after the bucket name.
     other_strings_to_sign: Vec<String>,
 }
 
-/// A request whose signature held ([`Credential::verify`]), or one that makes no claim at all
+/// A request whose signature has been verified ([`Credential::verify`]), or one without any credentials
 /// ([`Authenticated::anonymous`]).
 #[derive(Debug)]
 pub struct Authenticated {
@@ -103,11 +104,11 @@ pub struct Authenticated {
 }
 
 impl Authenticated {
-    /// A request without credentials: whoever sent it is anonymous. Its body is what `x-amz-content-sha256` says
-    /// of it, so that framing of chunks is taken off or refused, never stored.
+    /// Accepts a request without credentials as anonymous. `x-amz-content-sha256` still describes the body,
+    /// so that aws-chunked framing is either decoded or rejected, and never stored.
     ///
     /// # Errors
-    /// InvalidArgument for what is no kind of payload; InvalidRequest for chunks that would have to be signed.
+    /// InvalidArgument for an unknown payload type; InvalidRequest for a payload with signed chunks.
     pub fn anonymous(head: &Head<'_>) -> Result<Self> {
         let payload = match head.amz("x-amz-content-sha256")? {
             None => Payload::Unsigned,
@@ -116,7 +117,7 @@ impl Authenticated {
         if payload.has_signed_chunks() {
             return Err(S3Error::new(
                 ErrorCode::InvalidRequest,
-                "A streaming payload with signed chunks needs a signed request.",
+                "A streaming payload with signed chunks requires a signed request.",
             ));
         }
         Ok(Self {
@@ -128,79 +129,77 @@ impl Authenticated {
         })
     }
 
-    /// Who signed; `None` for an anonymous caller.
+    /// Returns the signer's access key, or `None` for an anonymous caller.
     #[inline]
     pub fn access_key(&self) -> Option<&str> {
         self.access_key.as_deref()
     }
 
-    /// Where the signature came; `None` for an anonymous caller.
+    /// Returns where the request carried its signature, or `None` for an anonymous caller.
     #[inline]
     pub fn scheme(&self) -> Option<Scheme> {
         self.scheme
     }
 
-    /// How the signature was made; `None` for an anonymous caller.
+    /// Returns the signature version, or `None` for an anonymous caller.
     #[inline]
     pub fn version(&self) -> Option<Version> {
         self.version
     }
 
-    /// What the signature says of the body.
+    /// Returns how the signature covers the body.
     #[inline]
     pub fn payload(&self) -> &Payload {
         &self.payload
     }
 
-    /// For signed chunks, what verifies them: seeded with the request's own
-    /// signature. Each call starts the chain anew.
+    /// Returns a verifier for signed chunks, seeded with the request's signature. Each call starts a new
+    /// chain.
     pub(crate) fn chunk_signer(&self) -> Option<ChunkSigner> {
         self.signer.clone()
     }
 }
 
 impl Credential {
-    /// Finds and checks the request's credentials, all but the signature.
-    /// `now` is the server's time.
+    /// Extracts the request's credentials and validates everything except the signature. `now` is the
+    /// server's time.
     ///
     /// # Errors
-    /// AccessDenied without credentials, for headers that act but are not
-    /// signed and for presigned URLs out of time; RequestTimeTooSkewed;
-    /// AuthorizationHeaderMalformed or AuthorizationQueryParametersError;
-    /// InvalidRequest for Signature Version 2 where it is not taken.
+    /// AccessDenied for missing credentials, for unsigned headers that affect the request, and for presigned
+    /// URLs outside their validity period; RequestTimeTooSkewed; AuthorizationHeaderMalformed or
+    /// AuthorizationQueryParametersError; InvalidRequest for Signature Version 2 if the realm does not accept
+    /// it.
     pub fn parse(head: &Head<'_>, realm: Realm<'_>, now: UnixMs) -> Result<Self> {
         Self::find(head, realm, now)?.ok_or_else(|| ErrorCode::AccessDenied.into())
     }
 
-    /// As [`Credential::parse`]; `None` for a request that has no credentials and nothing that belongs to some.
+    /// Like [`Credential::parse`], but returns `None` if the request has no credentials, not even incomplete
+    /// ones.
     ///
     /// # Errors
-    /// As there; for a part of credentials without the rest, what is said of malformed ones.
+    /// The same as [`Credential::parse`]. Incomplete credentials are reported as malformed.
     pub fn find(head: &Head<'_>, realm: Realm<'_>, now: UnixMs) -> Result<Option<Self>> {
         let claim = match claim(head)? {
             None => return Ok(None),
-            Some(Found::Two(claim)) => {
-                let selects_operation = realm.version_2.ok_or_else(version_2_refused)?;
+            Some(VersionedClaim::Two(claim)) => {
+                let selects_operation = realm.version_2.ok_or_else(version_2_unsupported)?;
                 return version_2::of_request(head, &claim, selects_operation, now).map(Some);
             }
-            Some(Found::Four(claim)) => claim,
+            Some(VersionedClaim::Four(claim)) => claim,
         };
         Self::of_claim(head, &claim, realm, now, None).map(Some)
     }
 
-    /// As [`Credential::find`], for a request to IAM or STS: Version 4 alone, over the whole `body`, and for any region, as
-    /// these services have none.
-    ///
-    /// # Errors
-    /// As there.
+    /// Like [`Credential::find`], for a request to IAM or STS. Only Version 4 is accepted, and the signature
+    /// must cover the whole `body`. Any region is accepted, because these services are global.
     pub fn of_query_api(head: &Head<'_>, service: &str, body: &[u8], now: UnixMs) -> Result<Option<Self>> {
         match claim(head)? {
             None => Ok(None),
-            Some(Found::Two(_)) => Err(version_2_refused()),
-            Some(Found::Four(claim)) => {
+            Some(VersionedClaim::Two(_)) => Err(version_2_unsupported()),
+            Some(VersionedClaim::Four(claim)) => {
                 let region = claim.credential.rsplit('/').nth(2).unwrap_or_default();
                 if region.len() > REGION_BYTES_MAX {
-                    return Err(malformed(claim.scheme, "The name of the region is too long."));
+                    return Err(malformed(claim.scheme, "The region name is too long."));
                 }
                 let realm = Realm {
                     region,
@@ -213,7 +212,8 @@ impl Credential {
         }
     }
 
-    /// `body_digest` is the SHA-256 of a body that has been read, in place of what the head says of it.
+    /// If the body has already been read, `body_digest` is its SHA-256 and replaces the payload hash from the
+    /// head.
     fn of_claim(
         head: &Head<'_>,
         claim: &Claim<'_>,
@@ -268,24 +268,24 @@ impl Credential {
         })
     }
 
-    /// The token of temporary credentials. Clients that have none may send an empty one.
+    /// Returns the session token of temporary credentials. Clients without one may send an empty token, which
+    /// is ignored.
     #[inline]
     pub fn session_token(&self) -> Option<&str> {
         self.session_token.as_deref().filter(|token| !token.is_empty())
     }
 
-    /// Whose secret [`Credential::verify`] needs.
+    /// Returns the access key whose secret [`Credential::verify`] needs.
     #[inline]
     pub fn access_key(&self) -> &str {
         &self.full_scope[..self.access_key_bytes]
     }
 
-    /// Compares the signature, in constant time, with the one that `secret`
-    /// gives. When the access key is unknown, answer
-    /// [`ErrorCode::InvalidAccessKeyId`] instead.
+    /// Compares the signature with the one computed from `secret`, in constant time. If the access key is
+    /// unknown, the caller should return [`ErrorCode::InvalidAccessKeyId`] instead.
     ///
     /// # Errors
-    /// SignatureDoesNotMatch with what was signed, as S3 shows it.
+    /// SignatureDoesNotMatch, including the string to sign, as in S3.
     pub fn verify(self, secret: &str, keys: &SigningKeys) -> Result<Authenticated> {
         let signer = match self.version {
             Version::Two => self.verify_version_2(secret).map(|()| None),
@@ -300,21 +300,22 @@ impl Credential {
         })
     }
 
-    /// All cover the same words. The others, if there are any, are tried when the first does not match.
+    /// Returns the candidate strings to sign, which all describe the same request. The variants are tried
+    /// only if the first does not match.
     fn strings_to_sign(&self) -> impl Iterator<Item = &String> {
         std::iter::once(&self.string_to_sign).chain(&self.other_strings_to_sign)
     }
 
     fn verify_version_2(&self, secret: &str) -> Result<()> {
-        let holds = |text: &String| version_2::matches(secret, text, &self.signature);
-        if self.strings_to_sign().any(holds) {
+        let is_match = |text: &String| version_2::matches(secret, text, &self.signature);
+        if self.strings_to_sign().any(is_match) {
             Ok(())
         } else {
             Err(self.mismatch())
         }
     }
 
-    /// With what verifies the chunks, if they are signed.
+    /// On success, returns the chunk verifier if the payload has signed chunks.
     fn verify_version_4(&self, secret: &str, keys: &SigningKeys) -> Result<Option<ChunkSigner>> {
         let key = keys.signing_key(&self.full_scope, secret)?;
         let expected = self
@@ -343,7 +344,7 @@ fn malformed(scheme: Scheme, message: impl Into<std::borrow::Cow<'static, str>>)
     S3Error::new(code, message)
 }
 
-fn version_2_refused() -> S3Error {
+fn version_2_unsupported() -> S3Error {
     S3Error::new(
         ErrorCode::InvalidRequest,
         "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.",

@@ -1,4 +1,4 @@
-//! `x-amz-content-sha256`: what a signature says of the body.
+//! `x-amz-content-sha256`, which declares how a signature covers the body.
 
 use super::Scheme;
 use crate::error::{ErrorCode, Result, S3Error};
@@ -8,17 +8,16 @@ use std::sync::Arc;
 pub(super) const HEADER: &str = "x-amz-content-sha256";
 pub(super) const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 
-/// The kinds of payload, with the one that signed chunks refine.
+/// How the signature covers the body, and how the body is framed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Payload {
-    /// The whole body has this SHA-256, in hex as it was sent. No body matches any other text.
+    /// The SHA-256 of the whole body, in hex as sent. Any other text matches no body.
     Sha256(Arc<str>),
-    /// `UNSIGNED-PAYLOAD`: the signature says nothing of the body.
+    /// `UNSIGNED-PAYLOAD`: the signature does not cover the body.
     Unsigned,
-    /// `STREAMING-AWS4-HMAC-SHA256-PAYLOAD`, or `…-TRAILER`: aws-chunked,
-    /// each chunk signed.
+    /// `STREAMING-AWS4-HMAC-SHA256-PAYLOAD` or `…-TRAILER`: aws-chunked, with a signature on each chunk.
     SignedChunks {
-        /// A signed trailer follows the chunks.
+        /// Whether a signed trailer follows the chunks.
         trailer: bool,
     },
     /// `STREAMING-UNSIGNED-PAYLOAD-TRAILER`: aws-chunked, unsigned, with a
@@ -27,28 +26,26 @@ pub enum Payload {
 }
 
 impl Payload {
-    /// True for the three kinds framed as aws-chunked.
+    /// Returns whether the body uses aws-chunked framing.
     #[inline]
     pub fn is_chunked(&self) -> bool {
         matches!(self, Self::SignedChunks { .. } | Self::UnsignedChunks)
     }
 
-    /// True if each chunk has a signature.
     #[inline]
     pub fn has_signed_chunks(&self) -> bool {
         matches!(self, Self::SignedChunks { .. })
     }
 
-    /// True if the chunks are followed by a trailer.
     #[inline]
     pub fn has_trailer(&self) -> bool {
         matches!(self, Self::SignedChunks { trailer: true } | Self::UnsignedChunks)
     }
 
-    /// Reads a value of `x-amz-content-sha256`.
+    /// Parses a value of `x-amz-content-sha256`.
     ///
     /// # Errors
-    /// InvalidArgument; NotImplemented for the asymmetric Version 4A.
+    /// InvalidArgument; NotImplemented for the asymmetric Signature Version 4A.
     pub fn parse(text: &str) -> Result<Self> {
         Ok(match text {
             UNSIGNED => Self::Unsigned,
@@ -56,7 +53,7 @@ impl Payload {
             "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER" => Self::SignedChunks { trailer: true },
             "STREAMING-UNSIGNED-PAYLOAD-TRAILER" => Self::UnsignedChunks,
             _ if text.starts_with("STREAMING-AWS4-ECDSA-") => {
-                return Err(S3Error::header_not_offered("x-amz-content-sha256"));
+                return Err(S3Error::unsupported_header("x-amz-content-sha256"));
             }
             hex => {
                 if hex.len() != 64 || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
@@ -74,26 +71,27 @@ impl Payload {
     }
 }
 
-/// The payload of a request, and its text for the canonical request. A
-/// presigned URL that says nothing leaves the body unsigned; one that names
-/// a kind is held to it, chunk signatures included.
+/// Returns the request's payload type and its text for the canonical request. A presigned URL without a
+/// payload type leaves the body unsigned. If it declares one, that type is enforced, including chunk
+/// signatures.
 pub(super) fn of_request<'a>(head: &'a Head<'_>, scheme: Scheme) -> Result<(Payload, &'a str)> {
     let mut in_url = head
         .query()
         .iter()
         .filter(|(name, _)| name.eq_ignore_ascii_case(HEADER));
-    // A header beside a presigned URL may repeat what the URL says, and does not contradict one that says nothing.
+    // With a presigned URL, an `UNSIGNED-PAYLOAD` header is not a conflict if the URL has the same value or
+    // none.
     let is_repeated = scheme == Scheme::Presigned
         && head.header(HEADER)? == Some(UNSIGNED)
         && in_url.all(|(_, value)| value == UNSIGNED);
-    let said = if is_repeated {
+    let declared = if is_repeated {
         Some(UNSIGNED)
     } else {
         head.amz(HEADER)?
     };
-    match (said, scheme) {
+    match (declared, scheme) {
         (Some(text), Scheme::Header) => Ok((Payload::parse(text)?, text)),
-        (Some(text), _) => Ok((optional(head, text)?, text)),
+        (Some(text), _) => Ok((parse_optional(head, text)?, text)),
         (None, Scheme::Presigned | Scheme::Form) => Ok((Payload::Unsigned, UNSIGNED)),
         (None, Scheme::Header) => Err(S3Error::new(
             ErrorCode::InvalidRequest,
@@ -102,20 +100,21 @@ pub(super) fn of_request<'a>(head: &'a Head<'_>, scheme: Scheme) -> Result<(Payl
     }
 }
 
-/// The payload of a request with Signature Version 2, which cannot sign chunks.
+/// Returns the payload type of a Signature Version 2 request. Version 2 cannot sign chunks.
 pub(super) fn of_version_2(head: &Head<'_>) -> Result<Payload> {
     let Some(text) = head.amz(HEADER)? else {
         return Ok(Payload::Unsigned);
     };
-    Ok(match optional(head, text)? {
+    Ok(match parse_optional(head, text)? {
         Payload::SignedChunks { .. } => Payload::Sha256(text.into()),
         payload => payload,
     })
 }
 
-/// Where a signature does not need the header, Amazon takes any value but [`UNSIGNED`] for a digest: reads go on, writes fail.
-/// Here chunks are decoded too, unless the lengths leave no room for their framing.
-fn optional(head: &Head<'_>, text: &str) -> Result<Payload> {
+/// Parses the header for a signature that does not require it. In that case Amazon S3 treats any value other
+/// than [`UNSIGNED`] as a digest, so reads succeed and writes fail. Ullage also decodes chunked payloads,
+/// unless the declared lengths show that the body has no framing.
+fn parse_optional(head: &Head<'_>, text: &str) -> Result<Payload> {
     let decoded = head
         .amz("x-amz-decoded-content-length")?
         .and_then(|it| it.parse::<u64>().ok());

@@ -1,6 +1,5 @@
-//! Known signatures: the examples of the S3 API reference ("Signature
-//! Calculations for the Authorization Header", "Authenticating Requests:
-//! Using Query Parameters"), and every way to be refused.
+//! Tests with known signatures from the S3 API reference ("Signature Calculations for the Authorization
+//! Header" and "Authenticating Requests: Using Query Parameters"), and tests of every reason for rejection.
 
 use super::*;
 use crate::head::Endpoint;
@@ -44,8 +43,8 @@ fn authorization(signed_headers: &str, signature: &str) -> String {
 const GET_SIGNED: &str = "host;range;x-amz-content-sha256;x-amz-date";
 const GET_SIGNATURE: &str = "f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41";
 
-/// The reference's GET example with fields changed; `("", _)` adds nothing,
-/// an empty value removes the header.
+/// Returns the headers of the reference's GET example with `changes` applied. An empty value removes the
+/// header.
 fn get_with(changes: &[(&str, &str)], signed: &str, signature: &str) -> Vec<(String, String)> {
     let mut headers: Vec<(String, String)> = [
         ("host", HOST),
@@ -79,9 +78,9 @@ fn check_get(target: &str, headers: &[(String, String)], expected: std::result::
 #[test]
 fn get_object_example() {
     check_get("/test.txt", &get_with(&[], GET_SIGNED, GET_SIGNATURE), Ok(()));
-    // Two ways to write one key have one signature.
+    // Different encodings of the same key have the same signature.
     check_get("/test%2Etxt", &get_with(&[], GET_SIGNED, GET_SIGNATURE), Ok(()));
-    // White space around and within values does not count.
+    // Extra white space around and within values is ignored.
     check_get(
         "/test.txt",
         &get_with(&[("range", "  bytes=0-9 ")], GET_SIGNED, GET_SIGNATURE),
@@ -134,7 +133,7 @@ fn query_examples() {
 }
 
 #[test]
-fn what_was_not_signed_is_refused() {
+fn rejects_modified_requests_and_unsigned_headers() {
     let mismatch = Err(ErrorCode::SignatureDoesNotMatch);
     let good = || get_with(&[], GET_SIGNED, GET_SIGNATURE);
     check_get("/test2.txt", &good(), mismatch);
@@ -166,7 +165,7 @@ fn what_was_not_signed_is_refused() {
 }
 
 #[test]
-fn claims_out_of_form_are_refused() {
+fn rejects_malformed_credentials() {
     let malformed = Err(ErrorCode::AuthorizationHeaderMalformed);
     let claim = |text: &str| get_with(&[("authorization", text)], GET_SIGNED, GET_SIGNATURE);
     let good = authorization(GET_SIGNED, GET_SIGNATURE);
@@ -223,7 +222,7 @@ fn claims_out_of_form_are_refused() {
 }
 
 #[test]
-fn requests_out_of_time_are_refused() {
+fn rejects_skewed_or_missing_timestamps() {
     let date = |text: &str| get_with(&[("x-amz-date", text)], GET_SIGNED, GET_SIGNATURE);
     for (text, expected) in [
         ("20130524T001500Z", ErrorCode::SignatureDoesNotMatch),
@@ -259,7 +258,7 @@ fn check_presigned(
 }
 
 #[test]
-fn presigned_example_and_its_life() {
+fn presigned_example_is_valid_only_until_it_expires() {
     check_presigned(PRESIGNED, &[], 0, Ok(()));
     check_presigned(PRESIGNED, &[], 86_400, Ok(()));
     check_presigned(PRESIGNED, &[], 86_401, Err(ErrorCode::AccessDenied));
@@ -283,7 +282,7 @@ fn presigned_example_and_its_life() {
 }
 
 #[test]
-fn presigned_urls_cannot_be_added_to() {
+fn rejects_additions_to_presigned_urls() {
     let mismatch = Err(ErrorCode::SignatureDoesNotMatch);
     for added in [
         "&versionId=1",
@@ -321,7 +320,7 @@ fn presigned_urls_cannot_be_added_to() {
 }
 
 #[test]
-fn a_streaming_payload_type_does_not_skip_the_query_signature() {
+fn streaming_payload_type_does_not_bypass_query_signature() {
     let streaming = "STREAMING-UNSIGNED-PAYLOAD-TRAILER";
     check_presigned(
         PRESIGNED,
@@ -343,7 +342,7 @@ fn a_streaming_payload_type_does_not_skip_the_query_signature() {
 }
 
 #[test]
-fn a_mismatch_shows_what_was_signed_but_no_secret() {
+fn mismatch_error_shows_canonical_request_but_not_secret() {
     let headers = get_with(&[("range", "bytes=1-9")], GET_SIGNED, GET_SIGNATURE);
     let headers: Vec<(&str, &str)> = headers.iter().map(|(n, v)| (n.as_str(), v.as_str())).collect();
     let error = authenticate_at("GET", "/test.txt", &headers, now()).unwrap_err();
@@ -356,7 +355,7 @@ fn a_mismatch_shows_what_was_signed_but_no_secret() {
 }
 
 #[test]
-fn a_tab_within_a_value_may_have_been_signed_as_a_blank() {
+fn accepts_tab_in_header_value_signed_as_space() {
     let sent = |value_signed: &str, value_sent: &'static str| {
         let headers = [("content-length", "0"), ("x-amz-meta-a", value_signed)];
         let mut parts = signed("PUT", "/buck/k", &headers, None);
@@ -368,7 +367,7 @@ fn a_tab_within_a_value_may_have_been_signed_as_a_blank() {
             Err(error) => Err(error.code()),
         }
     };
-    // Some clients make one blank of all white space, others of blanks only. What is stored is what came.
+    // Some clients collapse all white space, others only spaces. The value is stored as it was sent.
     for (value_signed, value_sent) in [
         ("one two", "one\ttwo"),
         ("one two", "one \t two"),
@@ -386,13 +385,13 @@ fn a_tab_within_a_value_may_have_been_signed_as_a_blank() {
         ("one two", "one\ttwo three"),
         ("one\ttwo", "one two"),
     ] {
-        let refused = sent(value_signed, value_sent);
-        assert_eq!(refused, Err(ErrorCode::SignatureDoesNotMatch), "{value_signed:?}");
+        let result = sent(value_signed, value_sent);
+        assert_eq!(result, Err(ErrorCode::SignatureDoesNotMatch), "{value_signed:?}");
     }
 }
 
 #[test]
-fn a_path_may_have_been_signed_as_it_was_sent() {
+fn accepts_path_signed_without_reencoding() {
     let sent = |target_signed: &str, target_sent: &str, value: &'static str| {
         let headers = [("content-length", "0"), ("x-amz-meta-a", "one two")];
         let mut parts = signed("PUT", target_signed, &headers, None);
@@ -420,13 +419,13 @@ fn a_path_may_have_been_signed_as_it_was_sent() {
         ("/buck/a%253Ab", "/buck/a:b"),
         ("/buck/a:b", "/buck/a%253Ab"),
     ] {
-        let refused = sent(target_signed, target_sent, "one two");
-        assert_eq!(refused, mismatch, "{target_signed} {target_sent}");
+        let result = sent(target_signed, target_sent, "one two");
+        assert_eq!(result, mismatch, "{target_signed} {target_sent}");
     }
 }
 
 #[test]
-fn a_presigned_request_may_say_again_that_its_payload_is_unsigned() {
+fn presigned_request_may_add_unsigned_payload_header() {
     let name = "x-amz-content-sha256";
     let unsigned = (name, "UNSIGNED-PAYLOAD");
     check_presigned(PRESIGNED, &[unsigned], 0, Ok(()));
@@ -440,7 +439,7 @@ fn a_presigned_request_may_say_again_that_its_payload_is_unsigned() {
         check_presigned(PRESIGNED, &[(name, other)], 0, denied);
         check_presigned(PRESIGNED, &[unsigned, (name, other)], 0, denied);
     }
-    // Not so where the header is what says it.
+    // With header authentication, this header is the payload declaration and must be signed.
     let signed_headers = "host;range;x-amz-date";
     check_get(
         "/test.txt",

@@ -1,8 +1,9 @@
-//! Signature Version 2, which boto3 presigns with at endpoints other than Amazon's, and older tools and forms know
-//! alone. ("Signing and Authenticating REST Requests" of the S3 API reference.)
+//! Signature Version 2, as specified in "Signing and Authenticating REST Requests" in the S3 API reference.
+//! boto3 uses it to presign URLs for non-Amazon endpoints, and older tools and forms support nothing else.
 //!
-//! It is an HMAC-SHA1 that covers less than Version 4: neither the body nor most query parameters, and URLs may live
-//! for ever. What chooses an operation, a version or a part is covered, and every `x-amz-` header: see [`is_signed`].
+//! It is an HMAC-SHA1 that covers less than Version 4: it omits the body and most query parameters, and URLs
+//! have no maximum lifetime. It does cover every `x-amz-` header and every parameter that selects an
+//! operation, a version or a part; see [`is_signed`].
 
 use super::checks::check_clock;
 use super::{Credential, Payload, SESSION_TOKEN, Scheme, Version};
@@ -19,7 +20,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use subtle::ConstantTimeEq;
 
-/// Parameters that botocore and the reference sign.
+/// The parameters that botocore and the reference sign.
 const SIGNED_PARAMETERS: [&str; 35] = [
     "accelerate",
     "acl",
@@ -58,15 +59,15 @@ const SIGNED_PARAMETERS: [&str; 35] = [
     "website",
 ];
 
-/// What a request says of its signer.
+/// The unverified fields of a Version 2 signature.
 pub(super) struct Claim<'a> {
     access_key: &'a str,
     signature: Cow<'a, str>,
-    /// Seconds since 1970, of URLs.
+    /// The expiry of a presigned URL, in seconds since the Unix epoch.
     expires: Option<&'a str>,
 }
 
-/// Reads `AWS ACCESS:signature`, without the first word.
+/// Parses the `ACCESS:signature` that follows `AWS` in the Authorization header.
 pub(super) fn header_claim(header: &str) -> Result<Claim<'_>> {
     let (access_key, signature) = header
         .trim()
@@ -79,7 +80,7 @@ pub(super) fn header_claim(header: &str) -> Result<Claim<'_>> {
     })
 }
 
-/// Reads the parameters of a presigned URL.
+/// Parses the parameters of a presigned URL.
 pub(super) fn presigned_claim<'a>(head: &'a Head<'_>) -> Result<Claim<'a>> {
     let required = |name| {
         head.parameter(name)?.ok_or_else(|| {
@@ -91,13 +92,13 @@ pub(super) fn presigned_claim<'a>(head: &'a Head<'_>) -> Result<Claim<'a>> {
     };
     Ok(Claim {
         access_key: required("AWSAccessKeyId")?,
-        // A plus sign that was not encoded has become a blank.
+        // An unencoded plus sign has been decoded as a space.
         signature: Cow::Owned(required("Signature")?.replace(' ', "+")),
         expires: Some(required("Expires")?),
     })
 }
 
-/// The claim of a request, complete but for the secret.
+/// Builds the credential for a request, with everything needed for verification except the secret.
 pub(super) fn of_request(
     head: &Head<'_>,
     claim: &Claim<'_>,
@@ -112,7 +113,7 @@ pub(super) fn of_request(
     let payload = super::payload::of_version_2(head)?;
     let string_to_sign = |resource: &str| string_to_sign(head, date, resource, selects_operation);
     let path = resource_path(head);
-    // Clients differ in whether the path of a bucket ends with a slash.
+    // Clients disagree on whether a bucket's path ends with a slash.
     let other = match (head.key(), path.strip_suffix('/')) {
         (Some(_), _) => None,
         (None, Some("")) => None,
@@ -134,7 +135,7 @@ pub(super) fn of_request(
     )
 }
 
-/// The claim of a form: its policy is what is signed.
+/// Builds the credential for a form. The string to sign is the form's policy.
 pub(super) fn of_form(fields: &FormFields) -> Result<Credential> {
     let claim = Claim {
         access_key: fields.require("awsaccesskeyid")?,
@@ -178,14 +179,15 @@ fn credential(
     })
 }
 
-/// Whether `signature` is that of `text`, compared in constant time.
+/// Returns whether `signature` is valid for `text`. The comparison is constant-time.
 pub(super) fn matches(secret: &str, text: &str, signature: &str) -> bool {
     let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes());
     let expected = BASE64.encode(hmac::sign(&key, text.as_bytes()));
     bool::from(expected.as_bytes().ct_eq(signature.as_bytes()))
 }
 
-/// The Date as it is signed: not at all beside `x-amz-date`, which is signed as such.
+/// Returns the Date value to sign. It is empty if `x-amz-date` is present, because that is signed with the
+/// other `x-amz-` headers.
 fn signed_date<'a>(head: &'a Head<'_>, now: UnixMs) -> Result<&'a str> {
     check_clock(head, now)?;
     if head.headers().contains_key("x-amz-date") {
@@ -194,7 +196,7 @@ fn signed_date<'a>(head: &'a Head<'_>, now: UnixMs) -> Result<&'a str> {
     Ok(head.header("date")?.unwrap_or(""))
 }
 
-/// A URL's end, which has no upper bound.
+/// Checks that a presigned URL has not expired. There is no upper limit on the expiry.
 fn check_expires(text: &str, now: UnixMs) -> Result<&str> {
     let end: u64 = text.parse().map_err(|_| {
         S3Error::new(
@@ -211,13 +213,13 @@ fn check_expires(text: &str, now: UnixMs) -> Result<&str> {
     Ok(text)
 }
 
-/// Whether the signature covers a parameter: those that clients sign, and all that choose an operation, so that
-/// nobody can make another request of a signed one.
+/// Returns whether the signature covers a parameter. Besides the parameters that clients sign, it covers all
+/// that select an operation, so that a signed request cannot be turned into a different one.
 fn is_signed(name: &str, selects_operation: fn(&str) -> bool) -> bool {
     SIGNED_PARAMETERS.binary_search(&name).is_ok() || selects_operation(name)
 }
 
-/// The path as it came, with the bucket before it if that stood in the host's name.
+/// Returns the path as sent, prefixed with the bucket for a virtual-hosted-style request.
 fn resource_path(head: &Head<'_>) -> String {
     let path = match head.raw_path() {
         "" => "/",
@@ -229,8 +231,8 @@ fn resource_path(head: &Head<'_>) -> String {
     }
 }
 
-/// Refuses parameters that would read as several ones, or as headers, in the string to sign: it has them decoded, so
-/// that another request could have the same signature.
+/// Rejects parameters that would look like multiple parameters or headers in the string to sign. That string
+/// contains them decoded, so a different request could otherwise have the same signature.
 fn check_unambiguous(head: &Head<'_>, selects_operation: fn(&str) -> bool) -> Result<()> {
     let hides_another = |value: &str| {
         let mut more = value.split('&').skip(1);
@@ -238,14 +240,14 @@ fn check_unambiguous(head: &Head<'_>, selects_operation: fn(&str) -> bool) -> Re
     };
     for (name, value) in head.query() {
         let is_header = is_amz(name) || ["content-md5", "content-type"].contains(&name.as_ref());
-        let is_clear = if is_header {
+        let is_unambiguous = if is_header {
             HeaderName::from_bytes(name.as_bytes()).is_ok()
                 && HeaderValue::from_bytes(value.as_bytes()).is_ok()
         } else {
             !is_signed(name, selects_operation) || !hides_another(value)
         };
-        if !is_clear {
-            let message = "Signature Version 2 does not cover such a value. Sign with Version 4.";
+        if !is_unambiguous {
+            let message = "This value cannot be signed unambiguously with Signature Version 2. Use Signature Version 4.";
             return Err(S3Error::argument(name, value, message));
         }
     }
@@ -263,7 +265,7 @@ fn string_to_sign(
     path: &str,
     selects_operation: fn(&str) -> bool,
 ) -> Result<String> {
-    // Presigners put headers into the query, signed as the headers that they were.
+    // Presigners move headers into the query but still sign them as headers.
     let standard = |name: &'static str| -> Result<&str> { Ok(head.header_or_parameter(name)?.unwrap_or("")) };
     let mut out = format!(
         "{}\n{}\n{}\n{date}\n",
@@ -295,7 +297,7 @@ fn string_to_sign(
     Ok(out)
 }
 
-/// All that begins with `x-amz-`, by name, values of one name joined.
+/// Collects all `x-amz-` headers and query parameters, sorted by name, joining the values of a repeated name.
 fn amz_headers(head: &Head<'_>) -> BTreeMap<String, String> {
     let mut found = BTreeMap::<String, String>::new();
     let mut add = |name: &str, value: &str| {
@@ -327,7 +329,7 @@ mod tests {
     use crate::sigv4::{Realm, SigningKeys};
     use crate::testing::parts;
 
-    /// Of the reference's examples.
+    /// The credentials from the reference's examples.
     const ACCESS_KEY: &str = "AKIAIOSFODNN7EXAMPLE";
 
     const SECRET: &str = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY";
@@ -349,14 +351,14 @@ mod tests {
         let parts = parts(method, target, headers);
         let endpoint = Endpoint::new(["us-west-1.s3.amazonaws.com"]);
         let head = Head::parse(&parts, &endpoint)?;
-        let now = UnixMs::parse_amz_date(now).expect("a date");
+        let now = UnixMs::parse_amz_date(now).expect("invalid test date");
         let credential = Credential::parse(&head, REALM, now)?;
         assert_eq!(credential.access_key(), ACCESS_KEY);
         credential.verify(SECRET, &SigningKeys::new())
     }
 
     #[test]
-    fn the_examples_of_the_reference_hold_and_nothing_added_does() {
+    fn accepts_reference_examples_and_rejects_additions() {
         let host = ("host", HOST);
         let signed = |signature: &str| format!("AWS {ACCESS_KEY}:{signature}");
         let check = |method: &str, target: &str, headers: &[(&str, &str)], signature: &str, now: &str| {
@@ -368,12 +370,12 @@ mod tests {
             let got = authenticate(method, target, &all, now).expect(target);
             assert_eq!(got.scheme(), Some(Scheme::Header));
             let code = |target: &str, headers: &[(&str, &str)]| {
-                let refused = authenticate(method, target, headers, now);
-                refused.map(|_| ()).map_err(|error| error.code())
+                let result = authenticate(method, target, headers, now);
+                result.map(|_| ()).map_err(|error| error.code())
             };
-            let acts = if target.contains('?') { "&acl" } else { "?acl" };
+            let acl_parameter = if target.contains('?') { "&acl" } else { "?acl" };
             assert_eq!(
-                code(&format!("{target}{acts}"), &all),
+                code(&format!("{target}{acl_parameter}"), &all),
                 Err(ErrorCode::SignatureDoesNotMatch)
             );
             for added in [
@@ -430,9 +432,9 @@ mod tests {
         assert_eq!(late.unwrap_err().code(), ErrorCode::RequestTimeTooSkewed);
     }
 
-    /// Made by botocore's `HmacV1QueryAuth`, which moves headers to the query.
+    /// The URL was generated by botocore's `HmacV1QueryAuth`, which moves headers into the query.
     #[test]
-    fn urls_of_botocore_hold_until_they_expire() {
+    fn botocore_presigned_urls_are_valid_until_they_expire() {
         let target = "/cask/a%20key%2B?versionId=v1&AWSAccessKeyId=AKIAIOSFODNN7EXAMPLE&Signature=@&x-amz-meta-vat=7\
                       &content-type=text%2Fplain&Expires=1445416080";
         let text = "PUT\n\ntext/plain\n1445416080\nx-amz-meta-vat:7\n/cask/a%20key%2B?versionId=v1";
@@ -451,13 +453,13 @@ mod tests {
         let good = target.replace('@', &encoded);
         assert_eq!(at(&good, "20151021T082759Z"), Ok(Some(Scheme::Presigned)));
         assert_eq!(at(&good, "20151021T082801Z"), Err(ErrorCode::AccessDenied));
-        // Other requests with the same string to sign.
-        for (said, hidden) in [
+        // These are different requests with the same string to sign.
+        for (original, smuggled) in [
             ("?versionId=v1&", "?response-expires=a%26versionId%3Dv1&"),
             ("&x-amz-meta-vat=7", "&x-amz-acl%3Aprivate%0Ax-amz-meta-vat=7"),
             ("&x-amz-meta-vat=7", "&x-amz-acl=private%0Ax-amz-meta-vat%3A7"),
         ] {
-            let other = good.replace(said, hidden);
+            let other = good.replace(original, smuggled);
             assert_eq!(
                 at(&other, "20151021T082759Z"),
                 Err(ErrorCode::InvalidArgument),

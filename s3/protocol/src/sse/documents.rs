@@ -9,17 +9,17 @@ const ROOT: &str = "ServerSideEncryptionConfiguration";
 const BY_DEFAULT: &str = "ApplyServerSideEncryptionByDefault";
 const BLOCKED: &str = "BlockedEncryptionTypes";
 
-/// The rule of a bucket without a default encryption: SSE-S3.
-pub static NEVER_SET: Rule = Rule {
+/// The rule for a bucket with no encryption configuration: SSE-S3.
+pub static DEFAULT_RULE: Rule = Rule {
     kms_key: None,
     bucket_key: false,
     blocks_customer_keys: false,
 };
 
-/// What a bucket says about the encryption of new objects.
+/// A bucket's default encryption settings for new objects.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// The KMS key of objects that ask for nothing; `None`: SSE-S3.
+    /// The KMS key for objects that do not specify an encryption method. `None` means SSE-S3.
     pub kms_key: Option<String>,
     /// `BucketKeyEnabled`.
     pub bucket_key: bool,
@@ -27,7 +27,7 @@ pub struct Rule {
     pub blocks_customer_keys: bool,
 }
 
-/// What a configuration means, and the document that is kept of it.
+/// Parses a configuration. Returns the rule and the document to store.
 pub fn read_rule(document: &[u8]) -> Result<(Rule, String)> {
     let root = Element::parse(document, ROOT)?;
     let given = root
@@ -48,8 +48,8 @@ pub fn read_rule(document: &[u8]) -> Result<(Rule, String)> {
             rule.blocks_customer_keys |= kind.one_of(&[("SSE-C", true), ("NONE", false)])?;
         }
     }
-    let kept = rule_document(by_default, &rule, blocked);
-    Ok((rule, kept))
+    let stored = rule_document(by_default, &rule, blocked);
+    Ok((rule, stored))
 }
 
 fn kms_key(by_default: &Element) -> Result<Option<String>> {
@@ -70,13 +70,13 @@ fn kms_key(by_default: &Element) -> Result<Option<String>> {
         (KMS, key) => kms::name_or_default(key).map(Some),
         ("aws:kms:dsse", _) => Err(S3Error::new(
             ErrorCode::NotImplemented,
-            "Objects are encrypted in one layer; use aws:kms.",
+            "Dual-layer encryption (aws:kms:dsse) is not supported. Use aws:kms.",
         )),
         _ => Err(algorithm.malformed("must be AES256 or aws:kms")),
     }
 }
 
-/// Writes the document that is stored, keeping the two given elements as the client sent them.
+/// Builds the document to store, keeping the two given elements as the client sent them.
 pub fn rule_document(by_default: Option<&Element>, rule: &Rule, blocked: Option<&Element>) -> String {
     XmlWriter::document(ROOT, |xml| {
         xml.open("Rule");
@@ -95,24 +95,24 @@ pub fn rule_document(by_default: Option<&Element>, rule: &Rule, blocked: Option<
     })
 }
 
-/// The name of the key, and whether a bucket key is asked for.
+/// Parses an UpdateObjectEncryption body. Returns the KMS key name and whether a bucket key is requested.
 pub fn read_update(document: &[u8]) -> Result<(String, bool)> {
     let root = Element::parse(document, "ObjectEncryption")?;
-    let lacks = |what: &str| {
+    let missing = |what: &str| {
         S3Error::new(
             ErrorCode::InvalidRequest,
             format!("Requests that modify an object's encryption require {what}."),
         )
     };
-    let asked = root
+    let sse_kms = root
         .child("SSE-KMS")?
-        .ok_or_else(|| lacks("the new type SSE-KMS"))?;
-    let name = asked
+        .ok_or_else(|| missing("SSE-KMS as the new encryption type"))?;
+    let name = sse_kms
         .only(&["KMSKeyArn", BUCKET_KEY_ENABLED])?
         .text_of("KMSKeyArn")?;
-    let name = name.ok_or_else(|| lacks("a KMSKeyArn"))?.trim();
+    let name = name.ok_or_else(|| missing("a KMSKeyArn"))?.trim();
     Ok((
         kms::name_or_default(Some(name))?,
-        asked.value_of(BUCKET_KEY_ENABLED)?.unwrap_or(false),
+        sse_kms.value_of(BUCKET_KEY_ENABLED)?.unwrap_or(false),
     ))
 }

@@ -6,7 +6,7 @@ use zeroize::Zeroizing;
 /// SSE-C keys are AES-256 keys.
 const CUSTOMER_KEY_BYTES: usize = 32;
 
-/// A key that came with a request. Neither it nor its digest is stored or logged.
+/// A customer-provided key from a request. Neither the key nor its digest is ever stored or logged.
 #[derive(Clone, PartialEq, Eq)]
 pub struct CustomerKey {
     key: Zeroizing<[u8; CUSTOMER_KEY_BYTES]>,
@@ -20,20 +20,19 @@ impl fmt::Debug for CustomerKey {
 }
 
 impl CustomerKey {
-    /// The key of these bytes, which have this MD5; `None` unless they are 32.
+    /// Creates a key from its bytes and their MD5. Returns `None` unless there are exactly 32 bytes.
     #[must_use]
     pub fn new(bytes: &[u8], md5: [u8; 16]) -> Option<Self> {
         let key = Zeroizing::new(bytes.try_into().ok()?);
         Some(Self { key, md5 })
     }
 
-    /// The secret key itself.
     #[must_use]
     pub fn secret(&self) -> &Zeroizing<[u8; CUSTOMER_KEY_BYTES]> {
         &self.key
     }
 
-    /// By which answers confirm it.
+    /// Returns the key's MD5, which responses echo to confirm the key.
     #[must_use]
     pub fn md5(&self) -> [u8; 16] {
         self.md5

@@ -1,4 +1,4 @@
-//! The ids, aliases and ARNs by which clients name KMS keys.
+//! The IDs, aliases and ARNs by which clients refer to KMS keys.
 
 use crate::error::{ErrorCode, Result, S3Error};
 use ullage_model::ids::AccountId;
@@ -6,14 +6,15 @@ use ullage_model::ids::KmsKeyId;
 use ullage_model::namespace::encryption::kms::{DEFAULT_ALIAS, KmsKey, KmsKeyName};
 use ullage_model::namespace::rows::KEY_NAME_BYTES_MAX;
 
-/// Reads an id, `alias/NAME`, the ARN of either, or `NAME` alone. An alias is of `account` unless its ARN names another.
+/// Parses a key ID, `alias/NAME`, the ARN of either, or a bare `NAME`. An alias belongs to `account` unless
+/// its ARN specifies another account.
 pub fn parse_name(text: &str, account: AccountId) -> KmsKeyName {
     let (account, name) = match text.split(':').collect::<Vec<_>>()[..] {
         ["arn", _, "kms", _, number, name] => (
             AccountId::parse(number).unwrap_or(account),
             name.strip_prefix("key/").unwrap_or(name),
         ),
-        // As MinIO's clients write it.
+        // The form used by MinIO clients.
         ["arn", _, "kms", name] => (account, name),
         _ => (account, text),
     };
@@ -28,8 +29,8 @@ pub fn arn(region: &str, key: &KmsKey) -> String {
     format!("arn:aws:kms:{region}:{}:key/{}", key.account, key.id)
 }
 
-/// The names by which a policy may refer to a key, its ARN first. They come from the stored key and never from the request,
-/// which could put any account or region into an ARN.
+/// Returns the names by which a policy may refer to a key, starting with its ARN. They come from the stored
+/// key and never from the request, which could put any account or region into an ARN.
 pub fn key_names(region: &str, key: &KmsKey) -> Vec<String> {
     let (account, alias) = (key.account, &key.alias);
     vec![
@@ -42,14 +43,14 @@ pub fn key_names(region: &str, key: &KmsKey) -> Vec<String> {
     ]
 }
 
-/// What a client called a key, within bounds; the default key's alias if it named none.
+/// Returns the client's key name after checking its length, or the default key's alias if there is none.
 pub(crate) fn name_or_default(name: Option<&str>) -> Result<String> {
     match name {
         None => Ok(format!("alias/{DEFAULT_ALIAS}")),
         Some(name) if name.len() <= KEY_NAME_BYTES_MAX => Ok(name.to_owned()),
         Some(_) => Err(S3Error::new(
             ErrorCode::InvalidArgument,
-            format!("A KMS key is named in at most {KEY_NAME_BYTES_MAX} bytes."),
+            format!("A KMS key name must not be longer than {KEY_NAME_BYTES_MAX} bytes."),
         )),
     }
 }

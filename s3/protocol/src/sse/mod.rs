@@ -1,4 +1,5 @@
-//! Server-side encryption: the request and response headers of SSE-S3, SSE-KMS and SSE-C. No error repeats a customer's key.
+//! The request and response headers of server-side encryption: SSE-S3, SSE-KMS and SSE-C. Errors never
+//! include a customer-provided key.
 
 pub mod documents;
 mod key;
@@ -30,10 +31,9 @@ const BUCKET_KEY: &str = "x-amz-server-side-encryption-bucket-key-enabled";
 pub const AES256: &str = "AES256";
 const KMS: &str = "aws:kms";
 
-/// How a new object is to be encrypted.
+/// The encryption requested for a new object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AskedEncryption {
-    /// The requested kind of encryption.
+pub struct RequestedEncryption {
     pub method: Method,
     /// `x-amz-server-side-encryption-bucket-key-enabled`, if the request has it.
     pub bucket_key: Option<bool>,
@@ -42,14 +42,14 @@ pub struct AskedEncryption {
 /// The kind of server-side encryption that a request selects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Method {
-    /// As the bucket says.
+    /// Use the bucket's default encryption.
     #[default]
     Default,
     /// SSE-S3.
     Store,
     /// SSE-KMS.
     Kms {
-        /// The KMS key, as the client named it.
+        /// The KMS key, as specified by the client.
         key: String,
         /// The encryption context in base64, or an empty string.
         context: String,
@@ -58,8 +58,8 @@ pub enum Method {
     Customer(CustomerKey),
 }
 
-impl AskedEncryption {
-    /// Refuses another kind of encryption than that of the object to which bytes are added.
+impl RequestedEncryption {
+    /// Rejects an append whose encryption type differs from the existing object's.
     pub fn check_same(&self, object: &Metadata) -> Result<()> {
         match (&self.method, &object.extras().encryption) {
             (Method::Default | Method::Store, None)
@@ -70,12 +70,13 @@ impl AskedEncryption {
     }
 
     pub(crate) fn read(head: &Head<'_>) -> Result<Self> {
-        let named = given(head, METHOD)?;
-        let (key, context) = (given(head, KMS_KEY)?, given(head, CONTEXT)?);
-        let wrong = |message: &'static str| S3Error::argument(METHOD, named.unwrap_or("null"), message);
-        let method = match (named, customer_key(head)?) {
+        let method_name = non_empty_header(head, METHOD)?;
+        let (key, context) = (non_empty_header(head, KMS_KEY)?, non_empty_header(head, CONTEXT)?);
+        let invalid =
+            |message: &'static str| S3Error::argument(METHOD, method_name.unwrap_or("null"), message);
+        let method = match (method_name, customer_key(head)?) {
             (Some(_), Some(_)) => {
-                return Err(wrong(
+                return Err(invalid(
                     "Server Side Encryption with Customer provided key is incompatible with the encryption method specified",
                 ));
             }
@@ -83,12 +84,12 @@ impl AskedEncryption {
                 key: kms::name_or_default(key)?,
                 context: context.map(checked_context).transpose()?.unwrap_or_default(),
             },
-            (Some("aws:kms:dsse" | "aws:fsx"), None) => return Err(S3Error::header_not_offered(METHOD)),
+            (Some("aws:kms:dsse" | "aws:fsx"), None) => return Err(S3Error::unsupported_header(METHOD)),
             (Some(other), None) if !other.eq_ignore_ascii_case(AES256) => {
-                return Err(wrong("The encryption method specified is not supported"));
+                return Err(invalid("The encryption method specified is not supported"));
             }
             _ if key.or(context).is_some() => {
-                return Err(wrong(
+                return Err(invalid(
                     "Server Side Encryption with KMS managed key requires HTTP header x-amz-server-side-encryption : aws:kms",
                 ));
             }
@@ -96,11 +97,11 @@ impl AskedEncryption {
             (None, Some(customer)) => Method::Customer(customer),
             (None, None) => Method::Default,
         };
-        let bucket_key = given(head, BUCKET_KEY)?.map(|word| word.eq_ignore_ascii_case("true"));
+        let bucket_key = non_empty_header(head, BUCKET_KEY)?.map(|value| value.eq_ignore_ascii_case("true"));
         Ok(Self { method, bucket_key })
     }
 
-    /// Whether the request says how, and does not leave it to the bucket.
+    /// Returns whether the request specifies an encryption method instead of using the bucket's default.
     pub fn is_given(&self) -> bool {
         self.method != Method::Default
     }
@@ -114,9 +115,9 @@ impl AskedEncryption {
     }
 }
 
-/// The key that a request brings for its object.
+/// Parses the SSE-C key for the request's object.
 pub fn customer_key(head: &Head<'_>) -> Result<Option<CustomerKey>> {
-    key_in(
+    parse_customer_key(
         head,
         [
             CUSTOMER_ALGORITHM,
@@ -126,9 +127,9 @@ pub fn customer_key(head: &Head<'_>) -> Result<Option<CustomerKey>> {
     )
 }
 
-/// The key that a copy brings for its source.
+/// Parses the SSE-C key for the source of a copy.
 pub(crate) fn source_customer_key(head: &Head<'_>) -> Result<Option<CustomerKey>> {
-    key_in(
+    parse_customer_key(
         head,
         [
             "x-amz-copy-source-server-side-encryption-customer-algorithm",
@@ -138,25 +139,32 @@ pub(crate) fn source_customer_key(head: &Head<'_>) -> Result<Option<CustomerKey>
     )
 }
 
-fn key_in(head: &Head<'_>, [algorithm, key, digest]: [&'static str; 3]) -> Result<Option<CustomerKey>> {
-    let wrong = |name: &str, what: &str| {
+fn parse_customer_key(
+    head: &Head<'_>,
+    [algorithm, key, digest]: [&'static str; 3],
+) -> Result<Option<CustomerKey>> {
+    let invalid = |name: &str, what: &str| {
         let message = format!(
             "Requests specifying Server Side Encryption with Customer provided keys must provide {what}."
         );
         S3Error::new(ErrorCode::InvalidArgument, message).with("ArgumentName", name)
     };
-    let no_key = || wrong(key, "an appropriate secret key: 32 bytes in base64");
-    let (text, said) = match (given(head, algorithm)?, given(head, key)?, given(head, digest)?) {
+    let no_key = || invalid(key, "an appropriate secret key: 32 bytes in base64");
+    let (text, expected_md5) = match (
+        non_empty_header(head, algorithm)?,
+        non_empty_header(head, key)?,
+        non_empty_header(head, digest)?,
+    ) {
         (None, None, None) => return Ok(None),
-        (None, ..) => return Err(wrong(algorithm, "a valid encryption algorithm")),
+        (None, ..) => return Err(invalid(algorithm, "a valid encryption algorithm")),
         (_, None, _) => return Err(no_key()),
-        (Some(AES256), Some(text), said) => (text, said.unwrap_or_default()),
+        (Some(AES256), Some(text), expected_md5) => (text, expected_md5.unwrap_or_default()),
         _ => return Err(ErrorCode::InvalidEncryptionAlgorithmError.into()),
     };
     let bytes = Zeroizing::new(BASE64.decode(text).map_err(|_| no_key())?);
     let customer = CustomerKey::new(&bytes, md5(&bytes)).ok_or_else(no_key)?;
-    if BASE64.encode(customer.md5()) != said {
-        return Err(wrong(digest, "the MD5 of that secret key"));
+    if BASE64.encode(customer.md5()) != expected_md5 {
+        return Err(invalid(digest, "the MD5 digest of the secret key"));
     }
     Ok(Some(customer))
 }
@@ -167,22 +175,23 @@ fn checked_context(text: &str) -> Result<String> {
         return Ok(text.to_owned());
     }
     let message = format!(
-        "The encryption context must be a JSON object of strings, in at most {CONTEXT_BYTES_MAX} bytes of base64."
+        "The encryption context must be a base64-encoded JSON object with string values, at most {CONTEXT_BYTES_MAX} bytes long when encoded."
     );
     Err(S3Error::argument(CONTEXT, text, message))
 }
 
-/// An empty header says nothing.
-fn given<'a>(head: &'a Head<'_>, name: &'static str) -> Result<Option<&'a str>> {
+/// Returns a header's value, treating an empty header as absent.
+fn non_empty_header<'a>(head: &'a Head<'_>, name: &'static str) -> Result<Option<&'a str>> {
     Ok(head.amz(name)?.filter(|value| !value.is_empty()))
 }
 
-/// What answers tell of a version's encryption, for `Reply::with_encryption`: nothing if it has no key of its own.
+/// Returns the response headers that describe a version's encryption, for `Reply::with_encryption`. The
+/// result is empty if the version has no object key.
 pub fn describe(metadata: &Metadata, customer: Option<&CustomerKey>) -> Headers {
     headers(metadata.extras().encryption.as_ref(), customer)
 }
 
-/// The same of one that is being stored.
+/// Like [`describe`], for an object that is being stored.
 pub fn headers(encryption: Option<&ObjectEncryption>, customer: Option<&CustomerKey>) -> Headers {
     let mut headers = Headers::new();
     match encryption {

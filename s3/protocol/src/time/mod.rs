@@ -1,10 +1,11 @@
-//! Points in time as S3 writes them: HTTP dates, ISO 8601, and the basic form
-//! of signatures. No clock lives here: "now" is always handed in.
+//! Timestamps in the formats that S3 uses: HTTP dates, ISO 8601, and the ISO 8601 basic format of signatures.
+//! This module never reads a clock; callers pass in the current time.
 //!
-//! The calendar is chrono's. Its format strings are too slow for every response and listing entry, and its parsers accept
-//! other texts than S3 does, so digits are written and read here.
+//! Calendar arithmetic uses chrono. Formatting and parsing are implemented here, because chrono's format
+//! strings are too slow to run for every response and listing entry, and its parsers do not accept the same
+//! inputs as S3.
 
-pub mod written;
+pub mod human;
 
 use chrono::{DateTime, Datelike as _, NaiveDate, NaiveDateTime, Timelike as _};
 use std::time::{Duration, SystemTime};
@@ -13,7 +14,7 @@ use std::time::{Duration, SystemTime};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UnixMs(pub u64);
 
-/// The last moment that has a four-digit year: 9999-12-31T23:59:59.999Z.
+/// The last instant with a four-digit year: 9999-12-31T23:59:59.999Z.
 const LAST_MS: u64 = 253_402_300_799_999;
 
 const DAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
@@ -31,31 +32,29 @@ const MONTHS: [&str; 12] = [
 ];
 
 impl UnixMs {
-    /// From whole seconds since the epoch.
     #[inline]
     pub fn from_seconds(seconds: u64) -> Self {
         Self(seconds.saturating_mul(1000))
     }
 
-    /// Whole seconds since the epoch, rounded down.
+    /// Returns whole seconds since the epoch, rounded down.
     #[inline]
     pub fn seconds(self) -> u64 {
         self.0 / 1000
     }
 
-    /// The same moment as the standard library knows it.
     #[inline]
     pub fn to_system_time(self) -> SystemTime {
         SystemTime::UNIX_EPOCH + Duration::from_millis(self.0.min(LAST_MS))
     }
 
-    /// Later times are clamped to the end of the year 9999, so the conversion cannot fail.
+    /// Clamps times to the end of the year 9999, so the conversion cannot fail.
     fn civil(self) -> NaiveDateTime {
         let time = DateTime::from_timestamp_millis(self.0.min(LAST_MS).cast_signed());
         time.unwrap_or(DateTime::UNIX_EPOCH).naive_utc()
     }
 
-    /// `Wed, 21 Oct 2015 07:28:00 GMT`, as in Last-Modified.
+    /// Formats the time as in Last-Modified: `Wed, 21 Oct 2015 07:28:00 GMT`.
     pub fn http_date(self) -> String {
         let time = self.civil();
         let mut out = String::with_capacity(29);
@@ -69,7 +68,7 @@ impl UnixMs {
         out
     }
 
-    /// `2015-10-21T07:28:00.000Z`, as in listings.
+    /// Formats the time as in listings: `2015-10-21T07:28:00.000Z`.
     pub fn iso8601(self) -> String {
         let time = self.civil();
         let mut out = String::with_capacity(24);
@@ -79,7 +78,7 @@ impl UnixMs {
         out
     }
 
-    /// `20151021T072800Z`, as in signatures.
+    /// Formats the time as in signatures: `20151021T072800Z`.
     pub fn amz_date(self) -> String {
         let time = self.civil();
         let mut out = String::with_capacity(16);
@@ -88,7 +87,7 @@ impl UnixMs {
         out
     }
 
-    /// Reads `20151021T072800Z`.
+    /// Parses the format `20151021T072800Z`.
     pub fn parse_amz_date(text: &str) -> Option<Self> {
         let b = text.as_bytes();
         if b.len() != 16 || b[8] != b'T' || b[15] != b'Z' {
@@ -104,12 +103,12 @@ impl UnixMs {
         )
     }
 
-    /// Reads an HTTP date in any of the three forms of RFC 9110, section
-    /// 5.6.7. Two-digit years below 70 are of the 21st century.
+    /// Parses an HTTP date in any of the three formats of RFC 9110, section 5.6.7. Two-digit years below 70
+    /// are in the 21st century.
     pub fn parse_http_date(text: &str) -> Option<Self> {
         let text = text.trim();
         if let Some((weekday, rest)) = text.split_once(", ") {
-            // The last is how mail writes it, and signers of S3's first years.
+            // `+0000` is the email date format, which early S3 signers also used.
             let zones = [" GMT", " UTC", " +0000"];
             let rest = zones.iter().find_map(|zone| rest.strip_suffix(zone))?;
             if DAYS.contains(&weekday) {
@@ -201,8 +200,7 @@ fn digits(bytes: &[u8]) -> Option<u64> {
     })
 }
 
-/// `None` for dates that do not exist or lie before 1970. A leap second
-/// counts as the second before it.
+/// Returns `None` for invalid dates and dates before 1970. A leap second is treated as the preceding second.
 fn from_civil(year: u64, month: u64, day: u64, hour: u64, minute: u64, second: u64) -> Option<UnixMs> {
     if !(1970..=9999).contains(&year) || second > 60 {
         return None;
@@ -218,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn known_moments_are_written_in_every_form() {
+    fn formats_known_timestamps() {
         let t = UnixMs(1_445_412_480_123);
         assert_eq!(t.http_date(), "Wed, 21 Oct 2015 07:28:00 GMT");
         assert_eq!(t.iso8601(), "2015-10-21T07:28:00.123Z");
@@ -228,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn the_three_http_forms_are_read() {
+    fn parses_all_three_http_date_formats() {
         let expected = Some(UnixMs::from_seconds(784_111_777));
         for text in [
             "Sun, 06 Nov 1994 08:49:37 GMT",
@@ -240,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_dates_are_refused() {
+    fn rejects_invalid_dates() {
         for text in [
             "",
             "yesterday",
@@ -273,14 +271,14 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn every_second_survives_writing_and_reading(seconds in 0..=LAST_MS / 1000) {
+        fn formatting_and_parsing_round_trip(seconds in 0..=LAST_MS / 1000) {
             let t = UnixMs::from_seconds(seconds);
             proptest::prop_assert_eq!(UnixMs::parse_http_date(&t.http_date()), Some(t));
             proptest::prop_assert_eq!(UnixMs::parse_amz_date(&t.amz_date()), Some(t));
         }
 
         #[test]
-        fn reading_never_panics(text in ".{0,40}") {
+        fn parsing_never_panics(text in ".{0,40}") {
             let _ = UnixMs::parse_http_date(&text);
             let _ = UnixMs::parse_amz_date(&text);
         }

@@ -1,12 +1,12 @@
-//! Errors as the visitors of a website see them: HTML in place of XML, laid out as at Amazon.
+//! Error pages for website visitors. They use HTML instead of XML, with the same layout as Amazon S3.
 
-use crate::answer::{Reply, RequestIds};
 use crate::error::S3Error;
 use crate::percent::{self, Slash};
+use crate::responses::{Reply, RequestIds};
 
-/// The header that names the error, whichever page shows it.
+/// The header that carries the error code, whether the default or a custom error page is served.
 pub const ERROR_CODE: &str = "x-amz-error-code";
-/// Details of errors that a page shows.
+/// The error details that are shown on the page.
 const DETAILS: [&str; 6] = [
     "BucketName",
     "Key",
@@ -15,18 +15,19 @@ const DETAILS: [&str; 6] = [
     "RangeRequested",
     "ActualObjectSize",
 ];
-/// Details that tell why the website's own page is not shown.
+/// The details that explain why the custom error document could not be served.
 const DOCUMENT_CODE: &str = "ErrorDocumentCode";
 const DOCUMENT_MESSAGE: &str = "ErrorDocumentMessage";
 
-/// `error`, telling besides that the website's error document could not be read because of `failure`.
+/// Adds details to `error` reporting that the website's error document could not be read because of
+/// `failure`.
 pub fn with_failed_document(error: S3Error, failure: &S3Error) -> S3Error {
     error
         .with(DOCUMENT_CODE, failure.code().as_str())
         .with(DOCUMENT_MESSAGE, failure.message())
 }
 
-/// Headers that tell an error.
+/// Returns the response headers that describe an error.
 pub fn error_headers(error: &S3Error) -> Vec<(&'static str, String)> {
     let mut headers = vec![
         (ERROR_CODE, error.code().as_str().to_owned()),
@@ -37,7 +38,7 @@ pub fn error_headers(error: &S3Error) -> Vec<(&'static str, String)> {
     headers
 }
 
-/// The gateway's own page for an error.
+/// Builds the gateway's default error page.
 pub fn error_page(error: &S3Error, ids: &RequestIds) -> Reply {
     let status = error.status();
     let mut page = format!("<html>\n<head><title>{status}</title></head>\n<body>\n<h1>{status}</h1>\n");

@@ -1,39 +1,38 @@
-//! Buckets as websites, as pure code: what a configuration may say, where it sends visitors, and how errors look to them.
+//! Static website hosting, as pure code: configuration parsing, redirects and error pages.
 
 mod error_page;
 mod routing;
 
 pub use error_page::{ERROR_CODE, error_headers, error_page, with_failed_document};
-pub use routing::{Asked, folder_redirect, redirect};
+pub use routing::{WebsiteRequest, folder_redirect, redirect};
 
-use crate::answer::Reply;
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::limits::KEY_BYTES_MAX;
+use crate::responses::Reply;
 use crate::xml::Element;
 use http::StatusCode;
 use routing::{Redirect, Rule};
 
-/// Root of the document.
 pub const ROOT: &str = "WebsiteConfiguration";
-/// Routing rules of one website, as in S3.
+/// Maximum number of routing rules per website, as in Amazon S3.
 const RULES_MAX: usize = 50;
 
 /// A website's configuration.
 #[derive(Debug, Default)]
 pub struct Website {
-    /// What is appended to the key of a folder.
+    /// The index document suffix, which is appended to folder keys.
     pub index: String,
-    /// Key of the page for errors.
+    /// The key of the custom error page.
     pub error_document: Option<String>,
-    /// To redirect all requests is one rule without a condition.
+    /// `RedirectAllRequestsTo` is represented as a single rule without a condition.
     rules: Vec<Rule>,
 }
 
 impl Website {
-    /// Reads a configuration.
+    /// Parses a configuration.
     ///
     /// # Errors
-    /// MalformedXML, InvalidArgument and InvalidRequest, where S3 answers them.
+    /// MalformedXML, InvalidArgument or InvalidRequest, in the same cases as Amazon S3.
     pub fn read(root: &Element) -> Result<Self> {
         root.only(&[
             "IndexDocument",
@@ -78,9 +77,10 @@ impl Website {
         })
     }
 
-    /// The redirect of the first rule that fits: before the object is looked for, or after that has `failed` with a status.
-    pub fn redirect(&self, asked: &Asked<'_>, failed: Option<StatusCode>) -> Option<Reply> {
-        self.rules.iter().find_map(|rule| rule.apply(asked, failed))
+    /// Returns the redirect of the first matching rule. `failed` is `None` before the object is looked up,
+    /// and the error status after the lookup has failed.
+    pub fn redirect(&self, request: &WebsiteRequest<'_>, failed: Option<StatusCode>) -> Option<Reply> {
+        self.rules.iter().find_map(|rule| rule.apply(request, failed))
     }
 }
 
@@ -102,7 +102,7 @@ fn error_document(element: &Element) -> Result<String> {
 
 fn rules(element: &Element) -> Result<Vec<Rule>> {
     match element.only(&["RoutingRule"])?.children.len() {
-        0 => Err(element.malformed("lacks RoutingRule")),
+        0 => Err(element.malformed("is missing RoutingRule")),
         1..=RULES_MAX => element.children.iter().map(Rule::read).collect(),
         count => Err(S3Error::new(
             ErrorCode::InvalidRequest,

@@ -1,23 +1,24 @@
-//! Redirects of websites: routing rules, and the locations that they make. A visitor's path never chooses the host.
+//! Website routing rules and the redirects that they produce. A visitor's path can never determine the host
+//! of a redirect.
 
-use crate::answer::Reply;
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::limits::KEY_BYTES_MAX;
 use crate::percent::{self, Slash};
+use crate::responses::Reply;
 use crate::xml::Element;
 use http::StatusCode;
 use std::ops::RangeInclusive;
 
-/// What a visitor asked for.
+/// A visitor's request.
 #[derive(Clone, Copy, Debug)]
-pub struct Asked<'a> {
+pub struct WebsiteRequest<'a> {
     /// `http` or `https`.
     pub scheme: &'a str,
-    /// With its port.
+    /// Includes the port.
     pub host: &'a str,
-    /// The path, decoded and without its first slash.
+    /// The decoded path, without its leading slash.
     pub key: &'a str,
-    /// The query as it came.
+    /// The raw query string.
     pub query: Option<&'a str>,
 }
 
@@ -53,7 +54,7 @@ impl Rule {
             condition.only(&["KeyPrefixEquals", "HttpErrorCodeReturnedEquals"])?;
             if condition.children.is_empty() {
                 return Err(invalid(
-                    "Condition cannot be empty. To redirect all requests without a condition, leave it out.",
+                    "Condition cannot be empty. To redirect all requests, omit the Condition element.",
                 ));
             }
             rule.prefix = bounded(condition, "KeyPrefixEquals")?.unwrap_or_default();
@@ -62,23 +63,24 @@ impl Rule {
         Ok(rule)
     }
 
-    pub(super) fn apply(&self, asked: &Asked<'_>, failed: Option<StatusCode>) -> Option<Reply> {
-        let rest = asked
+    pub(super) fn apply(&self, request: &WebsiteRequest<'_>, failed: Option<StatusCode>) -> Option<Reply> {
+        let rest = request
             .key
             .strip_prefix(&self.prefix)
             .filter(|_| self.failed == failed)?;
         let to = &self.redirect;
-        // Replacements are parts of a URL, not keys: sites put `#!/` or `search?page=` there.
+        // Replacements are URL components rather than keys and are not encoded, because sites put `#!/` or
+        // `search?page=` in them.
         let mut path = match (&to.new_key, &to.new_prefix) {
             (Some(key), _) => key.clone(),
             (None, Some(prefix)) => format!("{prefix}{}", percent::encode(rest, Slash::Keep)),
-            (None, None) => percent::encode(asked.key, Slash::Keep),
+            (None, None) => percent::encode(request.key, Slash::Keep),
         };
         if !path.contains('?') {
-            append_query(&mut path, asked);
+            append_query(&mut path, request);
         }
-        let scheme = to.scheme.as_deref().unwrap_or(asked.scheme);
-        let host = to.host.as_deref().unwrap_or(asked.host);
+        let scheme = to.scheme.as_deref().unwrap_or(request.scheme);
+        let host = to.host.as_deref().unwrap_or(request.host);
         Some(redirect(
             to.status,
             format!("{scheme}://{host}/{path}").as_bytes(),
@@ -108,7 +110,9 @@ impl Redirect {
             ));
         }
         if redirect.host.as_deref() == Some("") {
-            return Err(invalid("HostName is empty. Name a host, such as example.com."));
+            return Err(invalid(
+                "HostName cannot be empty. Specify a host such as example.com.",
+            ));
         }
         if redirect.new_key.is_some() && redirect.new_prefix.is_some() {
             return Err(invalid(
@@ -119,19 +123,19 @@ impl Redirect {
     }
 }
 
-/// Sends whoever named a folder without its slash to the folder.
-pub fn folder_redirect(asked: &Asked<'_>) -> Reply {
-    let path = percent::encode(asked.key, Slash::Keep);
-    // To a browser `//name/` would be another host.
+/// Redirects a request for a folder that lacks the trailing slash.
+pub fn folder_redirect(request: &WebsiteRequest<'_>) -> Reply {
+    let path = percent::encode(request.key, Slash::Keep);
+    // A browser would interpret `//name/` as a different host.
     let mut location = match path.strip_prefix('/') {
         Some(rest) => format!("/%2F{rest}/"),
         None => format!("/{path}/"),
     };
-    append_query(&mut location, asked);
+    append_query(&mut location, request);
     redirect(StatusCode::FOUND, location.as_bytes())
 }
 
-/// A redirect to `location`, in which what cannot stand in a URL is percent-encoded.
+/// Builds a redirect to `location`, percent-encoding bytes that are not allowed in a URL.
 pub fn redirect(status: StatusCode, location: &[u8]) -> Reply {
     let mut url = String::with_capacity(location.len());
     for &byte in location {
@@ -144,8 +148,8 @@ pub fn redirect(status: StatusCode, location: &[u8]) -> Reply {
     Reply::empty(status).with_headers([("location", url)])
 }
 
-fn append_query(path: &mut String, asked: &Asked<'_>) {
-    if let Some(query) = asked.query {
+fn append_query(path: &mut String, request: &WebsiteRequest<'_>) {
+    if let Some(query) = request.query {
         path.extend(["?", query]);
     }
 }
@@ -164,9 +168,9 @@ fn status(parent: &Element, name: &'static str, valid: RangeInclusive<u16>) -> R
         return Ok(None);
     };
     if !valid.contains(&number) {
-        let (least, most) = valid.into_inner();
+        let (min, max) = valid.into_inner();
         return Err(invalid(&format!(
-            "The provided {name} ({number}) is not valid. Valid codes are {least} to {most}."
+            "The provided {name} ({number}) is not valid. Valid codes are {min} to {max}."
         )));
     }
     Ok(StatusCode::from_u16(number).ok())

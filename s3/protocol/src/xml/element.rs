@@ -1,28 +1,29 @@
-//! A configuration document as a tree, bounded in depth and in elements. The size of the document is the caller's bound.
+//! A configuration document parsed into a tree, with limits on depth and element count. The caller must limit
+//! the document's size.
 
 use super::{XmlReader, XmlWriter};
 use crate::error::{ErrorCode, Result, S3Error};
 use std::fmt::Display;
 use std::str::FromStr;
 
-/// Elements of one document: 1000 rules, the most that S3 takes, of 32 elements each.
+/// Maximum number of elements in a document: S3's maximum of 1000 rules, at 32 elements each.
 const ELEMENTS_MAX: usize = 32_000;
 
-/// An element with text or with children. Attributes and namespaces are dropped.
+/// An element that contains either text or children. Attributes and namespaces are dropped.
 ///
-/// Every error of its methods is MalformedXML, with a message that names the element.
+/// All methods fail with MalformedXML and a message that names the element.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Element {
-    /// Its local name.
+    /// The local name.
     pub name: String,
-    /// Its text with all white space; empty if it has children.
+    /// The text, including all white space. Empty if the element has children.
     pub text: String,
-    /// Its children, in order.
+    /// In document order.
     pub children: Vec<Element>,
 }
 
 impl Element {
-    /// Reads a document whose root has this name.
+    /// Parses a document whose root element must be named `root`.
     pub fn parse(document: &[u8], root: &str) -> Result<Self> {
         let mut xml = XmlReader::open(document, root)?;
         let mut left = ELEMENTS_MAX;
@@ -40,9 +41,9 @@ impl Element {
         };
         *left = left
             .checked_sub(1)
-            .ok_or_else(|| element.malformed("is one element too many"))?;
+            .ok_or_else(|| element.malformed("exceeds the maximum number of elements"))?;
         if next.is_some() && !std::mem::take(&mut element.text).trim_ascii().is_empty() {
-            return Err(element.malformed("has both text and elements"));
+            return Err(element.malformed("contains both text and child elements"));
         }
         while let Some(name) = next {
             element.children.push(Self::read(xml, name, left)?);
@@ -51,95 +52,98 @@ impl Element {
         Ok(element)
     }
 
-    /// The refusal of this element; `what` goes on after its name.
-    pub fn malformed(&self, what: impl Display) -> S3Error {
+    /// Returns a MalformedXML error for this element. `problem` continues the sentence after the element's
+    /// name.
+    pub fn malformed(&self, problem: impl Display) -> S3Error {
         S3Error::new(
             ErrorCode::MalformedXML,
             format!(
-                "The XML you provided did not validate against the schema: {:.64} {what}.",
+                "The XML you provided did not validate against the schema: {:.64} {problem}.",
                 self.name
             ),
         )
     }
 
-    /// Itself, if it has no text and no other children than these.
-    pub fn only(&self, known: &[&str]) -> Result<&Self> {
+    /// Checks that the element has no text and only children with the given names.
+    pub fn only(&self, allowed: &[&str]) -> Result<&Self> {
         match self
             .children
             .iter()
-            .find(|child| !known.contains(&child.name.as_str()))
+            .find(|child| !allowed.contains(&child.name.as_str()))
         {
-            Some(other) => Err(other.malformed(format_args!("has no place in {}", self.name))),
+            Some(other) => Err(other.malformed(format_args!("is not allowed in {}", self.name))),
             None if !self.text.trim_ascii().is_empty() => {
-                Err(self.malformed("has text in place of elements"))
+                Err(self.malformed("must contain child elements, not text"))
             }
             None => Ok(self),
         }
     }
 
-    /// All children of this name.
+    /// Returns all children with the given name.
     pub fn all(&self, name: &'static str) -> impl Iterator<Item = &Self> {
         self.children.iter().filter(move |child| child.name == name)
     }
 
-    /// The child of this name, of which there may be one.
+    /// Returns the optional child with the given name. Fails if there is more than one.
     pub fn child(&self, name: &'static str) -> Result<Option<&Self>> {
         let mut all = self.all(name);
         match (all.next(), all.next()) {
-            (_, Some(second)) => Err(second.malformed(format_args!("stands twice in {}", self.name))),
+            (_, Some(second)) => {
+                Err(second.malformed(format_args!("appears more than once in {}", self.name)))
+            }
             (first, None) => Ok(first),
         }
     }
 
-    /// The child of this name, of which there must be one.
+    /// Returns the child with the given name. Fails unless there is exactly one.
     pub fn required(&self, name: &'static str) -> Result<&Self> {
         self.child(name)?
-            .ok_or_else(|| self.malformed(format_args!("lacks {name}")))
+            .ok_or_else(|| self.malformed(format_args!("is missing {name}")))
     }
 
-    /// Its text as it was written, if it has no children.
+    /// Returns the untrimmed text. Fails if the element has children.
     pub fn as_str(&self) -> Result<&str> {
         if self.children.is_empty() {
             Ok(&self.text)
         } else {
-            Err(self.malformed("has elements in place of text"))
+            Err(self.malformed("must contain text, not child elements"))
         }
     }
 
-    /// Its text without white space around it, as a number, a `bool` or the like.
+    /// Parses the trimmed text, for example as a number or a `bool`.
     pub fn value<T: FromStr>(&self) -> Result<T> {
         let text = self.as_str()?.trim_ascii();
         text.parse()
-            .map_err(|_| self.malformed(format_args!("cannot be '{text:.64}'")))
+            .map_err(|_| self.malformed(format_args!("has the invalid value '{text:.64}'")))
     }
 
-    /// What its text stands for among these words.
-    pub fn one_of<T: Copy>(&self, words: &[(&str, T)]) -> Result<T> {
+    /// Looks up the trimmed text in `choices` and returns the associated value.
+    pub fn one_of<T: Copy>(&self, choices: &[(&str, T)]) -> Result<T> {
         let text = self.as_str()?.trim_ascii();
-        let found = words.iter().find(|(word, _)| *word == text);
-        found.map(|(_, meant)| *meant).ok_or_else(|| {
-            let words: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
-            self.malformed(format_args!("must be {}", words.join(" or ")))
+        let found = choices.iter().find(|(word, _)| *word == text);
+        found.map(|(_, value)| *value).ok_or_else(|| {
+            let choices: Vec<&str> = choices.iter().map(|(word, _)| *word).collect();
+            self.malformed(format_args!("must be {}", choices.join(" or ")))
         })
     }
 
-    /// [`Element::as_str`] of a child that may be there.
+    /// Returns [`Element::as_str`] of an optional child.
     pub fn text_of(&self, name: &'static str) -> Result<Option<&str>> {
         self.child(name)?.map(Self::as_str).transpose()
     }
 
-    /// [`Element::value`] of a child that may be there.
+    /// Returns [`Element::value`] of an optional child.
     pub fn value_of<T: FromStr>(&self, name: &'static str) -> Result<Option<T>> {
         self.child(name)?.map(Self::value).transpose()
     }
 
-    /// Writes it into another document.
+    /// Writes the element into another document.
     pub fn write(&self, xml: &mut XmlWriter) {
         xml.open(&self.name);
         self.write_rest(xml);
     }
 
-    /// The document whose root it is, in S3's namespace.
+    /// Serializes the element as the root of a document in S3's namespace.
     pub fn to_document(&self) -> String {
         let mut xml = XmlWriter::new();
         xml.root(&self.name);
@@ -161,9 +165,9 @@ mod tests {
     use super::{ELEMENTS_MAX, Element};
 
     #[test]
-    fn a_tree_is_read_as_people_indent_it_and_written_back() {
+    fn indented_document_round_trips() {
         let text = "\u{feff}<R>\r\n <N> 7\n</N><!-- c -->\r\n <P> a&amp;&lt;</P><E/></R>\r\n";
-        let root = Element::parse(text.as_bytes(), "R").expect("a document");
+        let root = Element::parse(text.as_bytes(), "R").expect("document should parse");
         assert_eq!(root.value_of::<u8>("N"), Ok(Some(7)));
         assert_eq!(root.text_of("P"), Ok(Some(" a&<")));
         assert!(root.only(&["N", "P"]).is_err() && root.required("X").is_err());
@@ -171,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn mixed_deep_and_wide_documents_are_refused() {
+    fn rejects_mixed_content_and_too_deep_or_too_large_documents() {
         let deep = "<a>".repeat(1000) + &"</a>".repeat(1000);
         for content in ["x<a/>", "<a/>x", &deep, &"<a/>".repeat(ELEMENTS_MAX)] {
             assert!(

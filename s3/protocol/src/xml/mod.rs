@@ -1,5 +1,5 @@
-//! XML in and out: a bounded reader that knows no entities, and a writer.
-//! What the documents mean lives in [`super::request_xml`] and [`super::answer`].
+//! XML input and output: a size-limited reader that supports no custom entities, and a writer. The documents
+//! themselves are defined in [`super::request_xml`] and [`super::answer`].
 
 mod element;
 mod reader;

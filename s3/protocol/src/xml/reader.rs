@@ -1,25 +1,25 @@
-//! A pull reader for small request documents. It refuses DOCTYPE, processing
-//! instructions and every entity but XML's own five, bounds depth and text,
-//! and makes no tree. The size of the whole document is the caller's bound.
+//! A pull parser for small request documents. It rejects DOCTYPE, processing instructions and all entities
+//! except the five predefined ones. It limits nesting depth and text length, and does not build a tree. The
+//! caller must limit the size of the whole document.
 
 use crate::error::{Result, S3Error};
 use crate::limits::XML_DEPTH_MAX;
 use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
 
-/// Walks one document element by element. Reading follows the nesting: after
-/// [`XmlReader::next_child`] has named a child, that child must be consumed
-/// by [`XmlReader::text`] or by `next_child` until it answers `None`.
+/// Reads a document one element at a time, following its nesting. After [`XmlReader::next_child`] returns a
+/// child, the caller must consume that child, either with [`XmlReader::text`] or by calling `next_child`
+/// until it returns `None`.
 pub struct XmlReader<'a> {
     reader: Reader<&'a [u8]>,
     depth: usize,
 }
 
 impl<'a> XmlReader<'a> {
-    /// Opens a document whose root element has this local name.
+    /// Opens a document whose root element must have the local name `root`.
     ///
     /// # Errors
-    /// MalformedXML if it is not UTF-8, or another root stands first.
+    /// MalformedXML if the document is not UTF-8 or has a different root.
     pub fn open(document: &'a [u8], root: &str) -> Result<Self> {
         let text = std::str::from_utf8(document).map_err(|_| S3Error::malformed_xml())?;
         let mut reader = Reader::from_str(text.strip_prefix('\u{feff}').unwrap_or(text));
@@ -34,11 +34,11 @@ impl<'a> XmlReader<'a> {
         }
     }
 
-    /// Enters the next child of the current element and gives its local
-    /// name; `None` when the current element has ended (and is left).
+    /// Enters the next child of the current element and returns its local name. At the end of the current
+    /// element, leaves it and returns `None`.
     ///
     /// # Errors
-    /// MalformedXML on text between elements and whatever is not well-formed.
+    /// MalformedXML for text between elements, or if the XML is not well-formed.
     pub fn next_child(&mut self) -> Result<Option<String>> {
         loop {
             match self.event()? {
@@ -55,12 +55,11 @@ impl<'a> XmlReader<'a> {
         }
     }
 
-    /// The text of the current element, which is left; at most `bytes_max`.
-    /// White space is kept: a key may begin or end with it.
+    /// Returns the text of the current element, at most `bytes_max` bytes, and leaves the element. White
+    /// space is preserved, because a key may begin or end with it.
     ///
     /// # Errors
-    /// MalformedXML if the element has children, is too long, or is not
-    /// well-formed.
+    /// MalformedXML if the element has children, is too long, or is not well-formed.
     pub fn text(&mut self, bytes_max: usize) -> Result<String> {
         match self.text_until_child(bytes_max)? {
             (text, None) => Ok(text),
@@ -68,7 +67,8 @@ impl<'a> XmlReader<'a> {
         }
     }
 
-    /// The text up to the next child, which is entered and named, or up to the end of the current element, which is left.
+    /// Returns the text up to the next child or the end of the current element. In the first case, enters the
+    /// child and returns its name; in the second, leaves the element.
     pub(super) fn text_until_child(&mut self, bytes_max: usize) -> Result<(String, Option<String>)> {
         let mut out = String::new();
         loop {
@@ -90,11 +90,8 @@ impl<'a> XmlReader<'a> {
         }
     }
 
-    /// Checks that nothing but comments and white space follows the root,
-    /// which must have been left.
-    ///
-    /// # Errors
-    /// MalformedXML otherwise.
+    /// Checks that only comments and white space follow the root element, which must have been fully
+    /// consumed. Fails with MalformedXML otherwise.
     pub fn finish(mut self) -> Result<()> {
         loop {
             match self.event()? {
@@ -119,7 +116,7 @@ impl<'a> XmlReader<'a> {
     }
 }
 
-/// What a reference without `&` and `;` stands for.
+/// Resolves an entity or character reference, given without its `&` and `;`.
 fn entity(reference: &str) -> Result<char> {
     Ok(match reference {
         "lt" => '<',
@@ -131,8 +128,8 @@ fn entity(reference: &str) -> Result<char> {
     })
 }
 
-/// A character reference without `&` and `;`: `#10` or `#xA`. Unlike XML 1.0,
-/// control characters are let through, NUL too: S3's own listings hold them.
+/// Resolves a character reference such as `#10` or `#xA`. Unlike XML 1.0, this allows control characters,
+/// including NUL, because S3's own listings contain them.
 fn character(reference: &str) -> Option<char> {
     let number = reference.strip_prefix('#')?;
     let (digits, radix) = match number.strip_prefix(['x', 'X']) {
@@ -150,7 +147,7 @@ mod tests {
     use super::*;
     use crate::error::ErrorCode;
 
-    /// Reads `<R>` with any number of `<K>` texts.
+    /// Returns the texts of the `<K>` children of an `<R>` document.
     fn keys(document: &[u8]) -> Result<Vec<String>> {
         let mut xml = XmlReader::open(document, "R")?;
         let mut keys = Vec::new();
@@ -165,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_keep_white_space_and_references() {
+    fn text_preserves_white_space_and_resolves_references() {
         let document = "\u{feff}<?xml version='1.0'?><!-- c --><R xmlns='x'>\n <K> a&amp;&#x1;&#10;</K>\
                         <K/><s:K xmlns:s='y'><![CDATA[<&>]]></s:K></R>\n";
         assert_eq!(
@@ -175,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn hostile_documents_are_refused() {
+    fn rejects_malformed_and_malicious_documents() {
         let deep = format!("<R>{}", "<K>".repeat(100_000));
         let long = format!("<R><K>{}</K></R>", "x".repeat(65));
         for document in [
@@ -200,9 +197,9 @@ mod tests {
             deep.as_str(),
             long.as_str(),
         ] {
-            let refused = keys(document.as_bytes()).err().map(|e| e.code());
+            let result = keys(document.as_bytes()).err().map(|e| e.code());
             assert_eq!(
-                refused,
+                result,
                 Some(ErrorCode::MalformedXML),
                 "{}",
                 &document[..document.len().min(60)]
@@ -213,18 +210,18 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn nothing_makes_the_reader_panic(bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..200)) {
+        fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..200)) {
             let _ = keys(&bytes);
         }
 
         #[test]
-        fn near_documents_do_not_panic(text in "[<>/&;#xRK!\\[\\]?'\" -]{0,60}") {
+        fn xml_like_text_does_not_panic(text in "[<>/&;#xRK!\\[\\]?'\" -]{0,60}") {
             let _ = keys(format!("<R>{text}</R>").as_bytes());
             let _ = keys(text.as_bytes());
         }
 
         #[test]
-        fn what_the_writer_writes_is_read_back(key in proptest::arbitrary::any::<String>()) {
+        fn writer_output_round_trips(key in proptest::arbitrary::any::<String>()) {
             let mut xml = super::super::XmlWriter::new();
             xml.root("R");
             xml.text("K", &key);

@@ -1,17 +1,15 @@
-//! Writes S3's documents: plain elements in a given order. Escaping differs
-//! from quick-xml's in one point that S3 clients need: characters that XML
-//! 1.0 cannot hold (a key may be any UTF-8) are written as `&#xN;`, as S3
-//! does, so that such a key can be listed and deleted.
+//! Writes S3's XML documents, which consist of plain elements in a fixed order. Escaping differs from
+//! quick-xml in one way that S3 clients depend on. A key can be any UTF-8, so characters that XML 1.0 does
+//! not allow are written as `&#xN;`, as S3 does. This lets clients list and delete such keys.
 
 use std::fmt::Write as _;
 
 /// S3's namespace, unchanged since 2006.
 const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 
-/// What every document begins with.
+/// The XML declaration that starts every document.
 pub const DECLARATION: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
 
-/// A document being written.
 #[derive(Debug)]
 pub struct XmlWriter {
     out: String,
@@ -24,7 +22,8 @@ impl Default for XmlWriter {
 }
 
 impl XmlWriter {
-    /// A whole document: its root in S3's namespace, and what `content` writes into that.
+    /// Builds a complete document with a root element in S3's namespace. `content` writes the root's
+    /// children.
     pub fn document(root: &str, content: impl FnOnce(&mut Self)) -> String {
         let mut xml = Self::new();
         xml.root(root);
@@ -33,12 +32,12 @@ impl XmlWriter {
         xml.finish()
     }
 
-    /// Starts with the XML declaration.
+    /// Starts a document with the XML declaration.
     pub fn new() -> Self {
         Self::with_capacity(512)
     }
 
-    /// Starts with the XML declaration and room for `bytes`.
+    /// Starts a document with the XML declaration, preallocating `bytes` bytes.
     pub fn with_capacity(bytes: usize) -> Self {
         let mut out = String::with_capacity(bytes.max(64));
         out.push_str(DECLARATION);
@@ -57,7 +56,7 @@ impl XmlWriter {
         self.out.push('>');
     }
 
-    /// Opens an element with attributes, which are written as they are.
+    /// Opens an element with attributes, which are not escaped.
     pub fn open_with(&mut self, name: &str, attributes: &str) {
         let _ = write!(self.out, "<{name} {attributes}>");
     }
@@ -69,29 +68,28 @@ impl XmlWriter {
         self.out.push('>');
     }
 
-    /// One element with text.
+    /// Writes an element that contains text.
     pub fn text(&mut self, name: &str, text: &str) {
         self.open(name);
         escape_into(&mut self.out, text);
         self.close(name);
     }
 
-    /// Text of the element that is open.
+    /// Writes text into the currently open element.
     pub fn content(&mut self, text: &str) {
         escape_into(&mut self.out, text);
     }
 
-    /// One element with a number.
+    /// Writes an element that contains a number.
     pub fn number(&mut self, name: &str, number: u64) {
         let _ = write!(self.out, "<{name}>{number}</{name}>");
     }
 
-    /// One element with `true` or `false`.
+    /// Writes an element that contains `true` or `false`.
     pub fn boolean(&mut self, name: &str, value: bool) {
         let _ = write!(self.out, "<{name}>{value}</{name}>");
     }
 
-    /// The document.
     pub fn finish(self) -> String {
         self.out
     }
@@ -105,8 +103,8 @@ fn escape_into(out: &mut String, text: &str) {
             '<' => "&lt;",
             '>' => "&gt;",
             '"' => "&quot;",
-            // Tab, line feed and all of XML's own characters but carriage
-            // return, which a parser would turn into a line feed.
+            // All characters that XML allows are written unchanged, except carriage return, which a parser
+            // would convert to a line feed.
             '\t' | '\n' | ' '..='\u{fffd}' | '\u{10000}'.. => continue,
             _ => "",
         };
@@ -126,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_xml_cannot_hold_becomes_a_character_reference() {
+    fn escapes_invalid_xml_characters_as_references() {
         let mut xml = XmlWriter::new();
         xml.text("K", "a\u{0}\r\n\t\u{1f}é\u{fffe}\u{10ffff}<\"&'>");
         assert!(
@@ -136,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn the_root_carries_the_namespace() {
+    fn root_element_has_s3_namespace() {
         let mut xml = XmlWriter::default();
         xml.root("R");
         xml.number("N", 7);

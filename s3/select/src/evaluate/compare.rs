@@ -1,4 +1,4 @@
-//! Equality and order. Values of different types are not equal, and which is the greater is unknown.
+//! Equality and ordering. Values of different types are unequal, and their order is unknown.
 
 use super::{Evaluator, weight};
 use crate::Result;
@@ -70,7 +70,7 @@ impl Evaluator {
         }
         self.spend(weight(left) + weight(right))?;
         Ok(match (left, right) {
-            // JSON has timestamps only as text.
+            // JSON can represent timestamps only as text.
             (Value::Timestamp(_), _) | (_, Value::Timestamp(_)) => left
                 .to_timestamp()
                 .zip(right.to_timestamp())

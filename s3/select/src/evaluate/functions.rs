@@ -1,4 +1,4 @@
-//! Functions of text and of time. An unknown argument makes the result NULL.
+//! String and date functions. A NULL or MISSING argument makes the result NULL.
 
 use super::{Evaluator, weight, wrong_type};
 use crate::limits::STEPS_PER_NEW_BYTE;
@@ -9,7 +9,7 @@ use crate::value::timestamp::Timestamp;
 use crate::{Code, Error, Result};
 
 impl Evaluator {
-    /// The parser has checked how many arguments there are.
+    /// The parser has already checked the number of arguments.
     pub(super) fn call(&self, function: Function, arguments: &[Value]) -> Result<Value> {
         let text = |index: usize| match &arguments[index] {
             Value::Text(text) => Ok(&**text),
@@ -42,9 +42,9 @@ impl Evaluator {
             Function::Trim { leading, trailing } => {
                 let mut characters: Vec<char> = text(1)?.chars().collect();
                 characters.sort_unstable();
-                let goes = |character: char| characters.binary_search(&character).is_ok();
-                let rest = text(0)?.trim_start_matches(|character| leading && goes(character));
-                self.new_text(rest.trim_end_matches(|character| trailing && goes(character)))?
+                let is_trimmed = |character: char| characters.binary_search(&character).is_ok();
+                let rest = text(0)?.trim_start_matches(|character| leading && is_trimmed(character));
+                self.new_text(rest.trim_end_matches(|character| trailing && is_trimmed(character)))?
             }
             Function::DateAdd(part) => {
                 Value::Timestamp(time(1)?.plus(part, int(0)?).ok_or_else(out_of_range)?)
@@ -66,7 +66,7 @@ impl Evaluator {
     }
 }
 
-/// Characters count from 1. Those that would stand before the first count towards the length.
+/// Positions are 1-based. Positions before the first character count towards the length.
 fn substring(text: &str, start: i64, length: Option<i64>) -> Result<String> {
     if length.is_some_and(i64::is_negative) {
         return Err(Code::EvaluatorInvalidArguments.error("The length of a SUBSTRING cannot be negative."));
@@ -77,5 +77,5 @@ fn substring(text: &str, start: i64, length: Option<i64>) -> Result<String> {
 }
 
 fn out_of_range() -> Error {
-    Code::EvaluatorInvalidArguments.error("The timestamp would lie outside the years 1 to 9999.")
+    Code::EvaluatorInvalidArguments.error("The resulting timestamp is outside the years 1 to 9999.")
 }

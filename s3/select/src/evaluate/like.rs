@@ -1,4 +1,5 @@
-//! `LIKE`. Only the last `%` is ever gone back to, so a match takes text × pattern steps at worst, and each is counted.
+//! The `LIKE` operator. Matching only backtracks to the most recent `%`, so the worst case is text length ×
+//! pattern length steps. Every step is charged to the record's budget.
 
 use super::Evaluator;
 use crate::value::Value;
@@ -19,7 +20,8 @@ impl Evaluator {
             return Ok(None);
         }
         let escape = escape.map(input).transpose()?.map(str::parse::<char>).transpose();
-        let escape = escape.map_err(|_| Code::LikeInvalidInputs.error("ESCAPE takes one character."))?;
+        let escape =
+            escape.map_err(|_| Code::LikeInvalidInputs.error("ESCAPE must be a single character."))?;
         self.matches(input(text)?, &symbols(input(pattern)?, escape)?)
             .map(Some)
     }
@@ -29,7 +31,7 @@ impl Evaluator {
         let mut retry = None;
         loop {
             self.spend(1)?;
-            let fits = match pattern.next() {
+            let is_match = match pattern.next() {
                 Some(Symbol::Any) if pattern.as_slice().is_empty() => return Ok(true),
                 Some(Symbol::Any) => {
                     retry = Some((text.clone(), pattern.clone()));
@@ -40,7 +42,7 @@ impl Evaluator {
                 None if text.as_str().is_empty() => return Ok(true),
                 None => false,
             };
-            if !fits {
+            if !is_match {
                 let Some((from, after_any)) = &mut retry else {
                     return Ok(false);
                 };
@@ -57,7 +59,7 @@ fn input(value: &Value) -> Result<&str> {
     match value {
         Value::Text(text) => Ok(text),
         other => Err(Code::LikeInvalidInputs.error(format!(
-            "LIKE takes text, not {}. Cast it to STRING.",
+            "LIKE requires text, but found {}. Cast it to STRING.",
             other.describe()
         ))),
     }
@@ -74,7 +76,7 @@ fn symbols(pattern: &str, escape: Option<char>) -> Result<Vec<Symbol>> {
                     .filter(|next| ['%', '_', character].contains(next));
                 Symbol::Exactly(escaped.ok_or_else(|| {
                     Code::EvaluatorLikePatternInvalidEscapeSequence.error(format!(
-                        "In '{pattern:.64}', {character} must stand before %, _ or itself."
+                        "In the pattern '{pattern:.64}', the escape character {character} must be followed by %, _ or itself."
                     ))
                 })?)
             }

@@ -1,11 +1,12 @@
-//! What an expression comes to for one record. Work and memory are counted in steps, of which a record has a bounded number.
+//! Evaluates expressions against one record. CPU and memory use are measured in steps, and each record has a
+//! fixed budget of them.
 
 mod compare;
 mod functions;
 mod like;
 mod total;
 
-pub(super) use total::Total;
+pub(super) use total::Accumulator;
 
 use super::input::Record;
 use super::limits::{RECORD_STEPS_MAX, STEPS_PER_NEW_BYTE};
@@ -18,11 +19,12 @@ use std::cell::{Cell, RefCell};
 
 pub(super) struct Evaluator {
     now_ms: u64,
-    /// Whether the object has no types, so that text which is compared with a number is meant as one.
+    /// Whether the input format has no types, in which case text that is compared with a number is parsed as
+    /// a number.
     is_untyped: bool,
     steps_left: Cell<usize>,
     finder: RefCell<FieldFinder>,
-    /// What the aggregates came to, once all records are read.
+    /// The results of the aggregates, set after all records have been read.
     totals: Vec<Value>,
 }
 
@@ -42,13 +44,13 @@ impl Evaluator {
         self.finder.borrow_mut().clear();
     }
 
-    pub(super) fn begin_totals(&mut self, totals: &[Total<'_>]) -> Result<()> {
+    pub(super) fn begin_totals(&mut self, totals: &[Accumulator<'_>]) -> Result<()> {
         self.begin_record();
-        self.totals = totals.iter().map(Total::result).collect::<Result<_>>()?;
+        self.totals = totals.iter().map(Accumulator::result).collect::<Result<_>>()?;
         Ok(())
     }
 
-    /// `None` is SQL's unknown.
+    /// Evaluates a condition. `None` is SQL's UNKNOWN.
     pub(super) fn truth(&self, expression: &Expression, record: Record<'_>) -> Result<Option<bool>> {
         truth(&self.value(expression, record)?)
     }
@@ -83,7 +85,7 @@ impl Evaluator {
             }
             Expression::Aggregate(index) => self.totals[*index].clone(),
         };
-        // Whoever asked for it may look at all of it once.
+        // Charge for the caller scanning the whole value once.
         self.spend(weight(&value))?;
         Ok(value)
     }
@@ -118,13 +120,13 @@ impl Evaluator {
         let value = |expression: &Expression| self.value(expression, record);
         let compared = |how, right: &Expression| self.compare(left, how, &value(right)?);
         let holds = match operation {
-            Operation::Or(right) => connect(true, truth(left)?, || self.truth(right, record))?,
-            Operation::And(right) => connect(false, truth(left)?, || self.truth(right, record))?,
+            Operation::Or(right) => short_circuit(true, truth(left)?, || self.truth(right, record))?,
+            Operation::And(right) => short_circuit(false, truth(left)?, || self.truth(right, record))?,
             Operation::Negate => truth(left)?.map(|truth| !truth),
             Operation::Compare(how, right) => compared(*how, right)?,
             Operation::Between(low, high) => {
                 let is_above = compared(Comparison::GreaterOrEqual, low)?;
-                connect(false, is_above, || compared(Comparison::LessOrEqual, high))?
+                short_circuit(false, is_above, || compared(Comparison::LessOrEqual, high))?
             }
             Operation::In(list) => self.is_in(left, &value(list)?)?,
             Operation::Like(pattern, escape) => self.like(
@@ -144,7 +146,7 @@ impl Evaluator {
         Ok(logical(holds))
     }
 
-    /// What a path finds: a list, if it has a wildcard.
+    /// Resolves a path. The result is a list if the path contains a wildcard.
     pub(super) fn follow(&self, path: &Path, record: Record<'_>) -> Result<Value> {
         let mut value = match (record, &path.column) {
             (Record::Value(value), None) => value.clone(),
@@ -206,12 +208,12 @@ impl Evaluator {
         let Value::Object(fields) = value else {
             return Ok(Value::Missing);
         };
-        // A CSV row becomes an object only temporarily.
+        // A CSV row is only converted to an object temporarily, so it cannot be indexed.
         let (found, compared) = match self.is_untyped {
             true => FieldFinder::scan(fields, name)?,
             false => self.finder.borrow_mut().find(fields, name)?,
         };
-        // Most names differ in their length or their first bytes.
+        // Most comparisons are cheap, because names differ in length or in their first bytes.
         self.spend(compared * (1 + name.text.len() / 8))?;
         Ok(found.map_or(Value::Missing, |index| fields[index].1.clone()))
     }
@@ -229,25 +231,26 @@ impl Evaluator {
     fn spend(&self, steps: usize) -> Result<()> {
         let left = self.steps_left.get().checked_sub(steps).ok_or_else(|| {
             Code::ExpressionTooLong
-                .error("The statement is too much work for this record. Use fewer functions or simpler patterns on long values.")
+                .error("The statement exceeds the work limit for this record. Use fewer functions or simpler patterns on long values.")
         })?;
         self.steps_left.set(left);
         Ok(())
     }
 }
 
-/// Steps that it takes to look at a value, without those inside it.
+/// Returns the number of steps needed to scan a value, excluding nested values.
 fn weight(value: &Value) -> usize {
     match value {
         Value::Text(text) => 1 + text.len(),
-        // Comparing one may take big integers.
+        // Comparing decimals may require big integers.
         Value::Number(Number::Decimal(_)) => 128,
         _ => 1,
     }
 }
 
-/// `OR` if `decisive` is true, else `AND`. The right side is not computed where the left decides.
-fn connect(
+/// Evaluates `OR` if `decisive` is true, and `AND` otherwise. Short-circuits if the left side determines the
+/// result.
+fn short_circuit(
     decisive: bool,
     left: Option<bool>,
     right: impl FnOnce() -> Result<Option<bool>>,
@@ -268,27 +271,28 @@ fn logical(truth: Option<bool>) -> Value {
 }
 
 fn truth(value: &Value) -> Result<Option<bool>> {
-    needed(value, value.to_bool(), "TRUE or FALSE")
+    check_conversion(value, value.to_bool(), "TRUE or FALSE")
 }
 
 fn number(value: &Value) -> Result<Option<Number>> {
-    needed(value, value.to_number(), "a number")
+    check_conversion(value, value.to_number(), "a number")
 }
 
-/// What a value was converted to without a `CAST`. Empty text, which is how CSV leaves a value out, is unknown.
-fn needed<T>(value: &Value, converted: Option<T>, what: &str) -> Result<Option<T>> {
+/// Checks the result of an implicit conversion. Empty text, which is how CSV omits a value, is treated as
+/// unknown.
+fn check_conversion<T>(value: &Value, converted: Option<T>, expected: &str) -> Result<Option<T>> {
     match value {
         _ if converted.is_some() || value.is_unknown() => Ok(converted),
         Value::Text(text) if text.trim().is_empty() => Ok(None),
-        _ => Err(wrong_type(value, what)),
+        _ => Err(wrong_type(value, expected)),
     }
 }
 
-fn wrong_type(value: &Value, what: &str) -> Error {
+fn wrong_type(value: &Value, expected: &str) -> Error {
     let code = if matches!(value, Value::Text(_)) {
         Code::CastFailed
     } else {
         Code::IncorrectSqlFunctionArgumentType
     };
-    code.error(format!("Expected {what}, but found {}.", value.describe()))
+    code.error(format!("Expected {expected}, but found {}.", value.describe()))
 }

@@ -1,6 +1,6 @@
-//! Aggregates. They skip what is NULL or MISSING.
+//! Aggregate functions. They skip NULL and MISSING values.
 
-use super::{Evaluator, needed, number, wrong_type};
+use super::{Evaluator, check_conversion, number, wrong_type};
 use crate::Result;
 use crate::input::Record;
 use crate::sql::tree::{Aggregate, AggregateKind};
@@ -8,14 +8,14 @@ use crate::value::Value;
 use crate::value::number::{Arithmetic, Number};
 use std::cmp::Ordering;
 
-/// What an aggregate has come to so far: a number or a timestamp, never anything that grows.
-pub(crate) struct Total<'a> {
+/// The running state of an aggregate. It holds only a number or a timestamp, so its size is constant.
+pub(crate) struct Accumulator<'a> {
     aggregate: &'a Aggregate,
     count: i64,
     value: Value,
 }
 
-impl<'a> Total<'a> {
+impl<'a> Accumulator<'a> {
     pub(crate) fn new(aggregate: &'a Aggregate) -> Self {
         Self {
             aggregate,
@@ -32,8 +32,8 @@ impl<'a> Total<'a> {
         let value = evaluator.value(argument, record)?;
         match self.aggregate.kind {
             AggregateKind::Count => self.count += i64::from(!value.is_unknown()),
-            AggregateKind::Min => self.keep(evaluator, &value, Ordering::Less)?,
-            AggregateKind::Max => self.keep(evaluator, &value, Ordering::Greater)?,
+            AggregateKind::Min => self.update_extreme(evaluator, &value, Ordering::Less)?,
+            AggregateKind::Max => self.update_extreme(evaluator, &value, Ordering::Greater)?,
             AggregateKind::Sum | AggregateKind::Average => {
                 if let Some(next) = number(&value)? {
                     let sum = self.value.to_number().unwrap_or(Number::Int(0));
@@ -48,12 +48,12 @@ impl<'a> Total<'a> {
         Ok(())
     }
 
-    fn keep(&mut self, evaluator: &Evaluator, value: &Value, better: Ordering) -> Result<()> {
+    fn update_extreme(&mut self, evaluator: &Evaluator, value: &Value, better: Ordering) -> Result<()> {
         let typed = value
             .to_number()
             .map(Value::Number)
             .or_else(|| value.to_timestamp().map(Value::Timestamp));
-        match needed(value, typed, "a number or a timestamp")? {
+        match check_conversion(value, typed, "a number or a timestamp")? {
             None => {}
             Some(Value::Number(Number::Float(float))) if float.is_nan() => {}
             Some(first) if self.value.is_unknown() => self.value = first,
@@ -63,7 +63,7 @@ impl<'a> Total<'a> {
                 None => {
                     return Err(wrong_type(
                         value,
-                        &format!("a value like {}", self.value.describe()),
+                        &format!("a value comparable to {}", self.value.describe()),
                     ));
                 }
             },
@@ -82,7 +82,8 @@ impl<'a> Total<'a> {
     }
 }
 
-/// An integer as a decimal, which has room for any sum and keeps the fraction of a quotient.
+/// Converts an integer to a decimal, which is large enough for any sum and keeps the fractional part of a
+/// quotient.
 fn widened(number: Number) -> Number {
     match number {
         Number::Int(_) => number.to_decimal().map_or(number, Number::Decimal),

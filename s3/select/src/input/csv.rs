@@ -1,4 +1,4 @@
-//! Records of CSV. Delimiters and quotes may be any characters, also of several bytes.
+//! The CSV reader. Delimiters and quotes can be any characters, including multi-byte ones.
 
 use super::{Consumer, Record, Scan, Text, read_line};
 use crate::limits::{RECORD_BYTES_MAX, RECORD_VALUES_MAX};
@@ -10,11 +10,11 @@ use crate::{Code, Error, Result};
 use std::io::BufRead as _;
 use std::rc::Rc;
 
-/// Headers that the message about a missing one lists.
+/// The number of headers listed in the error for an unknown column.
 const HEADERS_SHOWN: usize = 10;
 
 pub(super) fn scan(scan: &Scan<'_>, options: &CsvInput, consumer: &mut Consumer<'_>) -> Result<()> {
-    // Header and line ends are learned at the beginning, wherever the range is.
+    // The header and the line ending are detected at the start of the object, regardless of the scan range.
     let (mut text, offset) = scan.text(0..scan.host.object_bytes())?;
     let delimiter = line_end(&options.dialect.record_delimiter, text.fill_buf()?);
     let mut reader = Reader {
@@ -55,20 +55,21 @@ pub(super) fn scan(scan: &Scan<'_>, options: &CsvInput, consumer: &mut Consumer<
     Ok(())
 }
 
-/// The delimiter that was asked for; but if that is a line end, and the object begins with lines that end otherwise, theirs.
-fn line_end<'a>(asked: &'a str, beginning: &[u8]) -> &'a str {
+/// Returns the requested record delimiter. If that is a line ending and the object's first lines use a
+/// different one, returns the detected line ending instead.
+fn line_end<'a>(requested: &'a str, beginning: &[u8]) -> &'a str {
     // The last byte may be the first half of CRLF.
     let has_return = beginning
         .split_last()
         .is_some_and(|(_, before)| before.contains(&b'\r'));
-    match (asked, beginning.contains(&b'\n'), has_return) {
+    match (requested, beginning.contains(&b'\n'), has_return) {
         ("\n" | "\r\n", false, true) => "\r",
         ("\r\n", true, false) => "\n",
-        _ => asked,
+        _ => requested,
     }
 }
 
-/// Which field a name means, from 0.
+/// Resolves a column name to a 0-based field index.
 fn column(name: &Name, headers: &[Rc<str>], index: &NameIndex) -> Result<usize> {
     let candidates = || index.candidates(&name.text).map(|at| (at, &*headers[at]));
     if let Some(index) = name.find(candidates())? {
@@ -77,26 +78,26 @@ fn column(name: &Name, headers: &[Rc<str>], index: &NameIndex) -> Result<usize> 
     if let Some(position) = name.position() {
         return position
             .checked_sub(1)
-            .ok_or_else(|| Code::InvalidColumnIndex.error("The first column is _1."));
+            .ok_or_else(|| Code::InvalidColumnIndex.error("Column positions start at _1."));
     }
     if let Some((index, _)) = candidates().find(|(_, header)| name.matches(header.trim())) {
         return Ok(index);
     }
-    let shown: Vec<String> = headers
+    let listed_headers: Vec<String> = headers
         .iter()
         .take(HEADERS_SHOWN)
         .map(|header| format!("\"{header:.64}\""))
         .collect();
-    let advice = if shown.is_empty() {
-        "Set FileHeaderInfo to USE, or write _1, _2 and so on".to_owned()
+    let advice = if listed_headers.is_empty() {
+        "Set FileHeaderInfo to USE, or refer to columns as _1, _2 and so on".to_owned()
     } else {
         format!(
-            "With this FieldDelimiter, its first headers are {}",
-            shown.join(", ")
+            "With this FieldDelimiter, the first headers are {}",
+            listed_headers.join(", ")
         )
     };
     let quotes = if name.is_quoted {
-        " Double quotes name a column; text stands in single quotes."
+        " Double quotes denote a column name; use single quotes for string literals."
     } else {
         ""
     };
@@ -106,21 +107,21 @@ fn column(name: &Name, headers: &[Rc<str>], index: &NameIndex) -> Result<usize> 
     )))
 }
 
-/// The record that was read last.
+/// The most recently read record.
 #[derive(Default)]
 pub(crate) struct Row {
-    /// Its fields without their quotes, one after the other.
+    /// The unquoted fields, concatenated.
     text: String,
-    /// Where each ends in `text`.
+    /// The end offset of each field in `text`.
     ends: Vec<usize>,
-    /// A name for each, at least.
+    /// The field names. There are at least as many names as fields.
     names: Vec<Rc<str>>,
-    /// The field for each of the statement's columns.
+    /// The field index for each of the statement's columns.
     columns: Vec<usize>,
 }
 
 impl Row {
-    /// The field for this one of the statement's columns, unless the record is too short.
+    /// Returns the field for one of the statement's columns, or `None` if the record is too short.
     pub(crate) fn column(&self, column: usize) -> Option<&str> {
         self.field(self.columns[column])
     }
@@ -147,7 +148,8 @@ impl Row {
         Some(&self.text[index.checked_sub(1).map_or(0, |before| self.ends[before])..end])
     }
 
-    /// Adds the fields of a line, which may begin inside quotes, and says whether it ends inside them.
+    /// Appends the fields of a line, which may start inside a quoted field. Returns whether the line ends
+    /// inside one.
     fn split(&mut self, mut line: &str, mut is_quoted: bool, dialect: &CsvDialect) -> bool {
         let delimiter = dialect.field_delimiter.as_str();
         let single = delimiter.parse::<char>().ok();
@@ -175,7 +177,8 @@ impl Row {
         false
     }
 
-    /// Adds what stands before the closing quote, and gives what follows it, if there is one.
+    /// Appends the text up to the closing quote. Returns the text after it, or `None` if there is no closing
+    /// quote.
     fn unquote<'l>(&mut self, inside: &'l str, quote: char, escape: Option<char>) -> Option<&'l str> {
         let mut characters = inside.chars();
         loop {
@@ -195,24 +198,25 @@ struct Reader<'a> {
     text: Text<'a>,
     delimiter: &'a str,
     line: Vec<u8>,
-    /// Where the next line begins, in bytes after decompression.
+    /// The offset of the next line, in decompressed bytes.
     offset: u64,
-    /// Lines that were read.
+    /// The number of lines read so far.
     lines: u64,
     has_several_headers: bool,
 }
 
 impl Reader<'_> {
-    /// Whether there was another record. Empty lines and comments are none.
+    /// Reads the next record into `row`, skipping empty lines and comments. Returns false at the end of the
+    /// input.
     fn read(&mut self, row: &mut Row) -> Result<bool> {
         row.clear();
         let mut is_quoted = false;
         loop {
             read_line(&mut self.text, self.delimiter.as_bytes(), &mut self.line)?;
             if self.line.is_empty() {
-                let open = "ends the object inside quotes. Check QuoteCharacter and QuoteEscapeCharacter";
+                let open = "has a quoted field that is still open at the end of the object. Check QuoteCharacter and QuoteEscapeCharacter";
                 return if is_quoted {
-                    Err(self.wrong(Code::CSVParsingError, open))
+                    Err(self.line_error(Code::CSVParsingError, open))
                 } else {
                     Ok(false)
                 };
@@ -220,9 +224,9 @@ impl Reader<'_> {
             self.offset += self.line.len() as u64;
             self.lines += 1;
             let whole = std::str::from_utf8(&self.line).map_err(|_| {
-                self.wrong(
+                self.line_error(
                     Code::InvalidTextEncoding,
-                    "is not UTF-8. Save the object as UTF-8",
+                    "is not valid UTF-8. Save the object as UTF-8",
                 )
             })?;
             let mut line = whole.strip_suffix(self.delimiter).unwrap_or(whole);
@@ -238,7 +242,7 @@ impl Reader<'_> {
             if row.text.len() > RECORD_BYTES_MAX || row.ends.len() > RECORD_VALUES_MAX {
                 return Err(too_large());
             }
-            // Only under several headers is a line of white space surely no record.
+            // A line with only white space can be skipped safely only if there are multiple headers.
             if self.has_several_headers && row.ends.len() == 1 && !is_quoted && line.trim_ascii().is_empty() {
                 row.clear();
                 continue;
@@ -247,16 +251,16 @@ impl Reader<'_> {
                 return Ok(true);
             }
             if !self.options.quoted_record_delimiter && whole.ends_with(self.delimiter) {
-                let what = "ends inside quotes. If fields have several lines, set AllowQuotedRecordDelimiter to TRUE";
-                return Err(self.wrong(Code::CSVEscapingRecordDelimiter, what));
+                let what = "ends inside a quoted field. If fields span multiple lines, set AllowQuotedRecordDelimiter to TRUE";
+                return Err(self.line_error(Code::CSVEscapingRecordDelimiter, what));
             }
             row.text.push_str(&whole[line.len()..]);
         }
     }
 
-    fn wrong(&self, code: Code, what: &str) -> Error {
+    fn line_error(&self, code: Code, what: &str) -> Error {
         code.error(format!(
-            "Line {} of those scanned, before byte {}, {what}.",
+            "Line {} of the scanned input, before byte {}, {what}.",
             self.lines, self.offset
         ))
     }

@@ -1,4 +1,5 @@
-//! Records of JSON. The path in `FROM` is followed while the text passes, so a document may have any size: only a record is held.
+//! The JSON reader. It follows the path in `FROM` while streaming and holds only one record in memory, so a
+//! document can have any size.
 
 use super::{Consumer, Record, Scan};
 use crate::limits::{DEPTH_MAX, RECORD_BYTES_MAX, RECORD_VALUES_MAX};
@@ -14,17 +15,17 @@ use std::io::{self, BufReader, Read};
 use std::rc::Rc;
 use std::result::Result as Outcome;
 
-/// Bytes that the parser may have been handed and not yet looked at.
-const AHEAD_BYTES: usize = 8 * 1024;
+/// The number of bytes that the parser may have buffered but not yet consumed.
+const READ_AHEAD_BYTES: usize = 8 * 1024;
 
 pub(super) fn scan(scan: &Scan<'_>, consumer: &mut Consumer<'_>) -> Result<()> {
     let (reader, _) = scan.text(scan.range_of_lines(b"\n")?)?;
     let unfinished = Cell::new(0);
-    let bounded = Bounded {
+    let bounded = RecordSizeLimiter {
         reader,
         unfinished: &unfinished,
     };
-    let mut json = serde_json::Deserializer::from_reader(BufReader::with_capacity(AHEAD_BYTES, bounded));
+    let mut json = serde_json::Deserializer::from_reader(BufReader::with_capacity(READ_AHEAD_BYTES, bounded));
     let mut records = Records {
         consumer,
         unfinished: &unfinished,
@@ -34,7 +35,7 @@ pub(super) fn scan(scan: &Scan<'_>, consumer: &mut Consumer<'_>) -> Result<()> {
     for index in 0..usize::MAX {
         match json.end() {
             Ok(()) => break,
-            Err(error) if error.is_io() => return Err(not_json(error)),
+            Err(error) if error.is_io() => return Err(json_error(error)),
             // Another value follows.
             Err(_) => {}
         }
@@ -43,29 +44,29 @@ pub(super) fn scan(scan: &Scan<'_>, consumer: &mut Consumer<'_>) -> Result<()> {
             path: after_item(source, index),
         };
         if let Err(error) = walk.deserialize(&mut json) {
-            return records.ended.unwrap_or_else(|| Err(not_json(error)));
+            return records.ended.unwrap_or_else(|| Err(json_error(error)));
         }
     }
     Ok(())
 }
 
-fn not_json(error: serde_json::Error) -> Error {
+fn json_error(error: serde_json::Error) -> Error {
     if error.is_io() {
         return io::Error::from(error).into();
     }
-    Code::JSONParsingError.error(format!("The object is not JSON in UTF-8: {error}."))
+    Code::JSONParsingError.error(format!("The object is not valid UTF-8 JSON: {error}."))
 }
 
-/// Fails before the parser holds much more than a record.
-struct Bounded<'a, R> {
+/// A reader that fails before the parser can buffer much more than the maximum record size.
+struct RecordSizeLimiter<'a, R> {
     reader: R,
-    /// Bytes that were read since a value began or ended on the way to the records.
+    /// The number of bytes read since the last start or end of a value on the path to the records.
     unfinished: &'a Cell<usize>,
 }
 
-impl<R: Read> Read for Bounded<'_, R> {
+impl<R: Read> Read for RecordSizeLimiter<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.unfinished.get() > RECORD_BYTES_MAX + AHEAD_BYTES {
+        if self.unfinished.get() > RECORD_BYTES_MAX + READ_AHEAD_BYTES {
             return Err(too_large().into());
         }
         let bytes = self.reader.read(buffer)?;
@@ -77,7 +78,7 @@ impl<R: Read> Read for Bounded<'_, R> {
 struct Records<'a, 'c> {
     consumer: &'a mut Consumer<'c>,
     unfinished: &'a Cell<usize>,
-    /// Why the parser was stopped, which only an error of its own type can do.
+    /// The real reason the parser was stopped, because it can only be stopped with its own error type.
     ended: Option<Result<()>>,
 }
 
@@ -93,13 +94,14 @@ impl Records<'_, '_> {
     }
 }
 
-/// What is left of a path after this item of a list, if it leads through it.
+/// Returns the rest of the path after the list item at `index`, or `None` if the path does not select that
+/// item.
 fn after_item(path: &[Step], index: usize) -> Option<&[Step]> {
     let (step, rest) = path.split_first()?;
     (*step == Step::AllItems || *step == Step::Index(index)).then_some(rest)
 }
 
-/// Emits the records that a path finds in one value, or MISSING if there are none.
+/// Emits the records that a path selects within one value, or MISSING if there are none.
 struct Walk<'r, 'a, 'c> {
     records: &'r mut Records<'a, 'c>,
     /// `None` for a value that is skipped.
@@ -126,7 +128,7 @@ impl<'de> DeserializeSeed<'de> for Walk<'_, '_, '_> {
             let raw = Box::<RawValue>::deserialize(json)?;
             self.records.emit::<D::Error>(value(&raw, 0, &mut 0))?;
         } else {
-            // serde_json bounds this recursion.
+            // serde_json limits the depth of this recursion.
             json.deserialize_any(self)?;
         }
         unfinished.set(0);
@@ -206,7 +208,8 @@ impl<'de> Visitor<'de> for Walk<'_, '_, '_> {
     }
 }
 
-/// Read level by level as text, so that numbers keep all their digits. `count` counts the record's values.
+/// Parses raw JSON one level at a time, so that numbers keep all of their digits. `count` tracks the number
+/// of values in the record.
 fn value(raw: &RawValue, depth: usize, count: &mut usize) -> Result<Value> {
     let text = raw.get();
     *count += 1;
@@ -222,14 +225,14 @@ fn value(raw: &RawValue, depth: usize, count: &mut usize) -> Result<Value> {
         Some(b'{') => {
             let members = serde_json::Deserializer::from_str(text)
                 .deserialize_map(Members)
-                .map_err(not_json)?;
+                .map_err(json_error)?;
             let fields = members
                 .into_iter()
                 .map(|(name, raw)| Ok((string(name)?, value(raw, depth + 1, count)?)));
             Value::Object(fields.collect::<Result<_>>()?)
         }
         Some(b'[') => {
-            let items: Vec<&RawValue> = serde_json::from_str(text).map_err(not_json)?;
+            let items: Vec<&RawValue> = serde_json::from_str(text).map_err(json_error)?;
             Value::List(
                 items
                     .into_iter()
@@ -252,13 +255,13 @@ fn string(raw: &RawValue) -> Result<Rc<str>> {
     if text.contains('\\') {
         serde_json::from_str::<String>(text)
             .map(Rc::from)
-            .map_err(not_json)
+            .map_err(json_error)
     } else {
         Ok(text.trim_matches('"').into())
     }
 }
 
-/// The names and values of an object, in their order.
+/// Collects the names and values of an object, in order.
 struct Members;
 
 impl<'de> Visitor<'de> for Members {

@@ -1,4 +1,5 @@
-//! From an object's bytes to its records. Here is what CSV and JSON share: decompression, byte order marks, lines and scan ranges.
+//! Decodes an object's bytes into records. This file contains the parts shared by CSV and JSON:
+//! decompression, byte order marks, line splitting and scan ranges.
 
 mod csv;
 mod json;
@@ -13,17 +14,17 @@ use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::ops::{ControlFlow, Range};
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
-/// Bytes at the beginning of an object that tell its compression and its encoding.
+/// The number of leading bytes used to detect an object's compression and encoding.
 const MAGIC_BYTES: u64 = 10;
 
 #[derive(Clone, Copy)]
 pub(super) enum Record<'a> {
     Value(&'a Value),
-    /// Fields of CSV become values only where the statement asks for them.
+    /// CSV fields are converted to values only when the statement uses them.
     Csv(&'a csv::Row),
 }
 
-/// Takes records until it has enough.
+/// Receives each record, and returns `Break` to stop the scan.
 pub(super) type Consumer<'a> = dyn FnMut(Record<'_>) -> Result<ControlFlow<()>> + 'a;
 
 type Text<'a> = BufReader<Box<dyn Read + 'a>>;
@@ -40,14 +41,15 @@ impl<'a> Scan<'a> {
         match &self.request.format {
             Format::JsonLines | Format::JsonDocument => json::scan(self, consumer),
             _ if self.statement.source != [Step::AllItems] => {
-                Err(Code::InvalidKeyPath.error("Only JSON can have a path in FROM. Write FROM S3Object."))
+                Err(Code::InvalidKeyPath
+                    .error("A path in FROM is supported only for JSON. Use FROM S3Object."))
             }
             Format::Csv(options) => csv::scan(self, options, consumer),
             Format::Parquet => parquet::scan(self, consumer),
         }
     }
 
-    /// Where the records begin that are asked for.
+    /// Returns the byte range in which the requested records start.
     fn range(&self) -> Range<u64> {
         let bytes = self.host.object_bytes();
         match self.request.range {
@@ -57,7 +59,8 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// The bytes of the lines that begin in the range. Ranges that divide an object divide its lines.
+    /// Returns the byte range of the lines that start within the scan range. Scan ranges that partition an
+    /// object therefore also partition its lines.
     fn range_of_lines(&self, delimiter: &[u8]) -> Result<Range<u64>> {
         let bytes = self.host.object_bytes();
         let next_line = |offset: u64| -> Result<u64> {
@@ -74,14 +77,14 @@ impl<'a> Scan<'a> {
         Ok(next_line(range.start)?..next_line(range.end)?)
     }
 
-    /// These bytes, decompressed; and the length of the byte order mark that was skipped.
+    /// Returns a decompressing reader for `range`, and the length of the byte order mark that was skipped.
     fn text(&self, range: Range<u64>) -> Result<(Text<'a>, u64)> {
         let is_beginning = range.start == 0 && !range.is_empty();
         let mut reader = self.host.read(range);
         if is_beginning {
             reader = self.decompressed(reader)?;
         }
-        let mut reader = Counted {
+        let mut reader = ProgressReader {
             reader,
             host: self.host,
         };
@@ -103,7 +106,7 @@ impl<'a> Scan<'a> {
         let magic = first_bytes(&mut reader, MAGIC_BYTES)?;
         let (found, name) = match magic[..] {
             [0x1F, 0x8B, ..] => (Some(Compression::Gzip), "GZIP"),
-            // The mark of a block, or that of the end.
+            // The magic number of a block, or of the end-of-stream marker.
             [b'B', b'Z', b'h', _, 0x31, 0x41, 0x59, 0x26, ..] | [b'B', b'Z', b'h', _, 0x17, 0x72, ..] => {
                 (Some(Compression::Bzip2), "BZIP2")
             }
@@ -111,7 +114,7 @@ impl<'a> Scan<'a> {
         };
         if found != self.request.compression {
             return Err(Code::InvalidCompressionFormat.error(format!(
-                "CompressionType does not fit the object, whose first bytes say {name}."
+                "CompressionType does not match the object, whose first bytes indicate {name}."
             )));
         }
         let whole = Cursor::new(magic).chain(reader);
@@ -123,19 +126,20 @@ impl<'a> Scan<'a> {
     }
 }
 
-fn first_bytes(reader: impl Read, most: u64) -> Result<Vec<u8>> {
+fn first_bytes(reader: impl Read, max_bytes: u64) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    reader.take(most).read_to_end(&mut bytes)?;
+    reader.take(max_bytes).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
-/// Tells the host of what passes, which thereby can end a select whose object unpacks to no record for ever so long.
-struct Counted<'a> {
+/// Reports the bytes read to the host, so that it can abort a query whose object decompresses indefinitely
+/// without yielding a record.
+struct ProgressReader<'a> {
     reader: Box<dyn Read + 'a>,
     host: &'a dyn Host,
 }
 
-impl Read for Counted<'_> {
+impl Read for ProgressReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let bytes = self.reader.read(buffer)?;
         self.host.advance(bytes)?;
@@ -143,7 +147,8 @@ impl Read for Counted<'_> {
     }
 }
 
-/// Makes `line` the next line with its delimiter, which the last may lack. At the end it is empty.
+/// Reads the next line into `line`, including its delimiter, which the last line may lack. At the end of the
+/// input, `line` is empty.
 fn read_line(reader: &mut impl BufRead, delimiter: &[u8], line: &mut Vec<u8>) -> Result<()> {
     line.clear();
     let last = delimiter.last().copied().unwrap_or(b'\n');

@@ -1,4 +1,4 @@
-//! Calls of functions and aggregates, several of which have a grammar of their own.
+//! Parses function and aggregate calls, several of which have special syntax.
 
 use super::Parser;
 use super::tree::{Aggregate, AggregateKind, Expression, Function};
@@ -49,7 +49,7 @@ impl Parser<'_> {
     pub(super) fn call(&mut self) -> Result<Expression> {
         let token = self.tokens.take();
         self.tokens.require("(")?;
-        if let Some(kind) = token.among(AGGREGATES) {
+        if let Some(kind) = token.lookup(AGGREGATES) {
             return self.aggregate(kind);
         }
         let name = token.text.to_ascii_uppercase();
@@ -69,12 +69,16 @@ impl Parser<'_> {
             "TO_TIMESTAMP" => (Function::Cast(Type::Timestamp), 1),
             "UTCNOW" => (Function::UtcNow, 0),
             _ => {
-                return Err(Code::UnsupportedFunction.error(format!("S3 Select has no function {name:.64}.")));
+                return Err(Code::UnsupportedFunction
+                    .error(format!("S3 Select does not support the function {name:.64}.")));
             }
         };
         let arguments = self.list(")")?;
         if arguments.len() != count {
-            let message = format!("{name} is given {} values, and takes {count}.", arguments.len());
+            let message = format!(
+                "Wrong number of arguments for {name}: got {}, expected {count}.",
+                arguments.len()
+            );
             return Err(Code::EvaluatorInvalidArguments.error(message));
         }
         Ok(Expression::Call(function, arguments))
@@ -83,7 +87,7 @@ impl Parser<'_> {
     fn aggregate(&mut self, kind: AggregateKind) -> Result<Expression> {
         if !std::mem::take(&mut self.may_aggregate) {
             return Err(Code::UnsupportedSqlStructure
-                .error("An aggregate cannot stand in WHERE or in another aggregate."));
+                .error("An aggregate cannot be used in WHERE or inside another aggregate."));
         }
         let counts_records = kind == AggregateKind::Count && self.tokens.accept("*");
         let argument = if counts_records {
@@ -100,8 +104,8 @@ impl Parser<'_> {
     fn part(&mut self, more: &[(&str, Part)], then: &str) -> Result<Part> {
         match self
             .tokens
-            .accept_among(PARTS)
-            .or_else(|| self.tokens.accept_among(more))
+            .accept_one_of(PARTS)
+            .or_else(|| self.tokens.accept_one_of(more))
         {
             Some(part) => self.tokens.require(then).map(|()| part),
             None => Err(self.tokens.expected(
@@ -114,7 +118,7 @@ impl Parser<'_> {
     fn cast(&mut self) -> Result<Expression> {
         let value = self.expression()?;
         self.tokens.require("AS")?;
-        let Some(to) = self.tokens.accept_among(TYPES) else {
+        let Some(to) = self.tokens.accept_one_of(TYPES) else {
             return Err(self.tokens.expected(
                 Code::ParseExpectedTypeName,
                 "BOOL, INT, FLOAT, DECIMAL, STRING or TIMESTAMP",
@@ -131,7 +135,7 @@ impl Parser<'_> {
         self.close(Function::Cast(to), vec![value])
     }
 
-    /// `text FROM start [FOR length]`, or with commas.
+    /// Parses `text FROM start [FOR length]`, or the comma-separated form.
     fn substring(&mut self) -> Result<Expression> {
         let text = self.expression()?;
         let (first, second) = if self.is_at(&[","]) {
@@ -145,14 +149,14 @@ impl Parser<'_> {
         self.close(Function::Substring, arguments)
     }
 
-    /// `[[LEADING | TRAILING | BOTH] [characters] FROM] text`
+    /// Parses `[[LEADING | TRAILING | BOTH] [characters] FROM] text`.
     fn trim(&mut self) -> Result<Expression> {
         let sides = [
             ("LEADING", (true, false)),
             ("TRAILING", (false, true)),
             ("BOTH", (true, true)),
         ];
-        let (leading, trailing) = self.tokens.accept_among(&sides).unwrap_or((true, true));
+        let (leading, trailing) = self.tokens.accept_one_of(&sides).unwrap_or((true, true));
         let space = || Expression::Literal(Value::Text(" ".into()));
         let first = if self.is_at(&["FROM"]) {
             space()

@@ -1,4 +1,5 @@
-//! Operators, literals and `CASE`, by precedence climbing. All recursion passes [`Parser::tighter_than`], which bounds it.
+//! Parses operators, literals and `CASE` by precedence climbing. All recursion passes through
+//! [`Parser::tighter_than`], which limits its depth.
 
 use super::tokens::Kind;
 use super::tree::{Comparison, Expression, Operation};
@@ -9,7 +10,7 @@ use crate::value::number::{Arithmetic, Number};
 use crate::value::timestamp::Timestamp;
 use crate::{Code, Result};
 
-/// From the loosest on.
+/// Ordered from lowest to highest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Precedence {
     Nothing,
@@ -74,12 +75,12 @@ impl Parser<'_> {
         self.tighter_than(Precedence::Nothing)
     }
 
-    /// The expression after this word, if the word is next.
+    /// If the next token is `word`, consumes it and parses the expression that follows.
     pub(super) fn expression_after(&mut self, word: &str) -> Result<Option<Expression>> {
         self.tokens.accept(word).then(|| self.expression()).transpose()
     }
 
-    /// Expressions with commas between them, and the sign that closes them.
+    /// Parses comma-separated expressions up to and including the `close` token.
     pub(super) fn list(&mut self, close: &str) -> Result<Vec<Expression>> {
         let mut items = Vec::with_capacity(1);
         while !self.tokens.accept(close) {
@@ -111,10 +112,11 @@ impl Parser<'_> {
         })
     }
 
-    /// Takes the next operator if it binds tighter than `outer`, and says whether it has a `NOT`.
+    /// Consumes the next operator if it binds more tightly than `outer`. Also returns whether it is negated
+    /// with `NOT`.
     fn operator(&mut self, outer: Precedence) -> Option<(Operator, bool)> {
         let has_not = self.tokens.peek().is("NOT");
-        let operator = self.tokens.ahead(usize::from(has_not)).among(OPERATORS)?;
+        let operator = self.tokens.ahead(usize::from(has_not)).lookup(OPERATORS)?;
         let takes_not = matches!(operator, Operator::Between | Operator::In | Operator::Like);
         if operator.precedence() <= outer || (has_not && !takes_not) {
             return None;
@@ -166,7 +168,7 @@ impl Parser<'_> {
             Ok(Expression::Not(Box::new(self.tighter_than(Precedence::And)?)))
         } else if let Some(sign) = self
             .tokens
-            .accept_among(&[("-", Arithmetic::Subtract), ("+", Arithmetic::Add)])
+            .accept_one_of(&[("-", Arithmetic::Subtract), ("+", Arithmetic::Add)])
         {
             let signed = Operation::Arithmetic(sign, self.tighter_than(Precedence::Product)?);
             Ok(Expression::Chain(
@@ -250,7 +252,7 @@ impl Parser<'_> {
     }
 }
 
-/// A list of literals is made once, not for every record.
+/// Folds a list of literals into a constant, so that it is not rebuilt for every record.
 fn list_of(items: Vec<Expression>) -> Expression {
     let literals = items.iter().map(|item| match item {
         Expression::Literal(value) => Some(value.clone()),

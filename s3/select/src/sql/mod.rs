@@ -1,4 +1,5 @@
-//! The grammar of S3 Select: here the clauses and paths, in `expression` and `call` the rest. Its time is linear in the statement.
+//! The S3 Select parser. This file parses clauses and paths; `expression` and `call` parse the rest. Parsing
+//! time is linear in the statement's length.
 
 mod call;
 mod expression;
@@ -11,13 +12,14 @@ use tokens::{Kind, Tokens};
 use tree::{Aggregate, Expression, Name, Path, Projection, Statement, Step};
 
 const TABLE: &str = "S3Object";
-/// Words that are names only in quotes or after a dot. Amazon reserves many more, which are free here.
+/// Keywords that can be used as names only in quotes or after a dot. Amazon S3 reserves many more, which are
+/// allowed as names here.
 const RESERVED: &[&str] = &[
     "AND", "AS", "BETWEEN", "CASE", "DISTINCT", "ELSE", "END", "ESCAPE", "FROM", "IN", "IS", "LIKE", "LIMIT",
     "NOT", "OR", "SELECT", "THEN", "WHEN", "WHERE",
 ];
-/// How the clauses begin that SQL has after `FROM`, and S3 Select has not.
-const OTHER_CLAUSES: &[&str] = &[
+/// The first tokens of SQL clauses that can follow `FROM` but that S3 Select does not support.
+const UNSUPPORTED_CLAUSES: &[&str] = &[
     ",",
     "CROSS",
     "EXCEPT",
@@ -37,7 +39,7 @@ const OTHER_CLAUSES: &[&str] = &[
 pub(super) fn parse(statement: &str) -> Result<Statement> {
     if statement.len() > EXPRESSION_BYTES_MAX {
         return Err(Code::ExpressionTooLong.error(format!(
-            "The statement has more than {EXPRESSION_BYTES_MAX} bytes."
+            "The statement is longer than {EXPRESSION_BYTES_MAX} bytes."
         )));
     }
     let parser = Parser {
@@ -56,21 +58,21 @@ pub(super) fn parse(statement: &str) -> Result<Statement> {
 struct Parser<'a> {
     tokens: Tokens<'a>,
     depth: usize,
-    /// What the statement calls a record.
+    /// The names by which the statement refers to the current record.
     aliases: Vec<Name>,
     columns: Vec<Name>,
     reads_all: bool,
     aggregates: Vec<Aggregate>,
-    /// True in the select list, outside of aggregates.
+    /// True inside the select list, except within an aggregate.
     may_aggregate: bool,
-    /// Whether a path stands there.
+    /// Whether the select list contains a path outside of an aggregate.
     selects_record: bool,
 }
 
 impl Parser<'_> {
     fn statement(mut self) -> Result<Statement> {
         self.tokens.require("SELECT")?;
-        // The select list is read after FROM, which says what its paths begin with.
+        // Parse FROM before the select list, because it defines the aliases that paths can start with.
         let list = self.tokens.at;
         let source = if self.skip_to_source() {
             self.source()?
@@ -84,8 +86,9 @@ impl Parser<'_> {
         }
         self.tokens.require("FROM")?;
         if self.selects_record && !self.aggregates.is_empty() {
-            return Err(Code::UnsupportedSqlStructure
-                .error("Aggregates and columns cannot be selected together: there is no GROUP BY."));
+            return Err(Code::UnsupportedSqlStructure.error(
+                "Aggregates and columns cannot be selected together, because GROUP BY is not supported.",
+            ));
         }
         self.tokens.at = after_source;
         self.may_aggregate = false;
@@ -93,7 +96,7 @@ impl Parser<'_> {
         let limit = self.tokens.accept("LIMIT").then(|| self.limit()).transpose()?;
         self.tokens.accept(";");
         if self.tokens.peek().kind != Kind::End {
-            let code = if self.is_at(OTHER_CLAUSES) {
+            let code = if self.is_at(UNSUPPORTED_CLAUSES) {
                 Code::UnsupportedSqlOperation
             } else {
                 Code::ParseUnexpectedToken
@@ -113,7 +116,7 @@ impl Parser<'_> {
         })
     }
 
-    /// Goes past the first `FROM` outside of parentheses, if there is one.
+    /// Advances past the first `FROM` outside of parentheses. Returns false if there is none.
     fn skip_to_source(&mut self) -> bool {
         let mut open = 0_i32;
         loop {
@@ -135,7 +138,7 @@ impl Parser<'_> {
         }
         let mut steps = self.steps()?;
         self.aliases.push(Name::unquoted(TABLE));
-        let alias = if self.is_at(OTHER_CLAUSES) {
+        let alias = if self.is_at(UNSUPPORTED_CLAUSES) {
             None
         } else {
             self.alias()?
@@ -161,7 +164,7 @@ impl Parser<'_> {
             if self.tokens.accept("*") {
                 if !projections.is_empty() || self.tokens.peek().is(",") {
                     return Err(Code::ParseAsteriskIsNotAloneInSelectList
-                        .error("* cannot stand beside other columns. Write it with the alias, as in s.*."));
+                        .error("* cannot be combined with other columns. Qualify it with the table alias, as in s.*."));
                 }
                 self.reads_all = true;
                 return Ok(vec![Projection::Fields(Path::default())]);
@@ -181,15 +184,15 @@ impl Parser<'_> {
             }
             other => other,
         };
-        let name = self.alias()?.or_else(|| self.own_name(&expression).cloned());
+        let name = self.alias()?.or_else(|| self.default_name(&expression).cloned());
         Ok(Projection::Named(
             name.map_or_else(|| format!("_{position}"), |name| name.text),
             expression,
         ))
     }
 
-    /// The name with which a path ends.
-    fn own_name<'e>(&'e self, expression: &'e Expression) -> Option<&'e Name> {
+    /// Returns the last name in a path expression, which is its default output name.
+    fn default_name<'e>(&'e self, expression: &'e Expression) -> Option<&'e Name> {
         let Expression::Path(path) = expression else {
             return None;
         };
@@ -286,7 +289,7 @@ impl Parser<'_> {
                 } else if matches!(self.tokens.peek().kind, Kind::Text | Kind::Name) {
                     Step::Field(self.quoted_name())
                 } else {
-                    Step::Index(self.whole_number(Code::InvalidKeyPath, "an index, a name in quotes or *")?)
+                    Step::Index(self.whole_number(Code::InvalidKeyPath, "an index, a quoted name or *")?)
                 });
                 self.tokens.require("]")?;
             } else {

@@ -1,17 +1,17 @@
-//! The words and signs of a statement, and a cursor over them.
+//! The tokenizer, and a cursor over a statement's tokens.
 
 use crate::limits::TOKENS_MAX;
 use crate::{Code, Error, Result};
 
-/// Longer ones before their beginnings.
-const SIGNS: &[&str] = &[
+/// Longer symbols must come before their prefixes.
+const SYMBOLS: &[&str] = &[
     "<=", ">=", "<>", "!=", "||", "=", "<", ">", "+", "-", "*", "/", "%", "(", ")", "[", "]", ",", ".", ";",
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Word,
-    Sign,
+    Symbol,
     Number,
     /// In single quotes.
     Text,
@@ -25,29 +25,29 @@ pub(super) enum Kind {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Token<'a> {
     pub(super) kind: Kind,
-    /// As it is written, with its quotes.
+    /// The source text, including any quotes.
     pub(super) text: &'a str,
     offset: usize,
 }
 
 impl Token<'_> {
-    /// Whether it is this keyword or sign.
+    /// Returns whether the token is the given keyword or symbol.
     pub(super) fn is(self, word: &str) -> bool {
         self.text.eq_ignore_ascii_case(word)
     }
 
-    /// What stands between the quotes of a token that has them.
+    /// Returns the contents of a quoted token, with doubled quotes unescaped.
     pub(super) fn unquoted(self) -> String {
         let quote = &self.text[..1];
         self.text[1..self.text.len() - 1].replace(&quote.repeat(2), quote)
     }
 
-    /// What it stands for among these words.
-    pub(super) fn among<T: Copy>(self, words: &[(&str, T)]) -> Option<T> {
+    /// Looks up the token in `words` and returns the associated value.
+    pub(super) fn lookup<T: Copy>(self, words: &[(&str, T)]) -> Option<T> {
         words
             .iter()
             .find(|(word, _)| self.is(word))
-            .map(|(_, meant)| *meant)
+            .map(|(_, value)| *value)
     }
 }
 
@@ -68,14 +68,14 @@ impl<'a> Tokens<'a> {
         let mut rest = skip_space(statement);
         while !rest.is_empty() {
             if tokens.all.len() == TOKENS_MAX {
-                let message = format!("The statement has more than {TOKENS_MAX} words, literals and signs.");
+                let message = format!("The statement has more than {TOKENS_MAX} tokens.");
                 return Err(Code::ExpressionTooLong.error(message));
             }
             let offset = statement.len() - rest.len();
             let (kind, bytes) = first_token(rest).map_err(|(code, what)| {
                 code.error(format!(
                     "The statement has {what} at {}: {rest:.32}",
-                    tokens.place(offset)
+                    tokens.line_and_column(offset)
                 ))
             })?;
             tokens.all.push(Token {
@@ -107,13 +107,13 @@ impl<'a> Tokens<'a> {
         token
     }
 
-    /// Takes this keyword or sign if it is next.
+    /// Consumes the next token if it is the given keyword or symbol.
     pub(super) fn accept(&mut self, word: &str) -> bool {
-        self.accept_among(&[(word, ())]).is_some()
+        self.accept_one_of(&[(word, ())]).is_some()
     }
 
-    pub(super) fn accept_among<T: Copy>(&mut self, words: &[(&str, T)]) -> Option<T> {
-        self.peek().among(words).inspect(|_| self.at += 1)
+    pub(super) fn accept_one_of<T: Copy>(&mut self, words: &[(&str, T)]) -> Option<T> {
+        self.peek().lookup(words).inspect(|_| self.at += 1)
     }
 
     pub(super) fn require(&mut self, word: &str) -> Result<()> {
@@ -124,21 +124,21 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// The refusal of the next token.
+    /// Returns an error for an unexpected next token.
     pub(super) fn expected(&self, code: Code, what: &str) -> Error {
         let token = self.peek();
         let found = if token.kind == Kind::End {
-            "the end"
+            "the end of the statement"
         } else {
             token.text
         };
         code.error(format!(
             "Expected {what} at {}, but found {found:.64}.",
-            self.place(token.offset)
+            self.line_and_column(token.offset)
         ))
     }
 
-    fn place(&self, offset: usize) -> String {
+    fn line_and_column(&self, offset: usize) -> String {
         let before = &self.statement[..offset];
         let column = before
             .chars()
@@ -149,7 +149,7 @@ impl<'a> Tokens<'a> {
     }
 }
 
-/// Skips comments too.
+/// Skips white space and comments.
 fn skip_space(mut text: &str) -> &str {
     loop {
         text =
@@ -164,41 +164,41 @@ fn skip_space(mut text: &str) -> &str {
     }
 }
 
-/// Its kind and its length in bytes.
+/// Returns the kind and byte length of the first token in `text`.
 fn first_token(text: &str) -> std::result::Result<(Kind, usize), (Code, &'static str)> {
     let is_word = |character: char| character.is_alphanumeric() || matches!(character, '_' | '$');
     let quoted = |kind| {
-        let bytes = quoted_bytes(text).ok_or((Code::LexerInvalidLiteral, "a quote that is not closed"));
+        let bytes = quoted_bytes(text).ok_or((Code::LexerInvalidLiteral, "an unterminated quote"));
         bytes.map(|bytes| (kind, bytes))
     };
     match text.as_bytes() {
         [b'\'', ..] => quoted(Kind::Text),
         [b'"', ..] => quoted(Kind::Name),
         [b'`', ..] => quoted(Kind::Timestamp),
-        [b'/', b'*', ..] => Err((Code::LexerInvalidLiteral, "a comment that is not closed")),
+        [b'/', b'*', ..] => Err((Code::LexerInvalidLiteral, "an unterminated comment")),
         [b'0'..=b'9', ..] | [b'.', b'0'..=b'9', ..] => {
-            let goes_on = |pair: &&[u8]| {
+            let continues_number = |pair: &&[u8]| {
                 pair[1].is_ascii_alphanumeric()
                     || matches!(pair, [_, b'.' | b'_'] | [b'e' | b'E', b'+' | b'-'])
             };
             Ok((
                 Kind::Number,
-                1 + text.as_bytes().windows(2).take_while(goes_on).count(),
+                1 + text.as_bytes().windows(2).take_while(continues_number).count(),
             ))
         }
         _ if text.starts_with(is_word) => {
             Ok((Kind::Word, text.len() - text.trim_start_matches(is_word).len()))
         }
-        _ => match SIGNS.iter().find(|sign| text.starts_with(**sign)) {
-            Some(sign) => Ok((Kind::Sign, sign.len())),
-            None => Err((Code::LexerInvalidChar, "a character that is not SQL")),
+        _ => match SYMBOLS.iter().find(|symbol| text.starts_with(**symbol)) {
+            Some(symbol) => Ok((Kind::Symbol, symbol.len())),
+            None => Err((Code::LexerInvalidChar, "an invalid character")),
         },
     }
 }
 
 fn quoted_bytes(text: &str) -> Option<usize> {
     let (quote, mut end) = (&text[..1], 0);
-    // A doubled quote closes and opens again.
+    // A doubled quote is handled as a closing quote followed by an opening one.
     while text[end..].starts_with(quote) {
         end += text[end + 1..].find(quote)? + 2;
     }

@@ -1,4 +1,5 @@
-//! A parsed statement. Operators that follow each other are a list, so a tree is only as deep as its text is nested.
+//! The syntax tree. Consecutive operators are stored as a list, so the tree is only as deep as the
+//! statement's own nesting.
 
 use crate::value::number::Arithmetic;
 use crate::value::timestamp::Part;
@@ -8,12 +9,12 @@ use crate::{Code, Error, Result};
 #[derive(Debug)]
 pub(crate) struct Statement {
     pub(crate) projections: Vec<Projection>,
-    /// From the list of the object's values to its records. Never empty.
+    /// The path from the object's list of top-level values to its records. Never empty.
     pub(crate) source: Vec<Step>,
     pub(crate) condition: Option<Expression>,
     pub(crate) limit: Option<u64>,
     pub(crate) aggregates: Vec<Aggregate>,
-    /// The fields of a record with which paths begin.
+    /// The top-level record fields at which paths start.
     pub(crate) columns: Vec<Name>,
     /// Whether all other fields are needed too.
     pub(crate) reads_all: bool,
@@ -26,10 +27,10 @@ pub(crate) enum Projection {
     Fields(Path),
 }
 
-/// A way from a record to a value.
+/// A path from a record to a value.
 #[derive(Debug, Default)]
 pub(crate) struct Path {
-    /// The first step if it is a name, with its place in [`Statement::columns`].
+    /// The first step if it is a name, with its index in [`Statement::columns`].
     pub(crate) column: Option<(usize, Name)>,
     pub(crate) rest: Vec<Step>,
 }
@@ -44,7 +45,7 @@ pub(crate) enum Step {
     AllItems,
 }
 
-/// The name of a field. Case matters only if it is quoted.
+/// A field name. It is case-sensitive only if quoted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Name {
     pub(crate) text: String,
@@ -57,7 +58,7 @@ pub(crate) enum Expression {
     Path(Path),
     List(Vec<Expression>),
     Not(Box<Expression>),
-    /// A value, and what is done with it from left to right.
+    /// An operand and the operations applied to it from left to right.
     Chain(Box<Expression>, Vec<Operation>),
     Case {
         subject: Option<Box<Expression>>,
@@ -66,16 +67,16 @@ pub(crate) enum Expression {
     },
     Coalesce(Vec<Expression>),
     Call(Function, Vec<Expression>),
-    /// By its place in [`Statement::aggregates`].
+    /// An index into [`Statement::aggregates`].
     Aggregate(usize),
 }
 
-/// An operator with all but its left operand.
+/// An operator and all of its operands except the left one.
 #[derive(Debug)]
 pub(crate) enum Operation {
     Or(Expression),
     And(Expression),
-    /// Follows the operation that `NOT IN`, `IS NOT` and their like negate.
+    /// Negates the preceding operation, as in `NOT IN` and `IS NOT`.
     Negate,
     Compare(Comparison, Expression),
     Between(Expression, Expression),
@@ -106,7 +107,7 @@ pub(crate) enum Function {
     Lower,
     Upper,
     Substring,
-    /// Its arguments are the text and the characters.
+    /// The arguments are the text and the characters to trim.
     Trim {
         leading: bool,
         trailing: bool,
@@ -153,7 +154,8 @@ impl Name {
         own.eq(field.chars().flat_map(char::to_lowercase))
     }
 
-    /// Returns the position of the field that it names. Of several that are spelled alike, quotes name the first.
+    /// Returns the position of the matching field. If several fields have the same name, a quoted name
+    /// selects the first.
     pub(crate) fn find<'a>(&self, fields: impl Iterator<Item = (usize, &'a str)>) -> Result<Option<usize>> {
         let mut found = fields.filter(|(_, field)| self.matches(field));
         let first = found.next().map(|(index, _)| index);
@@ -165,12 +167,12 @@ impl Name {
 
     pub(crate) fn ambiguous(&self) -> Error {
         Code::AmbiguousFieldName.error(format!(
-            "Several fields are called {:.64}. Write the name in double quotes, in its exact case.",
+            "More than one field is named {:.64}. Put the name in double quotes and use its exact case.",
             self.text
         ))
     }
 
-    /// The 3 of `_3`.
+    /// Returns the number in a positional name such as `_3`.
     pub(crate) fn position(&self) -> Option<usize> {
         self.text.strip_prefix('_')?.parse().ok()
     }

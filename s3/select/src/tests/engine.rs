@@ -42,7 +42,7 @@ impl Host for InMemory<'_> {
 }
 
 impl InMemory<'_> {
-    /// The records, or the code of the error.
+    /// Returns the output records, or the error code.
     pub fn outcome(&self, request: &Request) -> String {
         match run(request, NOW_MS, self) {
             Ok(()) => String::from_utf8(self.records.take()).unwrap(),
@@ -59,7 +59,7 @@ pub fn outcome(request: &Request, object: impl AsRef<[u8]>) -> String {
     .outcome(request)
 }
 
-/// Its result is JSON, with nothing between the records.
+/// Builds a request with JSON output and no record delimiter.
 pub fn request(sql: &str, format: Format) -> Request {
     let output = Output::Json {
         record_delimiter: String::new(),
@@ -82,7 +82,7 @@ pub fn dialect() -> CsvDialect {
     }
 }
 
-/// With a header, unless that is changed.
+/// Returns a CSV format that uses a header row, with `change` applied.
 pub fn csv(change: impl FnOnce(&mut CsvInput)) -> Format {
     let mut input = CsvInput {
         dialect: dialect(),

@@ -1,4 +1,4 @@
-//! Whole statements over objects in memory.
+//! Tests that run complete statements against in-memory objects.
 
 #![allow(clippy::cast_possible_truncation)]
 

@@ -1,4 +1,5 @@
-//! Parquet as the `parquet` crate writes it, whole and damaged. Types and nesting are tested with pyarrow, among the real clients.
+//! Tests with valid and corrupted files written by the `parquet` crate. Types and nesting are tested with
+//! pyarrow in the real-client tests.
 
 use super::ALL;
 use super::engine::{InMemory, outcome, request};
@@ -11,7 +12,8 @@ use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::parser::parse_message_type;
 use std::sync::Arc;
 
-/// Two row groups of so many rows, each with a number and a list of words; and the same as JSON.
+/// Returns a file with two row groups of `rows` rows, each with a number and a list of words, and the same
+/// data as JSON.
 fn file(
     properties: WriterPropertiesBuilder,
     rows: usize,
@@ -59,7 +61,7 @@ fn plain() -> WriterPropertiesBuilder {
     WriterProperties::builder().set_dictionary_enabled(false)
 }
 
-fn ways_to_write() -> [WriterPropertiesBuilder; 5] {
+fn writer_configurations() -> [WriterPropertiesBuilder; 5] {
     [
         WriterProperties::builder(),
         plain().set_compression(Compression::SNAPPY),
@@ -74,8 +76,8 @@ fn ways_to_write() -> [WriterPropertiesBuilder; 5] {
 }
 
 #[test]
-fn every_encoding_is_read_back_and_ranges_divide_the_row_groups() {
-    for properties in ways_to_write() {
+fn reads_every_encoding_and_scan_ranges_partition_row_groups() {
+    for properties in writer_configurations() {
         let small_pages = properties
             .set_write_batch_size(100)
             .set_data_page_row_count_limit(300);
@@ -95,7 +97,7 @@ fn every_encoding_is_read_back_and_ranges_divide_the_row_groups() {
 }
 
 #[test]
-fn only_the_columns_that_are_named_are_read() {
+fn reads_only_referenced_columns() {
     let (object, _) = file(plain(), 50, |_| 200);
     let host = InMemory {
         object: &object,
@@ -110,13 +112,13 @@ fn only_the_columns_that_are_named_are_read() {
 }
 
 #[test]
-fn no_damaged_byte_makes_the_reader_panic() {
+fn corrupted_bytes_do_not_panic() {
     let request = request("SELECT * FROM S3Object LIMIT 100", Format::Parquet);
     let mut outcomes = std::collections::BTreeSet::new();
-    for properties in ways_to_write() {
+    for properties in writer_configurations() {
         let (object, _) = file(properties, 4, |row| row % 3);
         for at in 0..object.len() {
-            // The last is a size of 2 GiB.
+            // The last replacement encodes a size of 2 GiB.
             for bytes in [
                 &[0][..],
                 &[0xFF],
@@ -140,7 +142,7 @@ fn no_damaged_byte_makes_the_reader_panic() {
 }
 
 #[test]
-fn long_lists_and_deep_footers_are_refused() {
+fn rejects_long_lists_and_deeply_nested_footers() {
     let request = request(ALL, Format::Parquet);
     let (object, _) = file(WriterProperties::builder(), 1, |row| row * RECORD_VALUES_MAX);
     assert_eq!(outcome(&request, object), "OverMaxRecordSize");
@@ -151,7 +153,7 @@ fn long_lists_and_deep_footers_are_refused() {
             [b"PAR1", footer, &(footer.len() as u32).to_le_bytes(), b"PAR1"].concat(),
         )
     };
-    // A schema of groups with one child each, around an integer; and no row groups.
+    // A schema of single-child groups nested around an integer, with no row groups.
     let nested = |depth: usize| {
         let list = [0x29, 0xFC, depth as u8 | 0x80, (depth >> 7) as u8];
         with_footer(
@@ -170,7 +172,7 @@ fn long_lists_and_deep_footers_are_refused() {
 
 /// The file is from polars 2.2.0: `DataFrame({"n": range(40), "city": ["Oslo", "Bergen", None, "Tromsø"] * 10}).write_parquet(…)`.
 #[test]
-fn zstandard_from_polars_is_read_and_damage_is_an_error() {
+fn reads_zstandard_from_polars_and_reports_corruption() {
     let object = include_bytes!("polars.parquet");
     let request = request("SELECT * FROM S3Object WHERE n > 37", Format::Parquet);
     assert_eq!(

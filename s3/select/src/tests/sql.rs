@@ -1,4 +1,4 @@
-//! The language. Each line of a table is `SQL => result`, where a result may be the code of an error.
+//! Tests of the SQL language. Each line of a table is `SQL => result`, where the result may be an error code.
 
 use super::engine::{InMemory, csv, outcome, request};
 use crate::limits::{DEPTH_MAX, EXPRESSION_BYTES_MAX};
@@ -18,7 +18,7 @@ fn json(sql: &str, object: &str) -> String {
     outcome(&request(sql, Format::JsonDocument), object)
 }
 
-/// The values of expressions with commas between them.
+/// Evaluates comma-separated expressions and returns their values.
 fn values(expressions: &str) -> String {
     let result = json(&format!("SELECT [{expressions}] v FROM S3Object s"), RECORD);
     result
@@ -28,7 +28,7 @@ fn values(expressions: &str) -> String {
 }
 
 #[test]
-fn numbers_are_exact_and_never_wrap() {
+fn arithmetic_is_exact_and_never_wraps() {
     let table = r#"1 + 2 * 3, (1 + 2) * 3, 10 - 3 - 2, -n / 2, -7 % 4, 2 * -n + 1 => 7,9,5,-3,-3,-13
         0.1 + 0.2, 1.50 * 2, 1.0 / 8, 100 / 0.5, 5.5 % 2, -.05, 1e3 + 1, 0.0 / 3 => 0.3,3.00,0.125,200,1.5,-0.05,1001.0,0.0
         2.0 / 3 => 0.66666666666666666666666666666666666667
@@ -45,7 +45,7 @@ fn numbers_are_exact_and_never_wrap() {
 }
 
 #[test]
-fn logic_has_three_values() {
+fn logic_is_three_valued() {
     let table = r#"NULL AND FALSE, NULL AND TRUE, NULL OR TRUE, FALSE OR NULL, NOT NULL => false,null,true,null,null
         TRUE OR FALSE AND FALSE, NOT n = 7 OR n = 7, FALSE AND 1 / 0 = 1 => true,true,false
         none IS NULL, none IS MISSING, gone IS NULL, gone IS MISSING, n IS NOT NULL => true,false,true,true,true
@@ -57,7 +57,7 @@ fn logic_has_three_values() {
 }
 
 #[test]
-fn text_is_counted_in_characters() {
+fn string_functions_count_characters_not_bytes() {
     let table = r#"CHAR_LENGTH('größe'), UPPER('ä'), LOWER(gRÖße), 'it''s ' || n, UPPER(none) => 5,"Ä","xl","it's 7",null
         SUBSTRING('äöüxy', 2), SUBSTRING('äöüxy' FROM 0 FOR 3), SUBSTRING('ab', -4, 2), SUBSTRING('ab', 9) => "öüxy","äö","",""
         TRIM(' a '), TRIM(LEADING FROM ' a '), TRIM(TRAILING 'x' FROM 'xax'), TRIM(BOTH '12' FROM '21a12') => "a","a ","xa","a"
@@ -88,7 +88,7 @@ fn timestamps_keep_their_offset_and_precision() {
 }
 
 #[test]
-fn paths_find_values_and_records() {
+fn paths_select_values_and_records() {
     let table = r#"SELECT s.list[0].v[1], s['list'][1]._id, s.gone.x, s."A", none FROM S3Object s => {"_1":3,"_id":4,"A":2,"none":null}
         select _1.n as "from", S3Object.n from s3object[*]; -- both => {"from":7,"n":7}
         SELECT s.list[1].*, s.list[*].v[*] /* all */ v FROM S3Object AS s => {"_id":4,"v":[2,3]}
@@ -105,7 +105,7 @@ fn paths_find_values_and_records() {
 }
 
 #[test]
-fn statements_filter_and_aggregate_or_say_what_is_wrong() {
+fn statements_filter_aggregate_and_report_errors() {
     let table = r#"SELECT name FROM S3Object WHERE age > 9 => {"name":"Bo"}
         SELECT s._1 FROM S3Object s WHERE s.age IS MISSING => {"_1":"Di"}
         SELECT COUNT(*) n, COUNT(age) c, SUM(age) s, AVG(age) a FROM S3Object LIMIT 1 => {"n":4,"c":3,"s":19,"a":9.5}
@@ -134,9 +134,9 @@ fn statements_filter_and_aggregate_or_say_what_is_wrong() {
     });
 }
 
-/// A test's thread has as much stack as a select's.
+/// A test thread has the same stack size as a query thread.
 #[test]
-fn long_chains_work_and_deep_nesting_is_refused() {
+fn accepts_long_operator_chains_and_rejects_deep_nesting() {
     assert_eq!(values(&format!("0{}", "+1".repeat(45_000))), "45000");
     assert_eq!(values(&"+1".repeat(50_000)), "ExpressionTooLong");
     assert_eq!(values(&format!("{}n=7", "n=1 OR ".repeat(20_000))), "true");
@@ -155,7 +155,7 @@ fn long_chains_work_and_deep_nesting_is_refused() {
 }
 
 #[test]
-fn work_and_memory_for_a_record_are_bounded() {
+fn limits_work_and_memory_per_record() {
     let record = format!(r#"{{"a": "{}"}}"#, "a".repeat(1_000_000));
     for (list, expected) in [
         ("a LIKE '%a%a%a%a%a%a%a%a%b'".to_owned(), r#"{"_1":false}"#),
@@ -172,7 +172,7 @@ fn work_and_memory_for_a_record_are_bounded() {
 }
 
 #[test]
-fn no_piece_cut_out_of_a_statement_makes_it_panic() {
+fn removing_any_substring_of_statement_does_not_panic() {
     let sql = "SELECT TRIM(BOTH 'ä' FROM s.\"Größe\") AS t, -1.5e+3 % n, DATE_ADD(day, n, `2020-01-02T03:04:05.6+07:00`) \
                FROM S3Object[*] s WHERE list[0].v[*] IS NOT NULL LIMIT 1";
     assert!(json(sql, RECORD).starts_with(r#"{"t":"XL""#));
@@ -184,14 +184,14 @@ fn no_piece_cut_out_of_a_statement_makes_it_panic() {
 }
 
 #[test]
-fn text_in_double_quotes_gets_a_hint() {
+fn double_quoted_string_error_suggests_single_quotes() {
     for (condition, has_hint) in [(r#"city="Oslo""#, true), ("town='Oslo'", false)] {
-        let asked = request(&format!("SELECT * FROM S3Object WHERE {condition}"), csv(|_| ()));
+        let query = request(&format!("SELECT * FROM S3Object WHERE {condition}"), csv(|_| ()));
         let host = InMemory {
             object: b"city\nOslo\n",
             ..InMemory::default()
         };
-        let error = crate::run(&asked, 0, &host).unwrap_err();
+        let error = crate::run(&query, 0, &host).unwrap_err();
         assert_eq!(error.message.contains("single quotes"), has_hint, "{error}");
     }
 }

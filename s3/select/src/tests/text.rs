@@ -1,4 +1,4 @@
-//! CSV and JSON, in and out.
+//! Tests of CSV and JSON input and output.
 
 use super::ALL;
 use super::engine::{bzip2, csv, dialect, gzip, outcome, request};
@@ -12,7 +12,7 @@ fn all(format: Format, object: impl AsRef<[u8]>) -> String {
 }
 
 #[test]
-fn files_are_read_as_people_save_them() {
+fn handles_line_endings_byte_order_marks_and_blank_lines() {
     let lines = "{\"a\": \"1\", \"\\u0062\": \"\\u00fc\"}\n\n{\"a\": \"3\", \"b\": \"\"}";
     let table = "\"a\",b\n# a note, with a \"\n1,\"ü\"\n\n3,";
     for (format, text) in [(csv(|_| {}), table), (Format::JsonLines, lines)] {
@@ -29,7 +29,7 @@ fn files_are_read_as_people_save_them() {
 }
 
 #[test]
-fn every_option_of_csv_acts() {
+fn applies_every_csv_option() {
     let odd = CsvDialect {
         field_delimiter: "§".into(),
         record_delimiter: "^~".into(),
@@ -65,7 +65,7 @@ fn every_option_of_csv_acts() {
 }
 
 #[test]
-fn values_stay_in_their_fields_when_written() {
+fn output_quotes_and_escapes_special_characters() {
     let record = r#"{"z":"a,b","\"":"'\"\\","n":"\n","l":[1.10,12345678901234567890123],"e":null}"#;
     assert_eq!(all(Format::JsonLines, record), record);
     let written = |dialect, always_quote| {
@@ -97,7 +97,7 @@ fn values_stay_in_their_fields_when_written() {
 }
 
 #[test]
-fn ranges_that_divide_an_object_divide_its_records() {
+fn scan_ranges_that_partition_object_partition_its_records() {
     for (format, object) in [
         (csv(|_| {}), "\u{feff}a,b\r\n1,ü\r\n3,"),
         (
@@ -135,7 +135,7 @@ fn ranges_that_divide_an_object_divide_its_records() {
 }
 
 #[test]
-fn compressed_objects_are_read_to_their_end_or_fail() {
+fn compressed_objects_are_read_completely_or_fail() {
     for (compression, pack) in [
         (Compression::Gzip, gzip as fn(&[u8]) -> Vec<u8>),
         (Compression::Bzip2, bzip2),
@@ -161,7 +161,7 @@ fn compressed_objects_are_read_to_their_end_or_fail() {
 }
 
 #[test]
-fn records_are_bounded_and_documents_are_not() {
+fn limits_record_size_but_not_document_size() {
     let long = "x".repeat(2 * RECORD_BYTES_MAX);
     for object in [
         long.clone(),

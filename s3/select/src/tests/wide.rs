@@ -33,9 +33,9 @@ fn parquet_file() -> Vec<u8> {
     writer.into_inner().unwrap()
 }
 
-/// Scanning all fields for each name would exceed the bound on the work for one record.
+/// Scanning all fields for each name would exceed the per-record work limit.
 #[test]
-fn ten_thousand_named_columns_are_selected_from_every_format() {
+fn selects_ten_thousand_named_columns_from_every_format() {
     let select = |path: &str| {
         format!(
             "SELECT {} FROM S3Object s",
@@ -69,7 +69,7 @@ fn ten_thousand_named_columns_are_selected_from_every_format() {
 }
 
 #[test]
-fn indexed_names_follow_the_rules_for_case() {
+fn indexed_lookups_follow_case_sensitivity_rules() {
     let record = format!(
         "{{{},\"Größe\":1,\"twin\":2,\"TWIN\":3}}",
         joined(",", |n| format!("\"c{n}\":0"))

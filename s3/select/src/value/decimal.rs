@@ -1,16 +1,17 @@
-//! Decimal numbers of 38 significant digits, as Amazon's `DECIMAL`. Results are rounded half to even.
+//! Decimal numbers with 38 significant digits, like Amazon's `DECIMAL`. Results are rounded half to even.
 
 use num_bigint::BigInt;
 use std::cmp::Ordering;
 use std::fmt;
 
 const PRECISION: u32 = 38;
-/// Beyond the range of floats, and small enough that no operation takes long.
+/// Covers more than the range of floats, but is small enough to keep every operation fast.
 const SCALE_MAX: u32 = 400;
-/// Bytes of a number that is read.
+/// Maximum length of a number that can be parsed.
 const TEXT_BYTES_MAX: usize = 2 * SCALE_MAX as usize;
 
-/// `digits` × 10^-`scale`. Zeros at the end are kept: 1.50 stays 1.50. What would be out of range is `None`.
+/// The value `digits` × 10^-`scale`. Trailing zeros are preserved, so 1.50 stays 1.50. Operations return
+/// `None` if the result is out of range.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Decimal {
     digits: i128,
@@ -41,7 +42,7 @@ impl Decimal {
         Self::new(kept, scale.checked_sub_unsigned(excess)?)
     }
 
-    /// Reads digits with or without a sign and a point.
+    /// Parses digits with an optional sign and decimal point.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
         let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
@@ -94,13 +95,13 @@ impl Decimal {
         }
     }
 
-    /// `divisor` is not zero.
+    /// `divisor` must not be zero.
     pub(crate) fn divided_by(self, divisor: Self) -> Option<Self> {
-        // So many digits that those which the division drops cannot turn the rounding.
-        let more = 3 * PRECISION + 1;
+        // Use enough extra digits that the truncation in the division cannot affect the rounding.
+        let extra_digits = 3 * PRECISION + 1;
         let scale = self.scale - divisor.scale;
-        let digits = power(more) * self.digits / divisor.digits;
-        let mut quotient = Self::rounded(&digits, scale.checked_add_unsigned(more)?)?;
+        let digits = power(extra_digits) * self.digits / divisor.digits;
+        let mut quotient = Self::rounded(&digits, scale.checked_add_unsigned(extra_digits)?)?;
         while quotient.scale > scale.max(0) && quotient.digits % 10 == 0 {
             quotient.digits /= 10;
             quotient.scale -= 1;
@@ -108,7 +109,7 @@ impl Decimal {
         Some(quotient)
     }
 
-    /// `divisor` is not zero.
+    /// `divisor` must not be zero.
     pub(crate) fn remainder(self, divisor: Self) -> Option<Self> {
         let scale = self.scale.max(divisor.scale);
         Self::rounded(&(self.wide(scale) % divisor.wide(scale)), scale)
@@ -122,7 +123,7 @@ impl Decimal {
         }
     }
 
-    /// Without its fraction.
+    /// Truncates the fractional part.
     pub(crate) fn to_int(self) -> Option<i64> {
         let whole = match u32::try_from(self.scale) {
             Ok(scale) => 10_i128.checked_pow(scale).map_or(0, |unit| self.digits / unit),
@@ -131,14 +132,15 @@ impl Decimal {
         i64::try_from(whole).ok()
     }
 
-    /// The nearest float.
+    /// Returns the nearest float.
     pub(crate) fn to_float(self) -> f64 {
         format!("{}e{}", self.digits, -self.scale)
             .parse()
             .unwrap_or(f64::NAN)
     }
 
-    /// Its digits at a scale that is not below its own, if they fit.
+    /// Returns the digits rescaled to `scale`, which must be at least the current scale, or `None` on
+    /// overflow.
     fn narrow(self, scale: i32) -> Option<i128> {
         self.digits
             .checked_mul(10_i128.checked_pow(scale.abs_diff(self.scale))?)

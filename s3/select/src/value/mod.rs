@@ -1,4 +1,4 @@
-//! The values that a statement computes with, and how they are written and cast.
+//! SQL values, their serialization, and casts between their types.
 
 pub(super) mod decimal;
 pub(super) mod number;
@@ -11,13 +11,13 @@ use std::borrow::Cow;
 use std::rc::Rc;
 use timestamp::Timestamp;
 
-/// A field of an object, with its name.
+/// The name and value of an object's field.
 pub(super) type Field = (Rc<str>, Value);
 
-/// A value. Clones share what is large.
+/// An SQL value. Large contents are reference-counted, so clones are cheap.
 #[derive(Clone, Debug)]
 pub(super) enum Value {
-    /// What a path finds where nothing is.
+    /// The result of a path that matches nothing.
     Missing,
     Null,
     Bool(bool),
@@ -25,11 +25,11 @@ pub(super) enum Value {
     Text(Rc<str>),
     Timestamp(Timestamp),
     List(Rc<[Value]>),
-    /// Its fields in the order in which they were read.
+    /// Fields are in input order.
     Object(Rc<[Field]>),
 }
 
-/// What a value can be cast to.
+/// The target type of a cast.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Type {
     Bool,
@@ -49,7 +49,7 @@ impl Value {
         matches!(self, Self::Missing | Self::Null)
     }
 
-    /// For messages.
+    /// Describes the value for an error message.
     pub(super) fn describe(&self) -> String {
         match self {
             Self::Missing => "MISSING".to_owned(),
@@ -63,7 +63,7 @@ impl Value {
         }
     }
 
-    /// As a field of CSV: lists and objects as JSON.
+    /// Formats the value as a CSV field. Lists and objects are formatted as JSON.
     pub(super) fn to_text(&self) -> Result<Cow<'_, str>> {
         Ok(match self {
             Self::Missing | Self::Null => Cow::Borrowed(""),
@@ -78,11 +78,11 @@ impl Value {
         })
     }
 
-    /// Fails as soon as `out` is longer than a record may be.
+    /// Fails as soon as `out` exceeds the maximum record size.
     pub(super) fn write_json(&self, out: &mut String) -> Result<()> {
         match self {
             Self::Missing | Self::Null => out.push_str("null"),
-            // JSON has no words for these.
+            // JSON cannot represent NaN or infinity.
             Self::Number(Number::Float(float)) if !float.is_finite() => out.push_str("null"),
             Self::Bool(truth) => out.push_str(if *truth { "true" } else { "false" }),
             Self::Number(number) => out.push_str(&number.to_string()),
@@ -114,7 +114,7 @@ impl Value {
         }
     }
 
-    /// `CAST`. What is unknown stays so.
+    /// Implements `CAST`. NULL and MISSING are returned unchanged.
     pub(super) fn cast(&self, to: Type) -> Result<Self> {
         let number = || match self {
             Self::Bool(truth) => Some(Number::Int(i64::from(*truth))),
@@ -148,7 +148,7 @@ impl Value {
         })
     }
 
-    /// The number that it is or spells.
+    /// Returns the value as a number, parsing it if it is text.
     pub(super) fn to_number(&self) -> Option<Number> {
         match self {
             Self::Number(number) => Some(*number),
@@ -157,7 +157,7 @@ impl Value {
         }
     }
 
-    /// The timestamp that it is or spells.
+    /// Returns the value as a timestamp, parsing it if it is text.
     pub(super) fn to_timestamp(&self) -> Option<Timestamp> {
         match self {
             Self::Timestamp(time) => Some(*time),
@@ -166,7 +166,7 @@ impl Value {
         }
     }
 
-    /// The truth value that it is or spells.
+    /// Returns the value as a boolean, parsing it if it is text.
     pub(super) fn to_bool(&self) -> Option<bool> {
         match self {
             Self::Bool(truth) => Some(*truth),
@@ -190,7 +190,8 @@ pub(super) fn json_string(text: &str, out: &mut String) {
 
 pub(super) fn too_large() -> Error {
     Code::OverMaxRecordSize.error(format!(
-        "A record of the object or of the result has more than {RECORD_BYTES_MAX} bytes or {RECORD_VALUES_MAX} values. \
-         Check RecordDelimiter, select fewer columns, or name smaller records of JSON by a path, as in FROM S3Object[*].items[*]."
+        "An input or output record exceeds {RECORD_BYTES_MAX} bytes or {RECORD_VALUES_MAX} values. \
+         Check RecordDelimiter, select fewer columns, or use a path to select smaller JSON records, as \
+         in FROM S3Object[*].items[*]."
     ))
 }

@@ -1,4 +1,5 @@
-//! Arithmetic. Two integers give an integer, a float with anything a float, and the rest a decimal.
+//! Arithmetic. The result is an integer if both operands are integers, a float if either is a float, and a
+//! decimal otherwise.
 
 use super::decimal::Decimal;
 use crate::{Code, Result};
@@ -22,7 +23,8 @@ pub(crate) enum Arithmetic {
 }
 
 impl Number {
-    /// With an exponent it is a float; else an integer if it can be one.
+    /// Parses a number as a float if it has an exponent, as an integer if possible, and as a decimal
+    /// otherwise.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         if let Ok(int) = text.parse() {
             return Some(Self::Int(int));
@@ -41,7 +43,7 @@ impl Number {
         }
     }
 
-    /// Without its fraction.
+    /// Truncates the fractional part.
     pub(crate) fn to_int(self) -> Option<i64> {
         match self {
             Self::Int(int) => Some(int),
@@ -65,7 +67,7 @@ impl Number {
         }
     }
 
-    /// `None` if one is NaN.
+    /// Returns `None` if either number is NaN.
     pub(crate) fn compare(self, other: Self) -> Option<Ordering> {
         match (self, other) {
             (Self::Int(left), Self::Int(right)) => Some(left.cmp(&right)),
@@ -82,24 +84,24 @@ impl Arithmetic {
                 .error("Division by zero. Divide by NULLIF(divisor, 0) to get NULL instead."));
         }
         let result = match (left, right) {
-            (Number::Int(left), Number::Int(right)) => self.of_ints(left, right).map(Number::Int),
-            (Number::Float(_), _) | (_, Number::Float(_)) => {
-                Some(Number::Float(self.of_floats(left.to_float(), right.to_float())))
-            }
+            (Number::Int(left), Number::Int(right)) => self.apply_to_ints(left, right).map(Number::Int),
+            (Number::Float(_), _) | (_, Number::Float(_)) => Some(Number::Float(
+                self.apply_to_floats(left.to_float(), right.to_float()),
+            )),
             _ => {
                 let both = left.to_decimal().zip(right.to_decimal());
-                both.and_then(|(left, right)| self.of_decimals(left, right))
+                both.and_then(|(left, right)| self.apply_to_decimals(left, right))
                     .map(Number::Decimal)
             }
         };
         result.ok_or_else(|| {
             Code::IntegerOverflow.error(format!(
-                "The result for {left} and {right} is out of range. Cast one of them to DECIMAL or FLOAT."
+                "The result of the operation on {left} and {right} is out of range. Cast one of them to DECIMAL or FLOAT."
             ))
         })
     }
 
-    fn of_ints(self, left: i64, right: i64) -> Option<i64> {
+    fn apply_to_ints(self, left: i64, right: i64) -> Option<i64> {
         match self {
             Self::Add => left.checked_add(right),
             Self::Subtract => left.checked_sub(right),
@@ -109,7 +111,7 @@ impl Arithmetic {
         }
     }
 
-    fn of_floats(self, left: f64, right: f64) -> f64 {
+    fn apply_to_floats(self, left: f64, right: f64) -> f64 {
         match self {
             Self::Add => left + right,
             Self::Subtract => left - right,
@@ -119,7 +121,7 @@ impl Arithmetic {
         }
     }
 
-    fn of_decimals(self, left: Decimal, right: Decimal) -> Option<Decimal> {
+    fn apply_to_decimals(self, left: Decimal, right: Decimal) -> Option<Decimal> {
         match self {
             Self::Add => left.plus(right),
             Self::Subtract => left.plus(right.negated()),
@@ -135,7 +137,8 @@ impl fmt::Display for Number {
         match self {
             Self::Int(int) => write!(f, "{int}"),
             Self::Decimal(decimal) => write!(f, "{decimal}"),
-            // The fewest digits that are read as the same float, with an exponent if it is very large or small.
+            // `Debug` prints the shortest digits that round-trip, with an exponent for very large or small
+            // values.
             Self::Float(float) => write!(f, "{float:?}"),
         }
     }

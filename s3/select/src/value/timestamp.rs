@@ -1,4 +1,5 @@
-//! Timestamps as Amazon's SQL has them: a moment, its offset from UTC, and how precisely it was written (`2010T`, `2010-05-01T14:30Z`).
+//! Timestamps as defined by Amazon's SQL dialect: an instant, a UTC offset, and the precision with which it
+//! was written (`2010T`, `2010-05-01T14:30Z`).
 
 use super::too_large;
 use crate::limits::RECORD_BYTES_MAX;
@@ -9,7 +10,7 @@ use std::fmt;
 
 const NANOSECOND_DIGITS: usize = 9;
 
-/// A part of a timestamp, from the coarsest on.
+/// A component of a timestamp, ordered from coarsest to finest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Part {
     Year,
@@ -25,14 +26,14 @@ pub(crate) enum Part {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timestamp {
     time: DateTime<FixedOffset>,
-    /// The finest part that is written.
+    /// The finest component that is shown.
     precision: Part,
-    /// Digits that are written after the second, up to nine.
+    /// The number of fractional second digits that are shown, up to nine.
     fraction_digits: usize,
 }
 
 impl Timestamp {
-    /// A moment in UTC, given in units of 10^-`fraction_digits` seconds since 1970.
+    /// Creates a UTC timestamp from units of 10^-`fraction_digits` seconds since the Unix epoch.
     pub(crate) fn from_epoch(units: i128, fraction_digits: u32) -> Option<Self> {
         let per_second = 10_i128.pow(fraction_digits);
         let seconds = i64::try_from(units.div_euclid(per_second)).ok()?;
@@ -43,11 +44,11 @@ impl Timestamp {
             precision: Part::Second,
             fraction_digits: fraction_digits as usize,
         };
-        // Far enough from the ends of the calendar for any offset.
+        // Stay far enough from the calendar's limits that any offset can be applied.
         (time.year().abs() < 200_000).then_some(whole)
     }
 
-    /// A date, given in days since 1970.
+    /// Creates a date from days since the Unix epoch.
     pub(crate) fn from_days(days: i64) -> Option<Self> {
         Some(Self {
             precision: Part::Day,
@@ -55,7 +56,7 @@ impl Timestamp {
         })
     }
 
-    /// Reads ISO 8601. A space may stand for the `T`; a time without an offset is in UTC.
+    /// Parses ISO 8601. A space may replace the `T`, and a time without an offset is in UTC.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (date, rest) = text.split_once(['T', 't', ' ']).unwrap_or((text, ""));
         let mut parts = date.splitn(3, '-');
@@ -91,7 +92,7 @@ impl Timestamp {
         self.time.cmp(&other.time)
     }
 
-    /// `EXTRACT`
+    /// Implements `EXTRACT`.
     pub(crate) fn extract(self, part: Part) -> i64 {
         match part {
             Part::Year => self.time.year().into(),
@@ -105,7 +106,8 @@ impl Timestamp {
         }
     }
 
-    /// `DATE_ADD`; `None` outside the years 1 to 9999. A day that the new month has not becomes its last.
+    /// Implements `DATE_ADD`. Returns `None` outside the years 1 to 9999. A day that does not exist in the
+    /// resulting month is clamped to its last day.
     pub(crate) fn plus(self, part: Part, quantity: i64) -> Option<Self> {
         let time = match part.length() {
             Length::Seconds(each) => self
@@ -128,7 +130,7 @@ impl Timestamp {
         })
     }
 
-    /// `DATE_DIFF`: whole parts from here to `end`.
+    /// Implements `DATE_DIFF`: returns the number of whole `part` units from `self` to `end`.
     pub(crate) fn until(self, part: Part, end: Self) -> i64 {
         let (start, end) = (self.time, end.time.with_timezone(self.time.offset()));
         match part.length() {
@@ -144,9 +146,10 @@ impl Timestamp {
         }
     }
 
-    /// `TO_STRING`: letters stand for parts, and what is in single quotes for itself.
+    /// Implements `TO_STRING`. Letters in the pattern are format symbols, and text in single quotes is
+    /// literal.
     pub(crate) fn format(self, pattern: &str) -> Result<String> {
-        let wrong = |what: String| Code::EvaluatorInvalidTimestampFormatPattern.error(what);
+        let invalid_pattern = |message: String| Code::EvaluatorInvalidTimestampFormatPattern.error(message);
         let (mut out, mut is_quoted) = (String::new(), false);
         let mut characters = pattern.chars().peekable();
         while let Some(character) = characters.next() {
@@ -157,8 +160,8 @@ impl Timestamp {
             } else {
                 let count = 1 + std::iter::from_fn(|| characters.next_if_eq(&character)).count();
                 out += &self.symbol(character, count).ok_or_else(|| {
-                    wrong(format!(
-                        "{count} times '{character}' is no part of a timestamp. Put text in single quotes."
+                    invalid_pattern(format!(
+                        "The timestamp pattern has an invalid symbol: '{character}' with length {count}. Put literal text in single quotes."
                     ))
                 })?;
             }
@@ -167,8 +170,8 @@ impl Timestamp {
             }
         }
         if is_quoted {
-            return Err(wrong(
-                "A quote in the timestamp's pattern is not closed.".to_owned(),
+            return Err(invalid_pattern(
+                "The timestamp pattern has an unterminated quote.".to_owned(),
             ));
         }
         Ok(out)

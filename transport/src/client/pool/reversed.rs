@@ -1,7 +1,7 @@
-//! Connections that the other end has made ([`crate::reverse`]). The pool cannot replace them, so it keeps them while
-//! they are idle, and a call that finds none waits briefly for one to arrive.
+//! Connections that the peer has opened ([`crate::reverse`]). The pool cannot reopen them, so it keeps them
+//! while they are idle, and a call that finds none waits briefly for one to arrive.
 
-use super::{AGE, Hold, Pool};
+use super::{CONNECTION_AGE_MAX, Pool, StreamSlot};
 use crate::client::{Client, Target};
 use crate::network::BoxStream;
 use std::pin::pin;
@@ -16,7 +16,7 @@ const RECONNECT_WAIT: Duration = Duration::from_secs(2);
 const STARTUP_WAIT: Duration = Duration::from_secs(8);
 
 impl Target {
-    /// Whether calls go over a connection that the other end has made.
+    /// Whether calls use a connection that the peer has opened.
     #[must_use]
     pub fn is_reversed(&self) -> bool {
         self.address == OUTBOUND_ONLY_ADDRESS
@@ -32,38 +32,41 @@ impl Client {
     /// Performs the handshakes on `stream`. If they prove the identity that `target` expects, the connection replaces the
     /// previous one, which may be dead because the vendor's address has changed. Calls on the previous one continue.
     pub(crate) async fn adopt(&self, target: Target, stream: BoxStream) -> Result<(), String> {
-        // Anyone can claim any ID, so nothing is stored for it before the handshake has succeeded.
-        let link = self.pool.links.known(&target).unwrap_or_default();
+        // Any client can claim any ID, so nothing is stored for the ID until the handshake has succeeded.
+        let link = self.pool.links.get(&target).unwrap_or_default();
         let connected = self.pool.handshake(&target, stream, Arc::clone(&link)).await?;
-        self.pool.links.remember(&target, link);
-        let entered = self.pool.enter(target, Ok(connected), true);
+        self.pool.links.insert(&target, link);
+        let added = self.pool.add_connection(target, Ok(connected), true);
         self.pool.freed.notify_waiters();
-        entered.map_err(|reason| reason.to_string())
+        added.map_err(|reason| reason.to_string())
     }
 
     /// Whether there is a connection to `target`.
     #[must_use]
     pub fn is_connected(&self, target: &Target) -> bool {
-        let lines = self.pool.lines();
-        let mut open = lines.get(target).into_iter().flat_map(|line| &line.open);
+        let targets = self.pool.targets();
+        let mut open = targets.get(target).into_iter().flat_map(|entry| &entry.open);
         open.any(|connection| !connection.usage.lock().closed)
     }
 
     /// Closes the connections to `target` as soon as their calls have ended.
     pub fn disconnect(&self, target: &Target) {
-        self.pool.lines().remove(target);
+        self.pool.targets().remove(target);
     }
 }
 
 impl Pool {
-    /// Like [`Pool::hold`], for a target that cannot be dialled.
-    pub(super) async fn hold_reversed(self: &Arc<Self>, target: &Target) -> Result<Hold, String> {
+    /// Like [`Pool::acquire_slot`], for a target that cannot be dialled.
+    pub(super) async fn acquire_reversed_slot(
+        self: &Arc<Self>,
+        target: &Target,
+    ) -> Result<StreamSlot, String> {
         let mut deadline = None;
         loop {
             let mut changed = pin!(self.freed.notified());
             changed.as_mut().enable();
-            match self.place_reversed(target) {
-                Some(Some(hold)) => return Ok(hold),
+            match self.find_reversed_slot(target) {
+                Some(Some(slot)) => return Ok(slot),
                 Some(None) => changed.await,
                 None => {
                     let deadline = *deadline.get_or_insert_with(|| self.reconnect_deadline());
@@ -75,15 +78,17 @@ impl Pool {
         }
     }
 
-    /// `None` without a connection, and `Some(None)` if the connection has no free stream.
+    /// Returns `None` if there is no connection, and `Some(None)` if the connection has no free stream.
     #[expect(clippy::option_option, reason = "used in one place")]
-    fn place_reversed(self: &Arc<Self>, target: &Target) -> Option<Option<Hold>> {
-        let mut lines = self.lines();
-        let open = &mut lines.get_mut(target)?.open;
-        open.retain(|connection| !connection.usage.lock().closed && connection.since.elapsed() < AGE);
+    fn find_reversed_slot(self: &Arc<Self>, target: &Target) -> Option<Option<StreamSlot>> {
+        let mut targets = self.targets();
+        let open = &mut targets.get_mut(target)?.open;
+        open.retain(|connection| {
+            !connection.usage.lock().closed && connection.since.elapsed() < CONNECTION_AGE_MAX
+        });
         let connection = open.last()?;
-        let has_room = connection.usage.streams() < self.limits.streams_per_connection;
-        Some(has_room.then(|| Hold::on(connection, self)))
+        let has_free_stream = connection.usage.streams() < self.limits.streams_per_connection;
+        Some(has_free_stream.then(|| StreamSlot::on(connection, self)))
     }
 
     fn reconnect_deadline(&self) -> Instant {

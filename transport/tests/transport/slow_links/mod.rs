@@ -13,8 +13,8 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
-use ullage_transport::api::{StreamRequest, streamed, text};
-use ullage_transport::client::{Answer, CallError, Client, ClientLimits, Target};
+use ullage_transport::api::{StreamRequest, streaming_response, text_response};
+use ullage_transport::client::{CallError, Client, ClientLimits, IncomingBody, Target};
 use ullage_transport::identity::{Callers, Expect};
 use ullage_transport::server::{ServerLimits, serve};
 
@@ -56,7 +56,7 @@ impl Setup {
         let body = Bytes::from(vec![7; BODY_BYTES]);
         let api = echo_api(&Seen::default())
             .stream(route("/download", Callers::VENDOR), move |_, _, _| {
-                let response = streamed(stream::iter([Ok(body.clone())]));
+                let response = streaming_response(stream::iter([Ok(body.clone())]));
                 Box::pin(async move { response })
             })
             .stream(
@@ -65,7 +65,7 @@ impl Setup {
                     Box::pin(async move {
                         let body = request.into_body().collect().await.unwrap();
                         assert_eq!(body.to_bytes().len(), BODY_BYTES);
-                        text(StatusCode::OK, "")
+                        text_response(StatusCode::OK, "")
                     })
                 },
             );
@@ -86,7 +86,7 @@ impl Setup {
         }
     }
 
-    async fn open(&self, path: &str, bytes: usize) -> Answer {
+    async fn open(&self, path: &str, bytes: usize) -> IncomingBody {
         let body = Full::from(vec![7; bytes]).map_err(|never| match never {});
         let opened = self
             .client
@@ -111,7 +111,7 @@ impl Setup {
     /// A call on `lane` with a deadline that suits a local network.
     async fn call(&self, lane: u8, text: &str) -> Result<Echo, CallError<Echo>> {
         let target = Target {
-            lane,
+            channel: lane,
             ..self.target.clone()
         };
         self.client

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use ullage_model::codec::Versioned;
 use ullage_model::ids::VendorId;
 use ullage_transport::api::{Api, Route};
-use ullage_transport::authority::{Authority, ClusterSecret};
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 use ullage_transport::client::{CallError, Client, ClientLimits, Target};
 use ullage_transport::credentials::Credentials;
 use ullage_transport::identity::{Callers, Expect, Identity, Peer};
@@ -97,13 +97,13 @@ pub async fn echo(client: &Client, target: &Target, text: &str) -> Result<String
 
 /// The holders of one cluster secret.
 pub struct Cluster {
-    pub authority: Authority,
+    pub authority: CertificateAuthority,
 }
 
 impl Cluster {
     pub fn new(secret: u8) -> Self {
         Self {
-            authority: Authority::derive(&ClusterSecret::new([secret; 32])).unwrap(),
+            authority: CertificateAuthority::derive(&ClusterSecret::new([secret; 32])).unwrap(),
         }
     }
 
@@ -166,7 +166,7 @@ pub fn target(address: &str, expect: Expect) -> Target {
     Target {
         address: address.to_owned(),
         expect,
-        lane: 0,
+        channel: 0,
     }
 }
 

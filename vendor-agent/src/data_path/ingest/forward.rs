@@ -1,21 +1,25 @@
-//! Passing a chunk on to the next hop while it is still coming in, and its reports back. Nothing is checked
-//! here: every hop checks for itself.
+//! Forwards a chunk to the next hop while it is still arriving, and relays the reports back. Nothing is
+//! verified here, because every hop verifies the chunk itself.
 
 use super::reports::Reports;
-use super::{Admitted, Ingest};
+use super::{AdmittedChunk, Ingest};
 use crate::environment::ChunkParts;
 use futures::StreamExt as _;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use ullage_model::ids::VendorId;
-use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRefusal, HopReport};
+use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection, HopReport};
 
-/// The way to the next hop. The channel has no bound of its own: what it can hold are parts of one chunk,
-/// whose length is checked and whose memory is taken.
-pub(super) type Next = mpsc::UnboundedSender<Result<ChunkPart, ChunkRefusal>>;
+/// The channel to the next hop. It needs no limit of its own, because it holds only parts of one chunk, whose
+/// length is checked and whose memory is reserved.
+pub(super) type NextHopSender = mpsc::UnboundedSender<Result<ChunkPart, ChunkRejection>>;
 
-/// Starts passing the chunk on; `None` if this is the last hop.
-pub(super) fn start(ingest: &Arc<Ingest>, admitted: &Admitted, reports: Reports) -> Option<Next> {
+/// Starts forwarding the chunk. Returns `None` if this is the last hop.
+pub(super) fn start(
+    ingest: &Arc<Ingest>,
+    admitted: &AdmittedChunk,
+    reports: Reports,
+) -> Option<NextHopSender> {
     let (_, rest) = admitted.header.route.split_first()?;
     let next = rest.first()?.vendor;
     let header = ChunkHeader {
@@ -23,39 +27,40 @@ pub(super) fn start(ingest: &Arc<Ingest>, admitted: &Admitted, reports: Reports)
         ..admitted.header.clone()
     };
     let (sender, mut receiver) = mpsc::unbounded_channel();
-    // The parts keep their memory taken until the next hop has them all, or has gone.
+    // The memory stays reserved until the next hop has received all parts or has disconnected.
     let memory = Arc::clone(&admitted.memory);
     let parts: ChunkParts = futures::stream::poll_fn(move |context| {
-        let _taken = &memory;
+        let _reserved = &memory;
         receiver.poll_recv(context)
     })
     .boxed();
     let parts = ingest.traffic.pace_upload(header.chunk, parts);
     let ingest = Arc::clone(ingest);
-    let me = admitted.me;
+    let me = admitted.local_vendor;
     let hops = rest.len();
     tokio::spawn(async move {
         ingest.metrics.chunks_forwarded.inc();
-        let answers = ingest.peers.put_chunk(next, header, parts).await;
-        relay(answers, next, me, hops, &reports).await;
+        let downstream = ingest.peers.put_chunk(next, header, parts).await;
+        relay(downstream, next, me, hops, &reports).await;
     });
     Some(sender)
 }
 
-/// Passes on what comes back, at most one outcome per hop, and says so if the next hop says nothing. Goes on when
-/// nobody listens any more: the hops behind are served all the same, unless they are so slow that they report progress.
-/// Such a transfer would hold this vendor's memory and uplink for a copy that will not be committed.
+/// Relays the downstream reports, at most one outcome per hop, and reports a failure if the next hop sends no
+/// outcome. It continues after the sender has stopped listening, so later hops still get the chunk, unless
+/// they are slow enough to report progress. Such a transfer would hold this vendor's memory and uplink for a
+/// copy that will not be committed.
 async fn relay(
-    mut answers: crate::environment::HopReports,
+    mut downstream: crate::environment::HopReports,
     next: VendorId,
     me: VendorId,
     hops: usize,
     reports: &Reports,
 ) {
     let mut outcomes = 0;
-    let mut heard = false;
+    let mut has_next_outcome = false;
     while outcomes < hops
-        && let Some(report) = answers.next().await
+        && let Some(report) = downstream.next().await
     {
         if let HopReport::Progress {
             vendor,
@@ -69,11 +74,12 @@ async fn relay(
             continue;
         }
         outcomes += 1;
-        heard |= report.outcome_of() == Some(next);
-        reports.outcome(from_here(report, next, me)).await;
+        has_next_outcome |= report.outcome_of() == Some(next);
+        reports.outcome(attribute_link_failure(report, next, me)).await;
     }
-    if !heard {
-        let refusal = ChunkRefusal::Link("the next hop ended without a report".to_owned());
+    if !has_next_outcome {
+        let refusal =
+            ChunkRejection::Link("the next hop closed the stream without reporting an outcome".to_owned());
         let failed = HopReport::Failed {
             vendor: next,
             from: Some(me),
@@ -83,13 +89,13 @@ async fn relay(
     }
 }
 
-/// That the link to the next hop failed is this vendor's word, not that hop's.
-fn from_here(report: HopReport, next: VendorId, me: VendorId) -> HopReport {
+/// Marks a failure of the link to the next hop as reported by this vendor, not by that hop.
+fn attribute_link_failure(report: HopReport, next: VendorId, me: VendorId) -> HopReport {
     match report {
         HopReport::Failed {
             vendor,
             from: None,
-            refusal: refusal @ ChunkRefusal::Link(_),
+            refusal: refusal @ ChunkRejection::Link(_),
         } if vendor == next => HopReport::Failed {
             vendor,
             from: Some(me),

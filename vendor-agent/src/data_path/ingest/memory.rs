@@ -1,23 +1,24 @@
-//! Memory for chunks in flight: who may take how much, and who waits for it. What is kept in it is not known here.
+//! Limits the memory for chunks in flight, and queues the chunks that wait for it. This module only does the
+//! accounting; it does not hold the data.
 
 use prometheus::IntGauge;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError};
-use ullage_protocol::chunk::ChunkRefusal;
+use ullage_protocol::chunk::ChunkRejection;
 
-/// How long a chunk waits for memory before it is refused: well below the time after which its sender gives it up.
-/// Waiting is the brake on senders: a chunk's bytes are not taken before there is memory for them.
-const WAIT: Duration = Duration::from_secs(4);
-/// Chunks that wait at once; headers are all that is held of them.
-const QUEUE: usize = 1024;
-/// One permit of the semaphore stands for so many bytes: permits are 32-bit numbers.
-const GRAIN: u64 = 1024;
+/// How long a chunk waits for memory before it is rejected. This is well below its sender's timeout. The wait
+/// applies backpressure, because a chunk's bytes are not read until there is memory for them.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(4);
+/// The maximum number of waiting chunks. Only their headers are in memory.
+const WAITERS_MAX: usize = 1024;
+/// Bytes per semaphore permit, because permit counts are 32-bit.
+const BYTES_PER_PERMIT: u64 = 1024;
 
-/// The memory that an agent has for chunks being received or written.
+/// The agent's memory budget for chunks that are being received or written.
 pub(crate) struct Intake {
-    grains: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     total: u32,
     waiters: Arc<Semaphore>,
     gauge: IntGauge,
@@ -25,35 +26,34 @@ pub(crate) struct Intake {
     arrived: AtomicU64,
 }
 
-/// Memory taken for a chunk in flight; given back when dropped.
+/// Memory reserved for a chunk in flight. It is released on drop.
 #[derive(Debug)]
-pub(crate) struct Memory {
+pub(crate) struct MemoryReservation {
     bytes: u64,
     gauge: IntGauge,
-    _grains: OwnedSemaphorePermit,
+    _permits: OwnedSemaphorePermit,
 }
 
-impl Memory {
-    /// Bytes that may be held.
+impl MemoryReservation {
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 }
 
-impl Drop for Memory {
+impl Drop for MemoryReservation {
     fn drop(&mut self) {
         self.gauge.sub(self.bytes.cast_signed());
     }
 }
 
 impl Intake {
-    /// Memory of `bytes`; what is taken of it is shown in `gauge`.
+    /// Creates a budget of `bytes`, whose usage is exported in `gauge`.
     pub(crate) fn new(bytes: u64, gauge: IntGauge) -> Self {
-        let total = u32::try_from(bytes / GRAIN).unwrap_or(u32::MAX).max(1);
+        let total = u32::try_from(bytes / BYTES_PER_PERMIT).unwrap_or(u32::MAX).max(1);
         Self {
-            grains: Arc::new(Semaphore::new(total as usize)),
+            permits: Arc::new(Semaphore::new(total as usize)),
             total,
-            waiters: Arc::new(Semaphore::new(QUEUE)),
+            waiters: Arc::new(Semaphore::new(WAITERS_MAX)),
             gauge,
             arrived: AtomicU64::new(0),
         }
@@ -64,58 +64,65 @@ impl Intake {
         self.arrived.fetch_add(bytes, Ordering::Relaxed) + bytes
     }
 
-    /// Bytes taken now.
+    /// Returns the bytes currently reserved.
     pub(crate) fn in_use(&self) -> u64 {
         self.gauge.get().cast_unsigned()
     }
 
-    /// Takes memory for `bytes`, in order of arrival. What is larger than all there is gets all there is.
-    pub(super) async fn take(&self, bytes: u64) -> Result<Memory, ChunkRefusal> {
-        let grains = u32::try_from(bytes.div_ceil(GRAIN))
+    /// Reserves `bytes` of memory, in order of arrival. A request larger than the whole budget gets the whole
+    /// budget.
+    pub(super) async fn reserve(&self, bytes: u64) -> Result<MemoryReservation, ChunkRejection> {
+        let permits = u32::try_from(bytes.div_ceil(BYTES_PER_PERMIT))
             .unwrap_or(u32::MAX)
             .min(self.total);
-        let now = Arc::clone(&self.grains).try_acquire_many_owned(grains);
+        let now = Arc::clone(&self.permits).try_acquire_many_owned(permits);
         let taken = match now {
             Ok(taken) => taken,
-            Err(TryAcquireError::Closed) => return Err(ChunkRefusal::NotReady),
-            Err(TryAcquireError::NoPermits) => self.wait(grains).await?,
+            Err(TryAcquireError::Closed) => return Err(ChunkRejection::NotReady),
+            Err(TryAcquireError::NoPermits) => self.wait(permits).await?,
         };
         self.gauge.add(bytes.cast_signed());
-        Ok(Memory {
+        Ok(MemoryReservation {
             bytes,
             gauge: self.gauge.clone(),
-            _grains: taken,
+            _permits: taken,
         })
     }
 
-    async fn wait(&self, grains: u32) -> Result<OwnedSemaphorePermit, ChunkRefusal> {
-        let _waiting = self.waiters.try_acquire().map_err(|_| ChunkRefusal::Overloaded)?;
-        let taken = Arc::clone(&self.grains).acquire_many_owned(grains);
-        match tokio::time::timeout(WAIT, taken).await {
+    async fn wait(&self, permits: u32) -> Result<OwnedSemaphorePermit, ChunkRejection> {
+        let _waiting = self
+            .waiters
+            .try_acquire()
+            .map_err(|_| ChunkRejection::Overloaded)?;
+        let taken = Arc::clone(&self.permits).acquire_many_owned(permits);
+        match tokio::time::timeout(WAIT_TIMEOUT, taken).await {
             Ok(Ok(taken)) => Ok(taken),
-            Ok(Err(_)) => Err(ChunkRefusal::NotReady),
-            Err(_) => Err(ChunkRefusal::Overloaded),
+            Ok(Err(_)) => Err(ChunkRejection::NotReady),
+            Err(_) => Err(ChunkRejection::Overloaded),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Intake, WAIT};
+    use super::{Intake, WAIT_TIMEOUT};
     use prometheus::IntGauge;
     use std::time::Duration;
     use tokio::time::Instant;
-    use ullage_protocol::chunk::ChunkRefusal;
+    use ullage_protocol::chunk::ChunkRejection;
 
     #[tokio::test(start_paused = true)]
-    async fn a_chunk_waits_for_memory_and_is_refused_when_none_comes() {
+    async fn chunk_waits_for_memory_and_is_rejected_after_timeout() {
         let intake = Intake::new(4096, IntGauge::new("in_flight_bytes", "x").unwrap());
-        let first = intake.take(3000).await.unwrap();
+        let first = intake.reserve(3000).await.unwrap();
         assert_eq!(intake.in_use(), 3000);
         let began = Instant::now();
-        assert_eq!(intake.take(2000).await.unwrap_err(), ChunkRefusal::Overloaded);
-        assert_eq!(began.elapsed(), WAIT);
-        let (second, ()) = tokio::join!(intake.take(2000), async {
+        assert_eq!(
+            intake.reserve(2000).await.unwrap_err(),
+            ChunkRejection::Overloaded
+        );
+        assert_eq!(began.elapsed(), WAIT_TIMEOUT);
+        let (second, ()) = tokio::join!(intake.reserve(2000), async {
             tokio::time::sleep(Duration::from_secs(1)).await;
             drop(first);
         });
@@ -123,8 +130,8 @@ mod tests {
         drop(second.unwrap());
         assert_eq!(intake.in_use(), 0);
         assert!(
-            intake.take(1 << 30).await.is_ok(),
-            "what never fits gets all there is"
+            intake.reserve(1 << 30).await.is_ok(),
+            "a chunk larger than the budget must get the whole budget"
         );
     }
 }

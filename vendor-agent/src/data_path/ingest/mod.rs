@@ -1,5 +1,5 @@
-//! Storing chunks: check, receive, pass on, cut, write, sign. Read top-down: this file is what happens to one
-//! chunk; each step is in a file of its own.
+//! Stores chunks: check the header, receive, forward, split into pieces, write, and sign a receipt. This file
+//! contains the overall sequence for one chunk; each step is in a separate file.
 
 mod forward;
 mod memory;
@@ -17,10 +17,10 @@ use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::storage::Storage;
 use crate::storage::local_fat::CopyEntry;
-use crate::storage::signer::{Pending, Written};
+use crate::storage::signer::{CopyWriteOutcome, PendingReceipt};
 use futures::StreamExt as _;
 pub(crate) use memory::Intake;
-use memory::Memory;
+use memory::MemoryReservation;
 use reports::Reports;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -28,38 +28,39 @@ use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::limits::{CHUNK_BYTES_MAX, COPIES_MAX, PIECES_MAX};
 use ullage_model::units;
 use ullage_protocol::chunk::{
-    ChunkHeader, ChunkRefusal, GrantAction, HopReport, PieceReceipt, Receipt, SignedReceipts,
+    ChunkHeader, ChunkRejection, HopReport, PieceReceipt, Receipt, SignedReceipts, TokenAction,
 };
 
-/// A chunk that may come in: its name, its room and its memory are taken.
-struct Admitted {
+/// A chunk that has passed admission: its copy ID, lease space and memory are reserved.
+struct AdmittedChunk {
     header: ChunkHeader,
-    me: VendorId,
+    local_vendor: VendorId,
     copy: CopyId,
-    /// Pieces go to devices of this class.
+    /// The device class to which its pieces are written.
     device_class: String,
-    /// Pieces it will be cut into.
+    /// The number of pieces that it will be split into.
     pieces: u32,
     admission: Admission,
-    /// Shared with what passes the chunk on.
-    memory: Arc<Memory>,
+    /// Shared with the task that forwards the chunk.
+    memory: Arc<MemoryReservation>,
 }
 
-/// A chunk that may come in.
-pub(crate) struct Begun {
+/// An admitted chunk whose bytes have not been received yet.
+pub(crate) struct PendingChunk {
     ingest: Arc<Ingest>,
-    admitted: Admitted,
+    admitted: AdmittedChunk,
 }
 
-impl Begun {
-    /// Takes the chunk's bytes. One report per hop comes back as it arises; the work goes on if they are
-    /// dropped. If `with_progress` is set, progress reports precede them.
-    pub(crate) fn take(self, parts: ChunkParts, with_progress: bool) -> HopReports {
+impl PendingChunk {
+    /// Receives and stores the chunk's bytes. The returned stream yields one report per hop as it becomes
+    /// available, and the work continues if it is dropped. If `with_progress` is set, progress reports
+    /// precede them.
+    pub(crate) fn receive(self, parts: ChunkParts, with_progress: bool) -> HopReports {
         let Self { ingest, admitted } = self;
         let parts = ingest.traffic.pace_download(admitted.header.chunk, parts);
         let (reports, stream) = Reports::new(admitted.header.route.len(), with_progress);
         tokio::spawn(async move {
-            let vendor = admitted.me;
+            let vendor = admitted.local_vendor;
             let report = match ingest.store(admitted, parts, &reports).await {
                 Ok(receipts) => {
                     ingest.metrics.chunks_stored.inc();
@@ -97,9 +98,9 @@ impl Ingest {
     /// See [`crate::Agent::put_chunk`]. Spawns its work, so it needs a runtime.
     pub(crate) fn put_chunk(self: &Arc<Self>, header: ChunkHeader, parts: ChunkParts) -> HopReports {
         let ingest = Arc::clone(self);
-        let begun = async move {
+        let pending = async move {
             match ingest.begin_chunk(header).await {
-                Ok(begun) => begun.take(parts, false),
+                Ok(pending) => pending.receive(parts, false),
                 Err(refusal) => {
                     let vendor = ingest.membership.vendor().unwrap_or_default();
                     let failed = HopReport::Failed {
@@ -111,20 +112,21 @@ impl Ingest {
                 }
             }
         };
-        // Not the caller's task: whoever drops the reports does not stop the work.
-        let begun = tokio::spawn(begun);
-        futures::stream::once(begun)
-            .flat_map(|begun| begun.unwrap_or_else(|_| futures::stream::empty().boxed()))
+        // Spawned as a separate task, so that dropping the reports does not stop the work.
+        let pending = tokio::spawn(pending);
+        futures::stream::once(pending)
+            .flat_map(|pending| pending.unwrap_or_else(|_| futures::stream::empty().boxed()))
             .boxed()
     }
 
-    /// Checks a chunk's header and takes name, room and memory, before any of its bytes.
-    ///
-    /// # Errors
-    /// Why it is not taken.
-    pub(crate) async fn begin_chunk(self: &Arc<Self>, header: ChunkHeader) -> Result<Begun, ChunkRefusal> {
+    /// Checks a chunk's header and reserves its copy ID, lease space and memory, before any of its bytes are
+    /// read.
+    pub(crate) async fn begin_chunk(
+        self: &Arc<Self>,
+        header: ChunkHeader,
+    ) -> Result<PendingChunk, ChunkRejection> {
         match self.admit(header).await {
-            Ok(admitted) => Ok(Begun {
+            Ok(admitted) => Ok(PendingChunk {
                 ingest: Arc::clone(self),
                 admitted,
             }),
@@ -135,67 +137,67 @@ impl Ingest {
         }
     }
 
-    fn count_refusal(&self, refusal: &ChunkRefusal) {
-        let reason = reason(refusal);
+    fn count_refusal(&self, refusal: &ChunkRejection) {
+        let reason = refusal_label(refusal);
         self.metrics.chunks_refused.with_label_values(&[reason]).inc();
     }
 
     async fn store(
         self: &Arc<Self>,
-        mut admitted: Admitted,
+        mut admitted: AdmittedChunk,
         parts: ChunkParts,
         reports: &Reports,
-    ) -> Result<SignedReceipts, ChunkRefusal> {
+    ) -> Result<SignedReceipts, ChunkRejection> {
         let next = forward::start(self, &admitted, reports.clone());
         let received = receive::receive(self, &admitted, parts, next, reports).await?;
         let copy = admitted.copy;
-        if let Some(known) = self.storage.lookup(copy).await? {
-            return self.known(&admitted, &received, &known).await;
+        if let Some(existing) = self.storage.lookup(copy).await? {
+            return self.existing_copy(&admitted, &received, &existing).await;
         }
         let pieces = rechunk::cut(&admitted.header, copy, admitted.pieces, &received);
         let signed = write::write(&self.storage, &admitted, received.digest, pieces).await?;
-        admitted.admission.stored();
+        admitted.admission.mark_stored();
         Ok(signed)
     }
 
-    /// Checks header and grant and takes name, room and memory.
-    async fn admit(&self, header: ChunkHeader) -> Result<Admitted, ChunkRefusal> {
-        let grant = header.route.first().map(|hop| &hop.grant);
-        let context = self.access.context(grant, header.owner).await?;
-        let bad = |reason: &str| ChunkRefusal::Header(reason.to_owned());
-        let hop = header.route.first().ok_or_else(|| bad("its route is empty"))?;
+    /// Checks the header and the access token, and reserves the copy ID, lease space and memory.
+    async fn admit(&self, header: ChunkHeader) -> Result<AdmittedChunk, ChunkRejection> {
+        let token = header.route.first().map(|hop| &hop.grant);
+        let context = self.access.context(token, header.owner).await?;
+        let bad = |reason: &str| ChunkRejection::Header(reason.to_owned());
+        let hop = header.route.first().ok_or_else(|| bad("the route is empty"))?;
         if header.route.len() > COPIES_MAX as usize {
-            return Err(bad("its route is too long"));
+            return Err(bad("the route has too many hops"));
         }
         if hop.vendor != context.vendor {
-            return Err(bad("its route begins with another vendor"));
+            return Err(bad("the route starts with another vendor"));
         }
         for (index, later) in header.route.iter().enumerate() {
             if header.route[..index]
                 .iter()
                 .any(|earlier| earlier.vendor == later.vendor)
             {
-                return Err(bad("its route names a vendor twice"));
+                return Err(bad("the route contains the same vendor twice"));
             }
         }
         if header.pieces == 0 || header.pieces > PIECES_MAX {
-            return Err(bad("its number of pieces is out of bounds"));
+            return Err(bad("the number of pieces is out of range"));
         }
         if header.plaintext_bytes > CHUNK_BYTES_MAX {
-            return Err(bad("its length is out of bounds"));
+            return Err(bad("the chunk exceeds the maximum size"));
         }
-        let body = self.access.grants.check(&hop.grant, &context)?;
-        let GrantAction::Write {
+        let body = self.access.tokens.check(&hop.grant, &context)?;
+        let TokenAction::Write {
             lease,
             device_class,
             bytes: cap,
         } = body.action
         else {
-            return Err(ChunkRefusal::Grant("it allows no writing".to_owned()));
+            return Err(ChunkRejection::Grant("it does not allow writes".to_owned()));
         };
         if lease != hop.lease {
-            return Err(ChunkRefusal::Grant(format!(
-                "it is for {lease}, the route says {}",
+            return Err(ChunkRejection::Grant(format!(
+                "it was issued for {lease}, but the route specifies {}",
                 hop.lease
             )));
         }
@@ -207,21 +209,21 @@ impl Ingest {
         let frames = u32::try_from(units::frames(header.plaintext_bytes)).unwrap_or(u32::MAX);
         let pieces = header.pieces.min(frames.max(1));
         if !self.leases.is_counted(lease) {
-            self.count_lease(lease).await?;
+            self.load_lease_usage(lease).await?;
         }
-        let room = units::room(header.plaintext_bytes, pieces);
-        let admission = self.leases.admit(copy, room, cap)?;
+        let space = units::disk_space(header.plaintext_bytes, pieces);
+        let admission = self.leases.admit(copy, space, cap)?;
         let memory = self
             .intake
-            .take(units::stored_bytes(header.plaintext_bytes))
+            .reserve(units::stored_bytes(header.plaintext_bytes))
             .await?;
         let memory = Arc::new(memory);
-        // Copies that a leader has moved have no request.
+        // Copies that the leader moves have no request ID.
         if header.request_id != 0 {
             self.clients.record();
         }
-        Ok(Admitted {
-            me: context.vendor,
+        Ok(AdmittedChunk {
+            local_vendor: context.vendor,
             copy,
             device_class,
             pieces,
@@ -231,42 +233,44 @@ impl Ingest {
         })
     }
 
-    /// Room used under a lease that this process has not seen yet.
-    async fn count_lease(&self, lease: ullage_model::ids::LeaseId) -> Result<(), ChunkRefusal> {
-        let mut room = 0;
+    /// Computes the space already used under a lease that this process has not seen yet.
+    async fn load_lease_usage(&self, lease: ullage_model::ids::LeaseId) -> Result<(), ChunkRejection> {
+        let mut space = 0;
         let mut after = None;
-        while self.storage.fat.is_unsettled(lease) {
+        while self.storage.fat.is_unevaluated(lease) {
             let page = self
                 .storage
                 .list_lease(lease, after, 512)
                 .await
-                .map_err(|error| ChunkRefusal::Devices(error.to_string()))?;
+                .map_err(|error| ChunkRejection::Devices(error.to_string()))?;
             let Some(last) = page.last() else { break };
             after = Some(last.copy);
             for (_, piece) in page.iter().filter_map(|entry| entry.pieces.first()) {
-                room += units::room(piece.plaintext_bytes, u32::from(piece.pieces));
+                space += units::disk_space(piece.plaintext_bytes, u32::from(piece.pieces));
             }
         }
-        self.leases.count(lease, room);
+        self.leases.count(lease, space);
         Ok(())
     }
 
-    /// The same copy came again: the same bytes get the same answer, anything else is refused, because the
-    /// name of a copy never comes back.
-    async fn known(
+    /// Handles a copy that is already stored. Identical bytes get the same receipt. Anything else is
+    /// rejected, because a copy ID is never reused.
+    async fn existing_copy(
         &self,
-        admitted: &Admitted,
-        received: &receive::Received,
-        known: &CopyEntry,
-    ) -> Result<SignedReceipts, ChunkRefusal> {
+        admitted: &AdmittedChunk,
+        received: &receive::ReceivedChunk,
+        existing_copy: &CopyEntry,
+    ) -> Result<SignedReceipts, ChunkRejection> {
         let copy = admitted.copy;
-        let same = known.pieces.first().is_some_and(|(_, piece)| {
+        let same = existing_copy.pieces.first().is_some_and(|(_, piece)| {
             piece.digest == received.digest && piece.plaintext_bytes == admitted.header.plaintext_bytes
         });
-        if !known.is_complete() || !same {
-            return Err(ChunkRefusal::Header(format!("{copy} was here before")));
+        if !existing_copy.is_complete() || !same {
+            return Err(ChunkRejection::Header(format!(
+                "{copy} was already written, and a copy ID cannot be reused"
+            )));
         }
-        let pieces = known
+        let pieces = existing_copy
             .pieces
             .iter()
             .map(|(first_frame, piece)| PieceReceipt {
@@ -282,35 +286,35 @@ impl Ingest {
             pieces,
         };
         let (done, signed) = oneshot::channel();
-        self.storage.signer.push(Pending {
+        self.storage.signer.push(PendingReceipt {
             session: admitted.header.owner,
             receipt,
             done,
         });
         self.storage.signer.wake();
         match signed.await {
-            Ok(Written::Signed(receipts)) => Ok(receipts),
-            // The copy is here: its room is used.
-            _ => Err(ChunkRefusal::Devices(
-                "the agent stopped before it could sign for the copy again".to_owned(),
+            Ok(CopyWriteOutcome::Signed(receipts)) => Ok(receipts),
+            // The copy is stored, so its space remains in use.
+            _ => Err(ChunkRejection::Devices(
+                "the agent stopped before it could sign another receipt for the copy".to_owned(),
             )),
         }
     }
 }
 
-fn reason(refusal: &ChunkRefusal) -> &'static str {
+fn refusal_label(refusal: &ChunkRejection) -> &'static str {
     match refusal {
-        ChunkRefusal::Grant(_) => "grant",
-        ChunkRefusal::LeaseClosed(_) => "lease_closed",
-        ChunkRefusal::Header(_) => "header",
-        ChunkRefusal::Damaged => "damaged",
-        ChunkRefusal::Full { .. } => "full",
-        ChunkRefusal::Devices(_) => "devices",
-        ChunkRefusal::NotFound(_) => "not_found",
-        ChunkRefusal::CopyDamaged(_) => "copy_damaged",
-        ChunkRefusal::Overloaded => "overloaded",
-        ChunkRefusal::NotReady => "not_ready",
-        ChunkRefusal::Cut => "cut",
-        ChunkRefusal::Link(_) => "link",
+        ChunkRejection::Grant(_) => "grant",
+        ChunkRejection::LeaseClosed(_) => "lease_closed",
+        ChunkRejection::Header(_) => "header",
+        ChunkRejection::Damaged => "damaged",
+        ChunkRejection::Full { .. } => "full",
+        ChunkRejection::Devices(_) => "devices",
+        ChunkRejection::NotFound(_) => "not_found",
+        ChunkRejection::CopyDamaged(_) => "copy_damaged",
+        ChunkRejection::Overloaded => "overloaded",
+        ChunkRejection::NotReady => "not_ready",
+        ChunkRejection::Cut => "cut",
+        ChunkRejection::Link(_) => "link",
     }
 }

@@ -1,6 +1,7 @@
-//! Cutting a chunk into pieces on frame borders, each frame with its checksum. Pure.
+//! Splits a chunk into pieces at frame boundaries, and adds a checksum to each frame. This module does no
+//! I/O.
 
-use super::receive::Received;
+use super::receive::ReceivedChunk;
 use crate::storage::device::record::{PieceHeader, finish, frame_crc};
 use bytes::{Bytes, BytesMut};
 use ullage_model::ids::CopyId;
@@ -15,8 +16,8 @@ pub(super) struct Piece {
     pub(super) payload: Vec<Bytes>,
 }
 
-/// Cuts into `pieces` pieces of as equal numbers of frames as can be.
-pub(super) fn cut(header: &ChunkHeader, copy: CopyId, pieces: u32, received: &Received) -> Vec<Piece> {
+/// Splits the chunk into `pieces` pieces whose frame counts are as equal as possible.
+pub(super) fn cut(header: &ChunkHeader, copy: CopyId, pieces: u32, received: &ReceivedChunk) -> Vec<Piece> {
     let frames = u32::try_from(units::frames(header.plaintext_bytes)).unwrap_or(u32::MAX);
     let mut reader = Reader {
         parts: &received.parts,
@@ -25,13 +26,13 @@ pub(super) fn cut(header: &ChunkHeader, copy: CopyId, pieces: u32, received: &Re
     };
     (0..pieces)
         .map(|piece| {
-            let first_frame = share(frames, piece, pieces);
+            let first_frame = piece_boundary(frames, piece, pieces);
             let piece_header = PieceHeader {
                 copy,
                 piece: u16::try_from(piece).unwrap_or(u16::MAX),
                 pieces: u16::try_from(pieces).unwrap_or(u16::MAX),
                 first_frame,
-                frames: share(frames, piece + 1, pieces) - first_frame,
+                frames: piece_boundary(frames, piece + 1, pieces) - first_frame,
                 plaintext_bytes: header.plaintext_bytes,
                 digest: received.digest,
                 session: header.owner,
@@ -44,7 +45,7 @@ pub(super) fn cut(header: &ChunkHeader, copy: CopyId, pieces: u32, received: &Re
         .collect()
 }
 
-fn share(frames: u32, piece: u32, pieces: u32) -> u32 {
+fn piece_boundary(frames: u32, piece: u32, pieces: u32) -> u32 {
     let cut = u64::from(frames) * u64::from(piece) / u64::from(pieces.max(1));
     u32::try_from(cut).unwrap_or(u32::MAX)
 }
@@ -91,7 +92,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// The next at most `limit` bytes that lie together.
+    /// Returns the next contiguous bytes, at most `limit`.
     fn next(&mut self, limit: usize) -> Option<Bytes> {
         let part = self.parts.get(self.part)?;
         let end = part.len().min(self.offset + limit);

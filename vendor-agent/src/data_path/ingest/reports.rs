@@ -1,4 +1,4 @@
-//! The reports that go back to the sender of a chunk: the outcome of each hop, and progress reports before them.
+//! The reports returned to the sender of a chunk: the outcome of each hop, preceded by progress reports.
 
 use crate::environment::HopReports;
 use futures::StreamExt as _;
@@ -28,11 +28,11 @@ impl Reports {
 
     /// Reports the outcome of a hop.
     pub(super) async fn outcome(&self, report: HopReport) {
-        // If the sender has gone, closing its lease cleans up what it left.
+        // If the sender has disconnected, closing its lease cleans up what it wrote.
         let _ = self.sender.send(report).await;
     }
 
-    /// Whether the caller has given the chunk up.
+    /// Whether the caller has dropped the report stream.
     pub(super) fn is_abandoned(&self) -> bool {
         self.sender.is_closed()
     }

@@ -1,21 +1,21 @@
-//! Writing the pieces of a copy: on different devices where there are enough, again elsewhere where one
-//! failed; when the last is durable and in the local FAT, the receipt goes to the signer.
+//! Writes the pieces of a copy, to different devices if there are enough. A piece that fails is retried on
+//! another device. When the last piece is durable and in the local FAT, the receipt is passed to the signer.
 
-use super::Admitted;
+use super::AdmittedChunk;
 use super::rechunk::Piece;
 use crate::error::DeviceError;
 use crate::storage::device::Location;
-use crate::storage::lane::Job;
-use crate::storage::signer::{Pending, PieceFailure, Signer, Written};
-use crate::storage::{Storage, erase};
+use crate::storage::signer::{CopyWriteOutcome, PendingReceipt, PieceFailure, Signer};
+use crate::storage::writer::WriteJob;
+use crate::storage::{Storage, delete};
 use crate::sync::{Shared, lock};
 use std::sync::Arc;
 use tokio::sync::oneshot;
 use ullage_model::ids::{DeviceId, Digest, SessionId};
 use ullage_model::units;
-use ullage_protocol::chunk::{ChunkRefusal, PieceReceipt, Receipt, SignedReceipts};
+use ullage_protocol::chunk::{ChunkRejection, PieceReceipt, Receipt, SignedReceipts};
 
-/// Pieces of one copy on their way to devices.
+/// The write of one copy's pieces to their devices.
 struct CopyWrite {
     signer: Arc<Signer>,
     session: SessionId,
@@ -24,14 +24,14 @@ struct CopyWrite {
 
 struct State {
     receipt: Receipt,
-    /// Pieces not yet answered for.
+    /// The number of piece writes that have not completed.
     waiting: usize,
     failures: Vec<PieceFailure>,
-    done: Option<oneshot::Sender<Written>>,
+    done: Option<oneshot::Sender<CopyWriteOutcome>>,
 }
 
 impl CopyWrite {
-    fn settle(&self, piece: usize, device: DeviceId, result: Result<Location, DeviceError>) {
+    fn complete_piece(&self, piece: usize, device: DeviceId, result: Result<Location, DeviceError>) {
         let mut state = lock(&self.state);
         match result {
             Ok(_) => {
@@ -47,25 +47,25 @@ impl CopyWrite {
         }
         let Some(done) = state.done.take() else { return };
         if state.failures.is_empty() {
-            self.signer.push(Pending {
+            self.signer.push(PendingReceipt {
                 session: self.session,
                 receipt: state.receipt.clone(),
                 done,
             });
         } else {
             // The upload's task may have been dropped at shutdown.
-            let _ = done.send(Written::Failed(std::mem::take(&mut state.failures)));
+            let _ = done.send(CopyWriteOutcome::Failed(std::mem::take(&mut state.failures)));
         }
     }
 }
 
-/// Writes all pieces and returns the signed list that names the copy.
+/// Writes all pieces and returns the signed receipts that include the copy.
 pub(super) async fn write(
     storage: &Arc<Storage>,
-    admitted: &Admitted,
+    admitted: &AdmittedChunk,
     digest: Digest,
     pieces: Vec<Piece>,
-) -> Result<SignedReceipts, ChunkRefusal> {
+) -> Result<SignedReceipts, ChunkRejection> {
     let mut receipt = Receipt {
         copy: admitted.copy,
         digest,
@@ -82,7 +82,7 @@ pub(super) async fn write(
     let mut todo: Vec<usize> = (0..pieces.len()).collect();
     let mut failed: Vec<PieceFailure> = Vec::new();
     loop {
-        let placed = place(storage, &admitted.device_class, &pieces, &todo, &receipt, &failed);
+        let placed = choose_devices(storage, &admitted.device_class, &pieces, &todo, &receipt, &failed);
         let Ok(placed) = placed else {
             abandon(storage, admitted, todo.len() < pieces.len()).await;
             return Err(refusal(&pieces, failed));
@@ -103,52 +103,52 @@ pub(super) async fn write(
             submit(storage, &copy_write, &pieces[piece], piece, device);
         }
         match written.await {
-            Ok(Written::Signed(receipts)) => return Ok(receipts),
-            Ok(Written::Failed(failures)) => {
-                look_again(storage, &failures).await?;
+            Ok(CopyWriteOutcome::Signed(receipts)) => return Ok(receipts),
+            Ok(CopyWriteOutcome::Failed(failures)) => {
+                recheck_devices(storage, &failures).await?;
                 receipt = lock(&copy_write.state).receipt.clone();
                 todo = failures.iter().map(|failure| failure.piece).collect();
                 failed.extend(failures);
             }
-            // The pieces may be durable: the sender must not count on their room.
+            // The pieces may be durable, so the sender must not assume that their space is free.
             Err(_) => {
-                return Err(ChunkRefusal::Devices(
-                    "the agent stopped before it could sign for the copy".to_owned(),
+                return Err(ChunkRejection::Devices(
+                    "the agent stopped before it could sign a receipt for the copy".to_owned(),
                 ));
             }
         }
     }
 }
 
-/// Looks at the devices that failed, which may wait for their file systems.
-async fn look_again(storage: &Arc<Storage>, failures: &[PieceFailure]) -> Result<(), ChunkRefusal> {
+/// Rechecks the devices that failed. This may block on their file systems.
+async fn recheck_devices(storage: &Arc<Storage>, failures: &[PieceFailure]) -> Result<(), ChunkRejection> {
     let failed: Vec<DeviceId> = failures.iter().map(|failure| failure.device).collect();
-    let looked = storage.blocking(move |storage| {
+    let checked = storage.blocking(move |storage| {
         for device in failed {
-            storage.devices.look_again(device);
+            storage.devices.poll_device(device);
         }
     });
-    looked
+    checked
         .await
-        .map_err(|error| ChunkRefusal::Devices(error.to_string()))
+        .map_err(|error| ChunkRejection::Devices(error.to_string()))
 }
 
 fn submit(storage: &Storage, copy_write: &Arc<CopyWrite>, piece: &Piece, index: usize, device: DeviceId) {
-    let settle = Arc::clone(copy_write);
-    storage.devices.take(device, piece_room(piece));
+    let write_state = Arc::clone(copy_write);
+    storage.devices.debit(device, piece_space(piece));
     match storage.devices.get(device) {
-        Ok(opened) => opened.lane.submit(Job::Put {
+        Ok(opened) => opened.writer.submit(WriteJob::Put {
             header: piece.header,
             payload: piece.payload.clone(),
-            done: Box::new(move |result| settle.settle(index, device, result)),
+            done: Box::new(move |result| write_state.complete_piece(index, device, result)),
         }),
-        Err(error) => settle.settle(index, device, Err(error)),
+        Err(error) => write_state.complete_piece(index, device, Err(error)),
     }
 }
 
-/// A device for each piece to be written: one that failed for this copy is not tried again, one that has none
-/// of its pieces yet is preferred.
-fn place(
+/// Chooses a device for each piece to be written. A device that failed for this copy is not tried again, and
+/// devices that have none of its pieces yet are preferred.
+fn choose_devices(
     storage: &Storage,
     device_class: &str,
     pieces: &[Piece],
@@ -156,13 +156,13 @@ fn place(
     receipt: &Receipt,
     failed: &[PieceFailure],
 ) -> Result<Vec<(usize, DeviceId)>, ()> {
-    let without: Vec<DeviceId> = failed.iter().map(|failure| failure.device).collect();
+    let excluded: Vec<DeviceId> = failed.iter().map(|failure| failure.device).collect();
     let largest = todo
         .iter()
-        .map(|piece| piece_room(&pieces[*piece]))
+        .map(|piece| piece_space(&pieces[*piece]))
         .max()
         .unwrap_or(0);
-    let usable = storage.devices.choose(device_class, largest, &without);
+    let usable = storage.devices.choose(device_class, largest, &excluded);
     let taken: Vec<DeviceId> = (0..pieces.len())
         .filter(|piece| !todo.contains(piece))
         .map(|piece| receipt.pieces[piece].device)
@@ -180,27 +180,27 @@ fn place(
         .collect())
 }
 
-fn piece_room(piece: &Piece) -> u64 {
+fn piece_space(piece: &Piece) -> u64 {
     let plaintext = u64::from(piece.header.frames) * ullage_model::limits::FRAME_BYTES;
-    units::room(plaintext.min(piece.header.plaintext_bytes), 1)
+    units::disk_space(plaintext.min(piece.header.plaintext_bytes), 1)
 }
 
-fn refusal(pieces: &[Piece], failed: Vec<PieceFailure>) -> ChunkRefusal {
-    let worse = failed
+fn refusal(pieces: &[Piece], failed: Vec<PieceFailure>) -> ChunkRejection {
+    let other_failure = failed
         .iter()
         .find(|failure| !matches!(failure.error, DeviceError::Full { .. }));
-    match worse {
-        Some(failure) => ChunkRefusal::Devices(failure.error.to_string()),
-        None => ChunkRefusal::Full {
-            needed: pieces.iter().map(piece_room).sum(),
+    match other_failure {
+        Some(failure) => ChunkRejection::Devices(failure.error.to_string()),
+        None => ChunkRejection::Full {
+            needed: pieces.iter().map(piece_space).sum(),
         },
     }
 }
 
-/// Erases the pieces that were written of a copy that is not stored; what cannot be erased now is judged
-/// when the lease closes.
-async fn abandon(storage: &Arc<Storage>, admitted: &Admitted, any: bool) {
-    if any && let Err(error) = erase::erase(storage, vec![admitted.copy]).await {
-        tracing::warn!(copy = %admitted.copy, %error, "pieces of a copy that was not stored remain");
+/// Deletes the pieces already written for a copy that could not be stored. Any that cannot be deleted now are
+/// evaluated when the lease closes.
+async fn abandon(storage: &Arc<Storage>, admitted: &AdmittedChunk, any: bool) {
+    if any && let Err(error) = delete::delete_copies(storage, vec![admitted.copy]).await {
+        tracing::warn!(copy = %admitted.copy, %error, "cannot delete the pieces of a failed write; they will be cleaned up when the lease closes");
     }
 }

@@ -1,37 +1,37 @@
-//! Memory for parts that are read, used again and again: fresh memory would be zeroed, and faulted in page by page.
+//! A pool of read buffers. Newly allocated memory would have to be zeroed and faulted in page by page.
 
 use super::PART_BYTES;
 use crate::sync::{Shared, lock};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// Buffers kept for their next use: 8 MiB.
+/// The maximum number of idle buffers: 8 MiB in total.
 const IDLE_MAX: usize = 32;
 
-/// Buffers that wait for their next use, each of `PART_BYTES`.
+/// Idle buffers of `PART_BYTES` each.
 #[derive(Default)]
 pub(crate) struct Buffers {
     idle: Shared<Vec<Vec<u8>>>,
 }
 
-/// Memory for one part. What is in it is whatever was there last.
+/// A buffer for one part. It initially contains data from its previous use.
 pub(super) struct Buffer {
     memory: Vec<u8>,
     bytes: usize,
-    home: Arc<Buffers>,
+    pool: Arc<Buffers>,
 }
 
 impl Buffers {
-    /// Memory for `bytes` bytes.
+    /// Returns a buffer of length `bytes`.
     pub(super) fn take(self: &Arc<Self>, bytes: usize) -> Buffer {
-        // A small part would hold a large buffer on its way.
+        // A small part would tie up a large buffer while it is in transit.
         let is_large = (PART_BYTES / 2..=PART_BYTES).contains(&bytes);
         let idle = if is_large { lock(&self.idle).pop() } else { None };
         let memory = idle.unwrap_or_else(|| vec![0; if is_large { PART_BYTES } else { bytes }]);
         Buffer {
             memory,
             bytes,
-            home: Arc::clone(self),
+            pool: Arc::clone(self),
         }
     }
 }
@@ -57,7 +57,7 @@ impl From<Buffer> for Bytes {
 impl Drop for Buffer {
     fn drop(&mut self) {
         let memory = std::mem::take(&mut self.memory);
-        let mut idle = lock(&self.home.idle);
+        let mut idle = lock(&self.pool.idle);
         if memory.len() == PART_BYTES && idle.len() < IDLE_MAX {
             idle.push(memory);
         }
@@ -73,19 +73,19 @@ mod tests {
     }
 
     #[test]
-    fn large_buffers_come_back_when_the_last_of_their_bytes_is_gone_and_only_so_many() {
+    fn large_buffers_return_to_bounded_pool_after_last_reference_is_dropped() {
         let buffers = Arc::new(Buffers::default());
         let mut buffer = buffers.take(PART_BYTES - 7);
         buffer.as_mut().fill(1);
         let bytes = Bytes::from(buffer);
         let tail = bytes.slice(100..);
         drop(bytes);
-        assert_eq!(idle(&buffers), 0, "its tail is still wanted");
+        assert_eq!(idle(&buffers), 0, "the tail slice still references the buffer");
         assert_eq!(tail.len(), PART_BYTES - 107);
         drop(tail);
         assert_eq!(idle(&buffers), 1);
         drop(buffers.take(100));
-        assert_eq!(idle(&buffers), 1, "a small one is freed");
+        assert_eq!(idle(&buffers), 1, "a small buffer must not be pooled");
         let many: Vec<_> = (0..2 * IDLE_MAX).map(|_| buffers.take(PART_BYTES)).collect();
         assert_eq!(idle(&buffers), 0);
         drop(many);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use ullage_transport::network::{BoxStream, Datagrams, Listener, Network, Received};
+use ullage_transport::network::{BoxStream, Datagrams, Listener, Network, ReceivedDatagram};
 
 /// The payload of a full TCP packet on a link with an MTU of 1500 bytes.
 const PACKET_PAYLOAD_BYTES: u64 = 1448;
@@ -114,7 +114,7 @@ impl Datagrams for Metered<Box<dyn Datagrams>> {
         })
     }
 
-    fn receive<'a>(&'a self, into: &'a mut [u8]) -> BoxFuture<'a, io::Result<Received>> {
+    fn receive<'a>(&'a self, into: &'a mut [u8]) -> BoxFuture<'a, io::Result<ReceivedDatagram>> {
         Box::pin(async move {
             let received = self.inner.receive(into).await?;
             let counted = received.bytes as u64 + UDP_HEADER_BYTES;

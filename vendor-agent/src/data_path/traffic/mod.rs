@@ -1,12 +1,13 @@
 //! The owner's limits on the agent's network traffic.
 //!
-//! The rates are applied to the bytes of chunks, not to sockets. Heartbeats, audits, proofs and pings therefore never wait
-//! behind a chunk, and it makes no difference which side opened a connection. A chunk that is received slowly slows its
-//! sender down through HTTP/2 flow control. The monthly usage is counted at the sockets, so it includes everything.
+//! The rates are applied to the bytes of chunks, not to sockets. Heartbeats, audits, proofs and pings
+//! therefore never wait behind a chunk, and it makes no difference which side opened a connection. A chunk
+//! that is received slowly slows its sender down through HTTP/2 flow control. The monthly usage is counted at
+//! the sockets, so it includes everything.
 //!
-//! The leader and the gateways avoid a vendor according to its [`TrafficState`]. The agent enforces the same rules itself,
-//! because their information is a heartbeat old and older releases ignore it. It uses refusals that every release knows,
-//! and that count neither as damage nor as a failure.
+//! The leader and the gateways avoid a vendor according to its [`TrafficState`]. The agent enforces the same
+//! rules itself, because their information is a heartbeat old and older releases ignore it. It uses errors
+//! that every release understands, and that count neither as damage nor as a failure.
 
 mod meter;
 mod pacer;
@@ -29,14 +30,14 @@ use std::sync::Arc;
 use std::time::SystemTime;
 use ullage_model::ids::ChunkId;
 use ullage_model::traffic::{TrafficReport, TrafficState};
-use ullage_model::units::{in_words, stored_bytes};
-use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRefusal};
+use ullage_model::units::{format_bytes, stored_bytes};
+use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection};
 use usage::Usage;
 
 /// The initial window of HTTP/2, which a sender may use before it has received the settings.
 const WINDOW_BYTES_MIN: u32 = 64 * 1024;
 
-type Stored = BoxStream<'static, Result<Bytes, ChunkRefusal>>;
+type StoredByteStream = BoxStream<'static, Result<Bytes, ChunkRejection>>;
 
 /// The limits and the usage of one agent.
 pub(crate) struct Traffic {
@@ -45,7 +46,7 @@ pub(crate) struct Traffic {
     upload: Option<Arc<Pacer>>,
     download: Option<Arc<Pacer>>,
     usage: Shared<Usage>,
-    /// The chunks on their last copy that this vendor is to send or receive.
+    /// The chunks with only one copy left that this vendor must send or receive.
     urgent: Arc<Shared<BTreeSet<ChunkId>>>,
     month_bytes: IntGaugeVec,
 }
@@ -105,7 +106,7 @@ impl Traffic {
         let report = self.report();
         self.update_metrics(&report);
         if report.state() != before {
-            let (state, used) = (report.state().name(), in_words(report.used_bytes()));
+            let (state, used) = (report.state().name(), format_bytes(report.used_bytes()));
             tracing::info!(state, used, "the state of the monthly traffic limit has changed");
         }
         *lock(&self.usage)
@@ -123,42 +124,43 @@ impl Traffic {
         *lock(&self.urgent) = chunks.into_iter().collect();
     }
 
-    /// Whether the leader has named `chunk` as being on its last copy.
+    /// Whether the leader has listed `chunk` as having only one copy left.
     pub(crate) fn is_urgent(&self, chunk: ChunkId) -> bool {
         lock(&self.urgent).contains(&chunk)
     }
 
-    /// Refuses a client's read at the monthly limit.
-    pub(crate) fn check_read(&self) -> Result<(), ChunkRefusal> {
+    /// Rejects a client's read at the monthly limit.
+    pub(crate) fn check_read(&self) -> Result<(), ChunkRejection> {
         match self.state() {
             TrafficState::Normal | TrafficState::NearLimit => Ok(()),
-            TrafficState::AtLimit | TrafficState::Exhausted => Err(ChunkRefusal::Overloaded),
+            TrafficState::AtLimit | TrafficState::Exhausted => Err(ChunkRejection::Overloaded),
         }
     }
 
-    /// Refuses a client's chunk near the monthly limit. The leader's moves, which have no request id, are accepted
-    /// until the reserve is used: it sends only urgent ones, and they may arrive before the list that names them.
-    pub(crate) fn check_write(&self, header: &ChunkHeader) -> Result<(), ChunkRefusal> {
+    /// Rejects a client's chunk near the monthly limit. The leader's moves, which have no request ID, are
+    /// accepted until the reserve is used up: the leader orders only urgent ones, and they may arrive before
+    /// the list that contains them.
+    pub(crate) fn check_write(&self, header: &ChunkHeader) -> Result<(), ChunkRejection> {
         match self.state() {
             TrafficState::Normal => Ok(()),
             TrafficState::NearLimit | TrafficState::AtLimit if header.request_id == 0 => Ok(()),
-            _ => Err(ChunkRefusal::Full {
+            _ => Err(ChunkRejection::Full {
                 needed: stored_bytes(header.plaintext_bytes),
             }),
         }
     }
 
     /// Refuses to send a copy to another vendor at the monthly limit, unless it is urgent and some reserve is left.
-    pub(crate) fn check_move(&self, chunk: ChunkId) -> Result<(), ChunkRefusal> {
+    pub(crate) fn check_move(&self, chunk: ChunkId) -> Result<(), ChunkRejection> {
         match self.state() {
             TrafficState::Normal | TrafficState::NearLimit => Ok(()),
             TrafficState::AtLimit if self.is_urgent(chunk) => Ok(()),
-            TrafficState::AtLimit | TrafficState::Exhausted => Err(ChunkRefusal::Overloaded),
+            TrafficState::AtLimit | TrafficState::Exhausted => Err(ChunkRejection::Overloaded),
         }
     }
 
-    /// The HTTP/2 window for incoming chunks, at most `usual`. A sender fills it at the speed of the line, so it holds
-    /// only half a second of the download rate.
+    /// Returns the HTTP/2 window for incoming chunks, at most `usual`. A sender fills it at the speed of the
+    /// link, so it holds only half a second of the download rate.
     pub(crate) fn receive_window(&self, usual: u32) -> u32 {
         let bytes = self
             .limits
@@ -168,14 +170,14 @@ impl Traffic {
     }
 
     /// Applies the upload rate to a client's read.
-    pub(crate) fn pace_read(&self, stored: Stored) -> Stored {
+    pub(crate) fn pace_read(&self, stored: StoredByteStream) -> StoredByteStream {
         match &self.upload {
             None => stored,
             Some(pacer) => paced(Arc::clone(pacer), stored, || false, Ok, |bytes| bytes),
         }
     }
 
-    /// Applies the upload rate to a chunk that goes to another vendor.
+    /// Applies the upload rate to a chunk that is sent to another vendor.
     pub(crate) fn pace_upload(&self, chunk: ChunkId, parts: ChunkParts) -> ChunkParts {
         self.pace_chunk(self.upload.as_ref(), chunk, parts)
     }
@@ -199,15 +201,15 @@ impl Traffic {
     }
 }
 
-/// Passes `items` on in slices at the pacer's rate. `data` returns the bytes of an item, or the item if it has none;
-/// `item` makes an item of a slice.
+/// Yields `items` in slices at the pacer's rate. `data` returns the bytes of an item, or the item if it has
+/// none; `item` wraps a slice in an item.
 fn paced<T: Send + 'static>(
     pacer: Arc<Pacer>,
-    items: BoxStream<'static, Result<T, ChunkRefusal>>,
+    items: BoxStream<'static, Result<T, ChunkRejection>>,
     is_urgent: impl Fn() -> bool + Send + 'static,
     data: fn(T) -> Result<Bytes, T>,
     item: fn(Bytes) -> T,
-) -> BoxStream<'static, Result<T, ChunkRefusal>> {
+) -> BoxStream<'static, Result<T, ChunkRejection>> {
     let state = (pacer, items, is_urgent, Bytes::new());
     let slices = futures::stream::unfold(state, move |(pacer, mut items, is_urgent, mut rest)| async move {
         while rest.is_empty() {

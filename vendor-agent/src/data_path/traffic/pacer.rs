@@ -1,16 +1,16 @@
 //! Spreads the chunk transfers of one direction over time, so that together they stay below a rate.
 //!
-//! A transfer reserves time on the line for one small slice, sleeps until that time, and then reserves the next. Each
-//! transfer has at most one reservation, so all of them advance in turn. Nothing is locked while a transfer waits: one
-//! whose peer has stopped reading holds up no other. An urgent transfer reserves larger slices, so that the urgent
-//! transfers together get about half of the rate however many others there are.
+//! A transfer reserves time on the link for one small slice, sleeps until that time, and then reserves the
+//! next. Each transfer has at most one reservation, so all of them advance in turn. Nothing is locked while a
+//! transfer waits, so one whose peer has stopped reading blocks no other. An urgent transfer reserves larger
+//! slices, so that the urgent transfers together get about half of the rate however many others there are.
 
 use crate::sync::{Shared, lock};
 use bytes::Bytes;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// A slice takes this fraction of a second on the line.
+/// A slice takes this fraction of a second on the link.
 const SLICES_PER_SECOND: u64 = 50;
 /// The smallest slice, in bytes. Smaller ones would consist mostly of headers.
 const SLICE_BYTES_MIN: u64 = 1024;
@@ -33,12 +33,12 @@ struct State {
 }
 
 /// Counts a transfer as waiting until it is dropped.
-struct Waiting<'a> {
+struct WaitGuard<'a> {
     pacer: &'a Pacer,
     is_urgent: bool,
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         lock(&self.pacer.state).waiting[usize::from(self.is_urgent)] -= 1;
     }
@@ -53,11 +53,11 @@ impl Pacer {
         })
     }
 
-    /// Splits the next slice off `bytes`, and returns it when it may cross the line.
+    /// Splits the next slice off `bytes`, and returns it when it may be transferred.
     pub(super) async fn next_slice(&self, bytes: &mut Bytes, is_urgent: bool) -> Bytes {
         let now = Instant::now();
         let (slice, begins) = self.reserve(bytes, is_urgent, now);
-        let _waiting = Waiting {
+        let _waiting = WaitGuard {
             pacer: self,
             is_urgent,
         };
@@ -76,9 +76,11 @@ impl Pacer {
         } else {
             1
         };
-        let most = (self.rate / SLICES_PER_SECOND).max(SLICE_BYTES_MIN);
-        let most = usize::try_from(most).unwrap_or(usize::MAX).saturating_mul(weight);
-        let slice = bytes.split_to(bytes.len().min(most));
+        let max_bytes = (self.rate / SLICES_PER_SECOND).max(SLICE_BYTES_MIN);
+        let max_bytes = usize::try_from(max_bytes)
+            .unwrap_or(usize::MAX)
+            .saturating_mul(weight);
+        let slice = bytes.split_to(bytes.len().min(max_bytes));
         let earliest = now.checked_sub(BURST).unwrap_or(now);
         let begins = state.reserved_until.map_or(earliest, |until| until.max(earliest));
         let nanoseconds = (slice.len() as u64).saturating_mul(1_000_000_000) / self.rate;
@@ -101,15 +103,15 @@ mod tests {
         let began = Instant::now();
         let mut longest_pause = Duration::ZERO;
         while !bytes.is_empty() {
-            let asked = Instant::now();
+            let requested_at = Instant::now();
             pacer.next_slice(&mut bytes, is_urgent).await;
-            longest_pause = longest_pause.max(asked.elapsed());
+            longest_pause = longest_pause.max(requested_at.elapsed());
         }
         (began.elapsed().as_secs_f64(), longest_pause)
     }
 
     #[tokio::test(start_paused = true)]
-    async fn transfers_share_the_rate_equally_and_never_pause_for_long() {
+    async fn transfers_share_rate_equally_without_long_pauses() {
         let pacer = Pacer::new(RATE).unwrap();
         let began = Instant::now();
         for (seconds, pause) in join_all((0..20).map(|_| transfer(&pacer, 100_000, false))).await {
@@ -130,7 +132,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_urgent_transfer_gets_half_of_the_rate() {
+    async fn urgent_transfer_gets_half_of_rate() {
         let pacer = Pacer::new(RATE).unwrap();
         let ordinary = join_all((0..20).map(|_| transfer(&pacer, 100_000, false)));
         let (_, (seconds, _)) = tokio::join!(ordinary, transfer(&pacer, 500_000, true));
@@ -138,7 +140,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_transfer_that_is_not_polled_holds_up_no_other() {
+    async fn unpolled_transfer_does_not_block_others() {
         let pacer = Pacer::new(RATE).unwrap();
         let mut stuck = Box::pin(transfer(&pacer, 100_000, false));
         assert!((&mut stuck).now_or_never().is_none());

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_was_years_ahead_does_not_stop_the_monthly_reset() {
+    fn monthly_reset_works_after_clock_was_years_ahead() {
         let mut usage = Usage::default();
         usage.add(at(MARCH + 1000 * DAY), (5, 0));
         usage.add(at(MARCH - 1), (1, 0));

@@ -1,9 +1,9 @@
-//! Which urgent scrubs run and how far they are. This module does no I/O.
+//! The running urgent scrubs and their progress. This module does no I/O.
 //!
-//! A scrub reads the copies of its device in the order of the local FAT. New damage ahead of its position needs nothing,
-//! because the scrub will get there. New damage behind it shows that the device is deteriorating, so one more scrub
-//! follows. Damage that is already known starts nothing: a copy that cannot be repaired would otherwise be a reason for
-//! a scrub each time a client reads it.
+//! A scrub reads the copies of its device in the order of the local FAT. New damage ahead of its position
+//! needs no action, because the scrub will reach it. New damage behind it shows that the device is
+//! deteriorating, so one more scrub follows. Damage that is already known starts nothing: a copy that cannot
+//! be repaired would otherwise trigger a scrub each time a client reads it.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -12,9 +12,10 @@ use tokio::time::Instant;
 use ullage_model::ids::{CopyId, DeviceId, LeaseId};
 use ullage_protocol::scrub::{DeviceScrub, ScrubReport};
 
-/// Damaged copies that are remembered.
+/// The maximum number of damaged copies that are remembered.
 const KNOWN_MAX: usize = 65_536;
-/// When that many are remembered, all are forgotten, but at most once in this time: each time may start a scrub.
+/// When the limit is reached, the set is cleared, but at most once in this interval, because each clearing
+/// may start a scrub.
 const OVERFLOW_PAUSE: Duration = Duration::from_secs(3600);
 
 /// The scrub of one device.
@@ -279,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_restarts_a_scrub_and_does_not_wait_for_an_offline_device() {
+    fn request_restarts_scrub_and_does_not_wait_for_offline_device() {
         let mut state = State::default();
         state.damage_found(DEVICE, copy(1), new_pass);
         advance(&mut state, 5, &[], StepEnd::More);

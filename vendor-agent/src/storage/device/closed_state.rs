@@ -1,11 +1,10 @@
-//! Operations on the set of closed leases, which only grows: a lease that is closed never opens again.
+//! Operations on the set of closed leases. The set only grows, because a closed lease is never reopened.
 
 use super::record::ClosedState;
 use ullage_model::fat::query::ClosedLeases;
 use ullage_model::ids::LeaseId;
 
 impl ClosedState {
-    /// Whether `lease` is closed.
     #[must_use]
     pub fn is_closed(&self, lease: LeaseId) -> bool {
         (lease < self.mark && self.open.binary_search(&lease).is_err())
@@ -26,7 +25,7 @@ impl ClosedState {
         true
     }
 
-    /// Adds what `other` knows: what is closed in either is closed.
+    /// Merges `other` into this set. A lease that is closed in either is closed in the result.
     pub fn merge(&mut self, other: &ClosedState) {
         let mark = self.mark.max(other.mark);
         let mut open: Vec<LeaseId> = self
@@ -78,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_merge_closes_what_either_side_closed_and_opens_nothing() {
+    fn merge_is_union_of_closed_leases() {
         let sides = [
             state(5, &[2, 3], &[7]),
             state(9, &[3, 4, 7, 8], &[]),
@@ -94,7 +93,7 @@ mod tests {
                     assert_eq!(
                         merged.is_closed(lease),
                         expected,
-                        "{lease} of {left:?} and {right:?}"
+                        "{lease} after merging {left:?} and {right:?}"
                     );
                 }
             }
@@ -102,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn closing_below_and_above_the_mark_holds() {
+    fn closes_leases_below_and_above_mark() {
         let mut state = state(5, &[2, 3], &[]);
         assert!(state.close(LeaseId(2)) && state.close(LeaseId(6)) && !state.close(LeaseId(1)));
         assert!(state.is_closed(LeaseId(2)) && state.is_closed(LeaseId(6)) && !state.is_closed(LeaseId(3)));

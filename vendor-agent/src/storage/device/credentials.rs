@@ -1,21 +1,22 @@
-//! What a vendor proves itself with to other services, and how it is kept.
+//! The credentials with which a vendor authenticates to other services, and their file format.
 
 use super::files::hex_of;
 use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize as _, Zeroizing};
 
-/// What a vendor was given when it enrolled: the file `credentials`, in which bytes are hexadecimal digits.
+/// The credentials that a vendor received when it enrolled. They are stored in the file `credentials`, with
+/// bytes encoded as hex.
 #[derive(Clone)]
 pub(crate) struct StoredCredentials {
-    /// SHA-256 of the authority's certificate.
-    pub(crate) authority: [u8; 32],
-    /// That certificate, DER.
-    pub(crate) authority_certificate: Vec<u8>,
-    /// The vendor's certificate, DER.
+    /// The SHA-256 of the CA certificate.
+    pub(crate) ca_fingerprint: [u8; 32],
+    /// DER-encoded.
+    pub(crate) ca_certificate: Vec<u8>,
+    /// The vendor's certificate, DER-encoded.
     pub(crate) certificate: Vec<u8>,
-    /// Its key, DER (PKCS #8).
+    /// The certificate's private key, DER-encoded (PKCS #8).
     pub(crate) tls_key: Zeroizing<Vec<u8>>,
-    /// Addresses of the metadata nodes as last heard.
+    /// The last known addresses of the metadata nodes.
     pub(crate) metad: Vec<String>,
 }
 
@@ -37,8 +38,8 @@ impl Drop for CredentialsFile {
 impl From<&StoredCredentials> for CredentialsFile {
     fn from(stored: &StoredCredentials) -> Self {
         Self {
-            authority: hex_of(&stored.authority),
-            authority_certificate: hex_of(&stored.authority_certificate),
+            authority: hex_of(&stored.ca_fingerprint),
+            authority_certificate: hex_of(&stored.ca_certificate),
             certificate: hex_of(&stored.certificate),
             tls_key: hex_of(&stored.tls_key),
             metad: stored.metad.clone(),
@@ -53,8 +54,8 @@ impl TryFrom<&CredentialsFile> for StoredCredentials {
         let mut authority = [0; 32];
         hex::decode_to_slice(&file.authority, &mut authority)?;
         Ok(Self {
-            authority,
-            authority_certificate: hex::decode(&file.authority_certificate)?,
+            ca_fingerprint: authority,
+            ca_certificate: hex::decode(&file.authority_certificate)?,
             certificate: hex::decode(&file.certificate)?,
             tls_key: Zeroizing::new(hex::decode(&file.tls_key)?),
             metad: file.metad.clone(),

@@ -1,25 +1,25 @@
-//! The agent's data directory and the markers of its devices: whose they are, and that nobody else uses
-//! them. What lies in devices is not known here.
+//! The agent's data directory and the marker files of its devices. The markers record which vendor owns a
+//! directory, and a lock keeps other processes out. The contents of devices are handled elsewhere.
 //!
 //! # Layout of the data directory
 //!
-//! | file | what |
+//! | file | contents |
 //! |---|---|
-//! | `ullage-vendor-agent` | marker: JSON with `format`, once registered `cluster` and `vendor`, and whom to obey since a restore: `epoch`, `founded` |
+//! | `ullage-vendor-agent` | marker: JSON with `format`; `cluster` and `vendor` once registered; the incarnation to follow after a restore (`epoch`, `founded`) |
 //! | `key` | the vendor's Ed25519 secret key, 32 bytes as hex, mode 0600 |
-//! | `credentials` | JSON, mode 0600: what the vendor proves itself with to other services, see [`StoredCredentials`] |
-//! | `devices` | JSON: the path at which each device was last seen, in order of their ids |
+//! | `credentials` | JSON, mode 0600: the vendor's TLS credentials, see [`StoredCredentials`] |
+//! | `devices` | JSON: the last known path of each device, ordered by id |
 //! | `lost` | JSON: ids of the devices whose copies were reported lost and have not been reported found since |
-//! | `scrubs` | JSON: the urgent scrubs that have not ended, and the result of the last one that the operator requested |
+//! | `scrubs` | JSON: the unfinished urgent scrubs, and the result of the last one that the operator requested |
 //! | `traffic` | JSON: the bytes sent and received in the current calendar month |
-//! | `show` | socket, mode 0600, at which a running agent lists its local FAT |
-//! | `lock` | locked (flock) while an agent runs |
-//! | `index/` | the local FAT's index; may be deleted while no agent runs |
+//! | `show` | socket, mode 0600, on which a running agent lists its local FAT |
+//! | `lock` | locked (flock) while an agent is running |
+//! | `index/` | the local FAT's index; may be deleted while no agent is running |
 //!
-//! Every file is replaced whole and durably ([`super::files`]).
+//! Every file is replaced atomically and durably ([`super::files`]).
 
 use super::credentials::{CredentialsFile, StoredCredentials};
-use super::files::{hex_of, make_directories, read_json, replace, sync_directory, write_json};
+use super::files::{create_directories, hex_of, read_json, replace, sync_directory, write_json};
 use super::key_copy::Identity;
 use crate::error::AgentError;
 use ed25519_dalek::SigningKey;
@@ -30,12 +30,12 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
-use ullage_model::ids::{ClusterId, DeviceId, Epoch, Life, VendorId};
+use ullage_model::ids::{ClusterId, ClusterIncarnation, DeviceId, Epoch, VendorId};
 use ullage_model::limits::DEVICES_PER_VENDOR;
 
-/// The format level this build writes; it refuses greater ones.
+/// The format level that this build writes. Higher levels are rejected.
 pub const FORMAT: u32 = 1;
-/// Name of the marker in a device's directory.
+/// The name of the marker file in a device's directory.
 pub const DEVICE_MARKER: &str = "ullage-device";
 const AGENT_MARKER: &str = "ullage-vendor-agent";
 const CREDENTIALS: &str = "credentials";
@@ -52,25 +52,24 @@ struct AgentMarker {
     /// 32 hex digits.
     cluster: Option<String>,
     vendor: Option<u64>,
-    /// The life of the metadata that is obeyed: its epoch, and when it was founded.
+    /// The epoch and founding time of the metadata incarnation that this vendor follows.
     #[serde(default)]
     epoch: u16,
     #[serde(default)]
     founded: u64,
 }
 
-/// What a device's marker says.
+/// The contents of a device's marker file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceMarker {
-    /// Format level.
     pub format: u32,
-    /// Its id at its vendor.
+    /// The device's id within its vendor.
     pub device: DeviceId,
-    /// Public key of the vendor, as hex.
+    /// The vendor's public key, as hex.
     pub vendor_key: String,
 }
 
-/// The open data directory; holds the lock.
+/// The open data directory. It holds the lock until it is dropped.
 pub struct DataDir {
     path: PathBuf,
     marker: AgentMarker,
@@ -81,27 +80,28 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Where the devices are, as last seen, in order of their ids.
+    /// Returns the last known path of each device, ordered by id.
     pub(crate) fn device_paths(&self) -> Vec<(DeviceId, PathBuf)> {
         (0..).map(DeviceId).zip(self.devices.iter().cloned()).collect()
     }
 
-    /// Opens the directory or, if it is empty or not there, makes it. As long as it was never bound to a vendor's id it
-    /// becomes that of the vendor that `who` says, who is given the key that is there already.
+    /// Opens the directory, initializing it if it is empty or missing. If it has never been bound to a vendor
+    /// id, it takes the identity that `choose_identity` returns. That callback receives the existing key, if
+    /// any.
     ///
     /// # Errors
-    /// When another process has it, a newer build wrote it, or it holds something else; what `who` says. Then nothing is
-    /// changed.
+    /// Fails without changing anything if another process has locked the directory, a newer build wrote it,
+    /// it contains unrelated files, or `choose_identity` fails.
     pub fn open(
         path: &Path,
-        who: impl FnOnce(Option<SigningKey>) -> Result<Identity, AgentError>,
+        choose_identity: impl FnOnce(Option<SigningKey>) -> Result<Identity, AgentError>,
     ) -> Result<Self, AgentError> {
-        make_directories(path)?;
+        create_directories(path)?;
         let marker_path = path.join(AGENT_MARKER);
         if !marker_path.exists() && !is_fresh(path)? {
             return Err(AgentError::Foreign {
                 path: path.to_owned(),
-                reason: format!("it has files but no {AGENT_MARKER}"),
+                reason: format!("it is not empty and has no {AGENT_MARKER} marker file"),
             });
         }
         if let Some(marker) = read_json::<AgentMarker>(&marker_path)? {
@@ -111,17 +111,17 @@ impl DataDir {
         let marker = read_json::<AgentMarker>(&marker_path)?;
         let is_bound = marker.as_ref().is_some_and(|marker| marker.vendor.is_some());
         let key_path = path.join(KEY);
-        let known = match std::fs::read_to_string(&key_path) {
+        let existing_key = match std::fs::read_to_string(&key_path) {
             Ok(text) => Some(parse_key(&key_path, &text)?),
             Err(error) if error.kind() == io::ErrorKind::NotFound && !is_bound => None,
             Err(error) => return Err(AgentError::file("read", key_path)(error)),
         };
-        let key = match known {
+        let key = match existing_key {
             Some(key) if is_bound => key,
-            known => {
-                let vendor = who(known.clone())?;
-                if known.as_ref() != Some(&vendor.key) {
-                    begin_as(path, &vendor)?;
+            existing_key => {
+                let vendor = choose_identity(existing_key.clone())?;
+                if existing_key.as_ref() != Some(&vendor.key) {
+                    initialize_identity(path, &vendor)?;
                 }
                 vendor.key
             }
@@ -152,10 +152,10 @@ impl DataDir {
         })
     }
 
-    /// Opens a directory that is an agent's already.
+    /// Opens an existing data directory.
     ///
     /// # Errors
-    /// As [`DataDir::open`], and when it is none.
+    /// The same as [`DataDir::open`], and also if `path` is not a data directory.
     pub(crate) fn open_existing(path: &Path) -> Result<Self, AgentError> {
         if !path.join(AGENT_MARKER).exists() {
             return Err(AgentError::Foreign {
@@ -163,31 +163,32 @@ impl DataDir {
                 reason: "it is not a vendor agent's data directory".to_owned(),
             });
         }
-        Self::open(path, |known| {
-            known.map(Identity::from).ok_or_else(|| AgentError::Foreign {
-                path: path.to_owned(),
-                reason: "its key is not there".to_owned(),
-            })
+        Self::open(path, |existing_key| {
+            existing_key
+                .map(Identity::from)
+                .ok_or_else(|| AgentError::Foreign {
+                    path: path.to_owned(),
+                    reason: "its key file is missing".to_owned(),
+                })
         })
     }
 
-    /// The vendor's key.
     #[must_use]
     pub fn key(&self) -> &SigningKey {
         &self.key
     }
 
-    /// Cluster and vendor, once registered.
+    /// Returns the cluster and vendor ids, or `None` before the vendor is registered.
     ///
     /// # Errors
-    /// When the marker is damaged.
+    /// Fails if the marker is damaged.
     pub fn identity(&self) -> Result<Option<(ClusterId, VendorId)>, AgentError> {
         let (Some(cluster), Some(vendor)) = (&self.marker.cluster, self.marker.vendor) else {
             return Ok(None);
         };
         let cluster = u128::from_str_radix(cluster, 16).map_err(|error| AgentError::Foreign {
             path: self.path.join(AGENT_MARKER),
-            reason: format!("cluster is not a hex number: {error}"),
+            reason: format!("the cluster id is not a hex number: {error}"),
         })?;
         Ok(Some((ClusterId(cluster), VendorId(vendor))))
     }
@@ -195,70 +196,72 @@ impl DataDir {
     /// Binds the directory to a cluster and a vendor id.
     ///
     /// # Errors
-    /// When it is bound to others, or the marker cannot be written.
+    /// Fails if it is bound to different ones, or if the marker cannot be written.
     pub fn bind(&mut self, cluster: ClusterId, vendor: VendorId) -> Result<(), AgentError> {
         match self.identity()? {
             Some((ours, _)) if ours != cluster => Err(AgentError::OtherCluster {
                 ours,
                 theirs: cluster,
             }),
-            // The metadata were restored to a state that does not know this vendor: it joined anew.
-            Some((_, ours)) if Epoch::of(vendor.0) > Epoch::of(ours.0) => self.belong(cluster, vendor),
+            // The metadata was restored to a state without this vendor, which has enrolled again with a new
+            // id.
+            Some((_, ours)) if Epoch::of(vendor.0) > Epoch::of(ours.0) => self.write_binding(cluster, vendor),
             Some((_, ours)) if ours != vendor => Err(AgentError::Foreign {
                 path: self.path.clone(),
-                reason: format!("it belongs to {ours}, the metadata service says {vendor}"),
+                reason: format!(
+                    "it belongs to {ours}, but the metadata service identifies this vendor as {vendor}"
+                ),
             }),
             Some(_) => Ok(()),
-            None => self.belong(cluster, vendor),
+            None => self.write_binding(cluster, vendor),
         }
     }
 
-    /// As [`DataDir::bind`], for a vendor that the metadata did not know any more: they say anew which it is.
+    /// Like [`DataDir::bind`], but accepts any vendor id. It is for a vendor that the metadata service did
+    /// not know and has readmitted.
     ///
     /// # Errors
-    /// When it is bound to another cluster, or the marker cannot be written.
-    pub(crate) fn bind_again(&mut self, cluster: ClusterId, vendor: VendorId) -> Result<(), AgentError> {
+    /// Fails if the directory is bound to another cluster, or if the marker cannot be written.
+    pub(crate) fn rebind(&mut self, cluster: ClusterId, vendor: VendorId) -> Result<(), AgentError> {
         match self.identity()? {
             Some((ours, _)) if ours != cluster => self.bind(cluster, vendor),
-            _ => self.belong(cluster, vendor),
+            _ => self.write_binding(cluster, vendor),
         }
     }
 
-    fn belong(&mut self, cluster: ClusterId, vendor: VendorId) -> Result<(), AgentError> {
+    fn write_binding(&mut self, cluster: ClusterId, vendor: VendorId) -> Result<(), AgentError> {
         self.marker.cluster = Some(cluster.to_string());
         self.marker.vendor = Some(vendor.0);
         write_json(&self.path.join(AGENT_MARKER), &self.marker)
     }
 
-    /// The life of the metadata that is obeyed.
+    /// Returns the incarnation of the metadata that this vendor follows.
     #[must_use]
-    pub(crate) fn life(&self) -> Life {
-        Life {
+    pub(crate) fn incarnation(&self) -> ClusterIncarnation {
+        ClusterIncarnation {
             founded: self.marker.founded,
             epoch: Epoch(self.marker.epoch),
         }
     }
 
-    /// Durably notes whom to obey from now on.
-    ///
-    /// # Errors
-    /// When the marker cannot be written.
-    pub(crate) fn note_life(&mut self, life: Life) -> Result<(), AgentError> {
-        let noted = AgentMarker {
-            epoch: life.epoch.0,
-            founded: life.founded,
+    /// Durably records the incarnation to follow from now on.
+    pub(crate) fn save_incarnation(&mut self, incarnation: ClusterIncarnation) -> Result<(), AgentError> {
+        let updated = AgentMarker {
+            epoch: incarnation.epoch.0,
+            founded: incarnation.founded,
             ..self.marker.clone()
         };
-        write_json(&self.path.join(AGENT_MARKER), &noted)?;
-        self.marker = noted;
+        write_json(&self.path.join(AGENT_MARKER), &updated)?;
+        self.marker = updated;
         Ok(())
     }
 
-    /// The id of the device at `path`: what its `marker` says (a directory may have been moved), else the one
-    /// it had there before, else the next. The second value says whether it is new.
+    /// Returns the id of the device at `path`, and whether the device is new. The id comes from its `marker`,
+    /// because the directory may have been moved. Otherwise it is the id last seen at that path, or else the
+    /// next unused one.
     ///
     /// # Errors
-    /// When the marker's id is out of bounds.
+    /// Fails if the marker's id is out of range.
     pub fn device_id(
         &mut self,
         path: &Path,
@@ -272,7 +275,7 @@ impl DataDir {
             if index >= DEVICES_PER_VENDOR {
                 return Err(AgentError::Foreign {
                     path: path.to_owned(),
-                    reason: format!("{} is out of bounds", marker.device),
+                    reason: format!("the device id {} in its marker is out of range", marker.device),
                 });
             }
             while self.devices.len() <= index {
@@ -289,35 +292,30 @@ impl DataDir {
         Ok((DeviceId(u32::try_from(index).unwrap_or(u32::MAX)), true))
     }
 
-    /// The id of the device that was last seen at `path`.
+    /// Returns the id of the device that was last seen at `path`.
     pub(crate) fn known_device(&self, path: &Path) -> Option<DeviceId> {
         let mut known = (0..).map(DeviceId).zip(&self.devices);
         known.find(|(_, known)| *known == path).map(|(id, _)| id)
     }
 
-    /// Writes the list of devices: called after new ones were made, so that one whose making failed is tried
-    /// again.
-    ///
-    /// # Errors
-    /// When it cannot be written.
+    /// Persists the list of devices. Call this after new devices have been created, so that a failed creation
+    /// is retried.
     pub fn save_devices(&self) -> Result<(), AgentError> {
         let path = self.path.join(DEVICES);
-        // An ordinary start writes nothing, so that it succeeds on a full disk.
+        // A normal startup writes nothing, so that it succeeds on a full disk.
         if read_json::<Vec<PathBuf>>(&path)?.as_ref() == Some(&self.devices) {
             return Ok(());
         }
         write_json(&path, &self.devices)
     }
 
-    /// Devices whose copies were reported lost and have not been reported found since.
+    /// Returns the devices whose copies were reported lost and have not been reported found since.
     pub(crate) fn lost_devices(&self) -> BTreeSet<DeviceId> {
         self.lost.clone()
     }
 
-    /// Notes devices whose copies are reported lost, or found again, durably.
-    ///
-    /// # Errors
-    /// When it cannot be written.
+    /// Durably records the devices whose copies were reported `lost`, and those whose copies were `found`
+    /// again.
     pub(crate) fn save_lost(
         &mut self,
         lost: &BTreeSet<DeviceId>,
@@ -330,50 +328,32 @@ impl DataDir {
         Ok(())
     }
 
-    /// The saved state of urgent scrubs, if there is one.
-    ///
-    /// # Errors
-    /// When the file cannot be read.
+    /// Returns the saved state of urgent scrubs, if any.
     pub(crate) fn scrubs<T: serde::de::DeserializeOwned>(&self) -> Result<Option<T>, AgentError> {
         read_json(&self.path.join(SCRUBS))
     }
 
-    /// Saves the state of urgent scrubs durably.
-    ///
-    /// # Errors
-    /// When the file cannot be written.
+    /// Durably saves the state of urgent scrubs.
     pub(crate) fn save_scrubs(&self, state: &impl Serialize) -> Result<(), AgentError> {
         write_json(&self.path.join(SCRUBS), state)
     }
 
-    /// The saved traffic of the month, if there is any.
-    ///
-    /// # Errors
-    /// When the file cannot be read.
+    /// Returns the saved traffic totals for the month, if any.
     pub(crate) fn traffic<T: serde::de::DeserializeOwned>(&self) -> Result<Option<T>, AgentError> {
         read_json(&self.path.join(TRAFFIC))
     }
 
-    /// Saves the traffic of the month durably.
-    ///
-    /// # Errors
-    /// When the file cannot be written.
+    /// Durably saves the traffic totals for the month.
     pub(crate) fn save_traffic(&self, usage: &impl Serialize) -> Result<(), AgentError> {
         write_json(&self.path.join(TRAFFIC), usage)
     }
 
-    /// What the vendor was given when it enrolled, if it has.
-    ///
-    /// # Errors
-    /// When the file cannot be read.
+    /// Returns the vendor's credentials, or `None` if it has not enrolled.
     pub(crate) fn credentials(&self) -> Result<Option<StoredCredentials>, AgentError> {
         Self::read_credentials(&self.path)
     }
 
-    /// The credentials in the data directory `directory`, which another process may have locked.
-    ///
-    /// # Errors
-    /// When the file cannot be read.
+    /// Reads the credentials in the data directory `directory`, which another process may have locked.
     pub(crate) fn read_credentials(directory: &Path) -> Result<Option<StoredCredentials>, AgentError> {
         let path = directory.join(CREDENTIALS);
         let file = read_json::<CredentialsFile>(&path)?;
@@ -386,18 +366,12 @@ impl DataDir {
             })
     }
 
-    /// Keeps what the vendor was given, durably.
-    ///
-    /// # Errors
-    /// When the file cannot be written.
+    /// Durably saves the vendor's credentials.
     pub(crate) fn save_credentials(&self, credentials: &StoredCredentials) -> Result<(), AgentError> {
         write_json(&self.path.join(CREDENTIALS), &CredentialsFile::from(credentials))
     }
 
-    /// Keeps where the metadata nodes are now, durably.
-    ///
-    /// # Errors
-    /// When the file cannot be read or written.
+    /// Durably saves the current addresses of the metadata nodes.
     pub(crate) fn save_addresses(&self, metad: Vec<String>) -> Result<(), AgentError> {
         match self.credentials()? {
             Some(stored) if stored.metad != metad => {
@@ -407,32 +381,31 @@ impl DataDir {
         }
     }
 
-    /// Where the local FAT's index lies.
     #[must_use]
     pub fn index_path(&self) -> PathBuf {
         self.path.join(INDEX)
     }
 }
 
-/// A socket at `path` that only the owner of the data directory can open, ready for a runtime; one that was left
-/// behind there goes.
+/// Binds a non-blocking socket at `path` that only the owner of the data directory can open. A stale socket
+/// at that path is replaced.
 pub(crate) fn private_socket(path: &Path) -> io::Result<UnixListener> {
-    // It gets its name when nobody else can open it any more.
-    let nameless = path.with_extension("tmp");
-    match std::fs::remove_file(&nameless) {
+    // Bind under a temporary name, and rename the socket only after its permissions are restricted.
+    let temporary = path.with_extension("tmp");
+    match std::fs::remove_file(&temporary) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let listener = UnixListener::bind(&nameless)?;
-    std::fs::set_permissions(&nameless, std::fs::Permissions::from_mode(0o600))?;
-    std::fs::rename(&nameless, path)?;
+    let listener = UnixListener::bind(&temporary)?;
+    std::fs::set_permissions(&temporary, std::fs::Permissions::from_mode(0o600))?;
+    std::fs::rename(&temporary, path)?;
     listener.set_nonblocking(true)?;
     Ok(listener)
 }
 
-/// Makes a device's directory with its marker.
-pub(crate) fn make_device(path: &Path, marker: &DeviceMarker) -> Result<(), AgentError> {
-    make_directories(path)?;
+/// Creates a device's directory and marker.
+pub(crate) fn create_device(path: &Path, marker: &DeviceMarker) -> Result<(), AgentError> {
+    create_directories(path)?;
     let marker_path = path.join(DEVICE_MARKER);
     match read_json::<DeviceMarker>(&marker_path)? {
         Some(found) => check_marker(path, &found, marker),
@@ -452,13 +425,16 @@ pub(crate) fn read_marker(path: &Path) -> Result<Option<DeviceMarker>, AgentErro
     read_json(&path.join(DEVICE_MARKER))
 }
 
-/// Checks that a device's directory is there and this vendor's.
+/// Checks that a device's directory exists and belongs to this vendor.
 pub(crate) fn check_device(path: &Path, marker: &DeviceMarker) -> Result<(), AgentError> {
     match read_json::<DeviceMarker>(&path.join(DEVICE_MARKER))? {
         Some(found) => check_marker(path, &found, marker),
         None => Err(crate::error::DeviceError::Gone {
             device: marker.device,
-            reason: format!("{} has no {DEVICE_MARKER}; is it mounted?", path.display()),
+            reason: format!(
+                "{} has no {DEVICE_MARKER} marker file; check that it is mounted",
+                path.display()
+            ),
         }
         .into()),
     }
@@ -470,7 +446,7 @@ fn check_marker(path: &Path, found: &DeviceMarker, expected: &DeviceMarker) -> R
         return Err(AgentError::Foreign {
             path: path.to_owned(),
             reason: format!(
-                "it is {} of the vendor with key {}, expected {} of {}",
+                "it is {} of the vendor with key {}, but {} of the vendor with key {} was expected",
                 found.device, found.vendor_key, expected.device, expected.vendor_key
             ),
         });
@@ -482,20 +458,21 @@ pub(super) fn check_format(path: &Path, format: u32) -> Result<(), AgentError> {
     if format > FORMAT {
         return Err(AgentError::Foreign {
             path: path.to_owned(),
-            reason: format!("it has format {format}, this build knows formats up to {FORMAT}"),
+            reason: format!("it has format {format}, but this build only supports formats up to {FORMAT}"),
         });
     }
     Ok(())
 }
 
-/// A locked file. Closing it is not enough: a child that any thread is starting shares the lock until it has loaded its program.
+/// A locked file that is explicitly unlocked on drop. Closing it is not enough, because a child process that
+/// any thread is spawning shares the lock until it calls `exec`.
 #[derive(Debug)]
 struct Lock(File);
 
 impl Drop for Lock {
     fn drop(&mut self) {
         if let Err(error) = self.0.unlock() {
-            tracing::debug!(%error, "the data directory stays locked until its lock file is closed");
+            tracing::debug!(%error, "cannot unlock the data directory; it stays locked until its lock file is closed");
         }
     }
 }
@@ -516,30 +493,32 @@ fn take_lock(path: &Path) -> Result<Lock, AgentError> {
     }
 }
 
-/// Makes the data directory at `path`, which was never bound to a vendor's id, that of `vendor`.
-fn begin_as(path: &Path, vendor: &Identity) -> Result<(), AgentError> {
-    // The old key goes first and the new one comes last: as long as there is none, this is done again.
+/// Initializes the data directory at `path`, which has never been bound to a vendor id, with the identity of
+/// `vendor`.
+fn initialize_identity(path: &Path, vendor: &Identity) -> Result<(), AgentError> {
+    // Delete the old key first and write the new one last. If this is interrupted, there is no key, and the
+    // next startup repeats it.
     for name in [KEY, CREDENTIALS, DEVICES, LOST] {
         let file = path.join(name);
-        gone(std::fs::remove_file(&file)).map_err(AgentError::file("delete", file))?;
+        ignore_not_found(std::fs::remove_file(&file)).map_err(AgentError::file("delete", file))?;
     }
     let index = path.join(INDEX);
-    gone(std::fs::remove_dir_all(&index)).map_err(AgentError::file("delete", index))?;
+    ignore_not_found(std::fs::remove_dir_all(&index)).map_err(AgentError::file("delete", index))?;
     if let Some(credentials) = &vendor.credentials {
         write_json(&path.join(CREDENTIALS), &CredentialsFile::from(credentials))?;
     }
     replace(&path.join(KEY), hex_of(vendor.key.as_bytes()).as_bytes())
 }
 
-/// What is not there need not be deleted.
-fn gone(deleted: io::Result<()>) -> io::Result<()> {
+/// Treats deleting a missing file as success.
+fn ignore_not_found(deleted: io::Result<()>) -> io::Result<()> {
     match deleted {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         deleted => deleted,
     }
 }
 
-/// Whether the directory holds nothing but what an interrupted first start leaves.
+/// Returns whether the directory is empty except for the leftovers of an interrupted first startup.
 fn is_fresh(path: &Path) -> Result<bool, AgentError> {
     for entry in std::fs::read_dir(path).map_err(AgentError::file("list", path))? {
         let name = entry.map_err(AgentError::file("list", path))?.file_name();
@@ -569,7 +548,7 @@ fn has_entries(path: &Path) -> Result<bool, AgentError> {
 pub(super) fn parse_key(path: &Path, text: &str) -> Result<SigningKey, AgentError> {
     let text = text.trim();
     let mut key = [0; 32];
-    let good = text.len() == 64
+    let is_valid = text.len() == 64
         && key.iter_mut().enumerate().all(|(index, byte)| {
             text.get(index * 2..index * 2 + 2)
                 .and_then(|digits| u8::from_str_radix(digits, 16).ok())
@@ -578,12 +557,12 @@ pub(super) fn parse_key(path: &Path, text: &str) -> Result<SigningKey, AgentErro
                     true
                 })
         });
-    if good {
+    if is_valid {
         Ok(SigningKey::from_bytes(&key))
     } else {
         Err(AgentError::Foreign {
             path: path.to_owned(),
-            reason: "it is not 64 hex digits".to_owned(),
+            reason: "the key is not 64 hex digits".to_owned(),
         })
     }
 }

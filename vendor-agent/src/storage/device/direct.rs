@@ -1,8 +1,8 @@
-//! Writing past the page cache: large records are not copied into pages that nobody may ever read. What is written
-//! so, and that it is synced, is the directory device's.
+//! Direct I/O for large records, which avoids copying them into page cache pages that may never be read. The
+//! directory device decides what is written this way, and syncs it.
 //!
-//! Whole blocks only, and only such as no other write touches: a page of the cache that was changed beside such a
-//! write could hide it. Pages that were merely read are dropped by the kernel.
+//! Only whole blocks that no other write touches may be written directly, because a dirty page in the cache
+//! could hide the direct write. The kernel drops pages that were only read.
 
 use bytes::Bytes;
 use rustix::fs::OFlags;
@@ -13,60 +13,63 @@ use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use ullage_model::limits::BLOCK_BYTES;
 
-/// Bytes that are put together for one call: enough to keep a medium busy while it waits for nothing else.
+/// The size of one direct write. It is large enough to keep a disk busy without any other queued I/O.
 const STAGING_BYTES: usize = 4 * 1024 * 1024;
 
-/// `path` opened so that what is written to it does not go into the page cache; `None` where the file system cannot.
+/// Opens `path` for direct writes. Returns `None` if the file system does not support them.
 pub(super) fn open(path: &Path) -> io::Result<Option<File>> {
     let flags = i32::try_from(OFlags::DIRECT.bits()).unwrap_or_default();
     match File::options().write(true).custom_flags(flags).open(path) {
         Ok(file) => Ok(Some(file)),
-        Err(error) if is_refusal(&error) => Ok(None),
+        Err(error) if is_unsupported(&error) => Ok(None),
         Err(error) => Err(error),
     }
 }
 
-/// Whether `error` says that the file system does not write so, or not in such blocks.
-pub(super) fn is_refusal(error: &io::Error) -> bool {
+/// Returns whether `error` means that the file system does not support direct I/O, or not with this
+/// alignment.
+pub(super) fn is_unsupported(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::INVAL | Errno::OPNOTSUPP))
 }
 
-/// Memory that begins at a block's border, kept from write to write: made by the first one.
+/// A block-aligned buffer that is allocated by the first write and then reused.
 #[derive(Default)]
-pub(super) struct Staging {
+pub(super) struct StagingBuffer {
     bytes: Vec<u8>,
     start: usize,
 }
 
-impl Staging {
-    /// Memory that begins where no block does.
+impl StagingBuffer {
+    /// Returns a buffer that is deliberately not block-aligned.
     #[cfg(test)]
     pub(super) fn misaligned() -> Self {
         let mut staging = Self::default();
-        staging.whole();
+        staging.aligned();
         staging.start = (staging.start + 1) % 4096;
         staging
     }
 
-    /// Whether anything was written past the page cache.
+    /// Returns whether any direct write was attempted.
     #[cfg(test)]
     pub(super) fn was_used(&self) -> bool {
         !self.bytes.is_empty()
     }
 
-    fn whole(&mut self) -> &mut [u8] {
+    fn aligned(&mut self) -> &mut [u8] {
         let block = usize::try_from(BLOCK_BYTES).unwrap_or(4096);
         if self.bytes.is_empty() {
             self.bytes = vec![0; STAGING_BYTES + block];
-            // Not where there is no such place within it, which a block's worth of slack rules out.
+            // The extra block guarantees that the buffer contains an aligned start, so the limit never
+            // applies.
             self.start = self.bytes.as_ptr().align_offset(block).min(block);
         }
         &mut self.bytes[self.start..self.start + STAGING_BYTES]
     }
 
-    /// Writes `parts`, whole blocks in all, to `file` from `at` on, a block's border.
+    /// Writes `parts` to `file` at offset `at`. Both the offset and the total length must be multiples of the
+    /// block size.
     pub(super) fn write(&mut self, file: &File, mut at: u64, parts: &[Bytes]) -> io::Result<()> {
-        let staging = self.whole();
+        let staging = self.aligned();
         let mut filled = 0;
         for part in parts {
             let mut rest: &[u8] = part;

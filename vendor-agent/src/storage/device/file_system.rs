@@ -1,7 +1,8 @@
-//! What the file system of a device supports, and what its errors mean.
+//! Detects the features of a device's file system, and classifies its errors.
 //!
-//! A device needs only files that can be written, synced, truncated, renamed and removed. Hole punching, preallocation and
-//! direct I/O are used where they exist. NFS before version 4.2, many SMB shares and most FUSE file systems have none of them.
+//! A device needs only files that can be written, synced, truncated, renamed and removed. Hole punching,
+//! preallocation and direct I/O are used where they are supported. NFS before version 4.2, many SMB shares
+//! and most FUSE file systems support none of them.
 
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
@@ -12,7 +13,7 @@ use ullage_model::limits::BLOCK_BYTES;
 
 /// `BTRFS_SUPER_MAGIC` of statfs(2).
 const BTRFS: u32 = 0x9123_683e;
-/// ext4, XFS, Btrfs and tmpfs, which all punch holes and preallocate.
+/// ext4, XFS, Btrfs and tmpfs, which all support hole punching and preallocation.
 const FULL_FEATURED: [u32; 4] = [0xef53, 0x5846_5342, BTRFS, 0x0102_1994];
 /// FUSE, NFS, CIFS, SMB2, 9P and CephFS.
 const REMOTE: [u32; 6] = [
@@ -24,7 +25,6 @@ const REMOTE: [u32; 6] = [
     0x00c3_6400,
 ];
 
-/// The properties of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FileSystem {
     magic: u32,
@@ -35,7 +35,8 @@ pub(super) struct FileSystem {
 }
 
 impl FileSystem {
-    /// Tests the file system of `directory` with a scratch file. If it is too full for that, its type decides.
+    /// Probes the file system of `directory` with a scratch file. If it is too full for that, infers the
+    /// features from its type.
     pub(super) fn of(directory: &Path) -> io::Result<Self> {
         // The field is signed, and its width depends on the architecture.
         let magic = i128::from(rustix::fs::statfs(directory)?.f_type) & i128::from(u32::MAX);
@@ -70,18 +71,19 @@ impl FileSystem {
         self.magic == BTRFS
     }
 
-    /// Whether a server or a user-space process serves the files. Then any call can block, even `close` and a read of cached pages.
+    /// Returns whether a server or a user-space process serves the files. If so, any call can block, even
+    /// `close` and a read of cached pages.
     pub(super) fn is_remote(self) -> bool {
         REMOTE.contains(&self.magic)
     }
 }
 
-/// Whether `error` means that the file system or the user's quota is full.
+/// Returns whether `error` means that the file system is full or the user's quota is exhausted.
 pub(super) fn is_out_of_space(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::NOSPC | Errno::DQUOT))
 }
 
-/// Whether `error` concerns the connection to the server of a mount, and not the stored data.
+/// Returns whether `error` concerns the connection to the mount's server rather than the stored data.
 pub(super) fn is_disconnected(error: &io::Error) -> bool {
     matches!(
         Errno::from_io_error(error),

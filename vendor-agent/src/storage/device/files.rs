@@ -1,4 +1,5 @@
-//! Small files that are replaced whole and durably: by writing a new one, syncing it, renaming it and syncing the directory.
+//! Small files that are replaced atomically and durably: write a temporary file, sync it, rename it, and sync
+//! the directory.
 
 use crate::error::AgentError;
 use serde::{Serialize, de::DeserializeOwned};
@@ -7,7 +8,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-/// `bytes` as lower-case hex.
+/// Encodes `bytes` as lower-case hex.
 #[must_use]
 pub fn hex_of(bytes: &[u8]) -> String {
     bytes
@@ -20,7 +21,7 @@ pub fn hex_of(bytes: &[u8]) -> String {
         })
 }
 
-/// Reads a JSON document; `None` if there is no file.
+/// Reads a JSON document. Returns `None` if the file does not exist.
 pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, AgentError> {
     let text = match std::fs::read(path) {
         Ok(text) => text,
@@ -35,7 +36,7 @@ pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, A
         })
 }
 
-/// Writes one durably.
+/// Durably writes a JSON document.
 pub(super) fn write_json<T: Serialize>(path: &Path, value: &T) -> Result<(), AgentError> {
     let text = serde_json::to_vec_pretty(value).map_err(|error| AgentError::Foreign {
         path: path.to_owned(),
@@ -44,7 +45,7 @@ pub(super) fn write_json<T: Serialize>(path: &Path, value: &T) -> Result<(), Age
     replace(path, &text)
 }
 
-/// Replaces a file durably: it has the old content or the new.
+/// Durably replaces a file. After a crash it has either the old or the new content.
 pub(super) fn replace(path: &Path, bytes: &[u8]) -> Result<(), AgentError> {
     let temporary = path.with_extension("tmp");
     let write = || -> io::Result<()> {
@@ -62,15 +63,15 @@ pub(super) fn replace(path: &Path, bytes: &[u8]) -> Result<(), AgentError> {
     path.parent().map_or(Ok(()), sync_directory)
 }
 
-/// Makes a directory and what is missing above it, with their entries durable.
-pub(super) fn make_directories(path: &Path) -> Result<(), AgentError> {
+/// Creates a directory and any missing parents, and makes their directory entries durable.
+pub(super) fn create_directories(path: &Path) -> Result<(), AgentError> {
     let missing = path
         .ancestors()
-        .take_while(|above| !above.as_os_str().is_empty() && !above.exists());
+        .take_while(|ancestor| !ancestor.as_os_str().is_empty() && !ancestor.exists());
     let missing: Vec<&Path> = missing.collect();
-    std::fs::create_dir_all(path).map_err(AgentError::file("make", path))?;
-    let mut above = missing.iter().rev().filter_map(|made| made.parent());
-    above.try_for_each(sync_directory)
+    std::fs::create_dir_all(path).map_err(AgentError::file("create", path))?;
+    let mut ancestor = missing.iter().rev().filter_map(|created| created.parent());
+    ancestor.try_for_each(sync_directory)
 }
 
 /// Makes the entries of a directory durable.

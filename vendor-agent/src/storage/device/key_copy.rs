@@ -1,8 +1,8 @@
-//! A copy of the vendor's key on each of its devices: an agent whose data directory is lost comes back by it as the
-//! same vendor, with all copies that lie there.
+//! Keeps a copy of the vendor's key on each of its devices, so that an agent that has lost its data directory
+//! can rejoin as the same vendor, with all the copies on those devices.
 //!
-//! The file `ullage-vendor-key` (JSON, mode 0600) beside a device's marker has what the data directory's `key` and
-//! `credentials` had when the device was opened last, and the vendor's name.
+//! The file `ullage-vendor-key` (JSON, mode 0600) is stored next to the device's marker. It contains the
+//! vendor's name, and the data directory's `key` and `credentials` as of the last time the device was opened.
 
 use super::credentials::{CredentialsFile, StoredCredentials};
 use super::data_dir::{DEVICE_MARKER, DataDir, DeviceMarker, FORMAT, check_format, parse_key};
@@ -15,16 +15,15 @@ use zeroize::Zeroize as _;
 
 const KEY_COPY: &str = "ullage-vendor-key";
 
-/// Who a vendor is: what a data directory begins with.
+/// A vendor's identity, with which a data directory is initialized.
 pub struct Identity {
-    /// Its key.
     pub key: SigningKey,
-    /// What it was given when it enrolled, if it has.
+    /// `None` if the vendor has not enrolled.
     pub(crate) credentials: Option<StoredCredentials>,
 }
 
 impl Identity {
-    /// A vendor that nobody knows yet.
+    /// Creates the identity of a new vendor.
     #[must_use]
     pub fn new(seed: &[u8; 32]) -> Self {
         Self::from(SigningKey::from_bytes(seed))
@@ -32,7 +31,6 @@ impl Identity {
 }
 
 impl From<SigningKey> for Identity {
-    /// Without credentials.
     fn from(key: SigningKey) -> Self {
         Self {
             key,
@@ -41,13 +39,14 @@ impl From<SigningKey> for Identity {
     }
 }
 
-/// The content of the file.
+/// The contents of the file.
 #[derive(PartialEq, Serialize, Deserialize)]
 pub(crate) struct KeyCopy {
     format: u32,
-    /// What the vendor was called: somebody else's disk makes nobody that vendor by mistake.
+    /// The vendor's name. It prevents an agent from accidentally assuming the identity on another vendor's
+    /// disk.
     name: String,
-    /// The Ed25519 secret, as hex.
+    /// The Ed25519 secret key, as hex.
     key: String,
     credentials: Option<CredentialsFile>,
 }
@@ -59,10 +58,10 @@ impl Drop for KeyCopy {
 }
 
 impl KeyCopy {
-    /// The copy for the devices of the vendor called `name`.
+    /// Builds the key copy for the devices of the vendor called `name`.
     ///
     /// # Errors
-    /// When the data directory cannot be read.
+    /// Fails if the data directory cannot be read.
     pub(crate) fn of(name: &str, data_dir: &DataDir) -> Result<Self, AgentError> {
         Ok(Self {
             format: FORMAT,
@@ -72,13 +71,13 @@ impl KeyCopy {
         })
     }
 
-    /// Ensures that the device at `path`, which is the vendor's, has this copy.
+    /// Ensures that the device at `path`, which must belong to this vendor, has this key copy.
     ///
     /// # Errors
-    /// When the device cannot be written.
-    pub(crate) fn keep(&self, path: &Path) -> Result<(), AgentError> {
+    /// Fails if the device cannot be written.
+    pub(crate) fn store(&self, path: &Path) -> Result<(), AgentError> {
         let path = path.join(KEY_COPY);
-        // One that cannot be read is as good as none.
+        // An unreadable copy is treated as missing.
         if read_json::<Self>(&path).ok().flatten().as_ref() == Some(self) {
             return Ok(());
         }
@@ -86,8 +85,12 @@ impl KeyCopy {
     }
 }
 
-/// Whether any of `paths` has a device of another vendor than the one with `key`. What cannot be read is not.
-pub(crate) fn is_anothers<'a>(key: &VerifyingKey, mut paths: impl Iterator<Item = &'a Path>) -> bool {
+/// Returns whether any of `paths` holds a device of a vendor other than the one with `key`. Unreadable
+/// markers are ignored.
+pub(crate) fn belongs_to_other_vendor<'a>(
+    key: &VerifyingKey,
+    mut paths: impl Iterator<Item = &'a Path>,
+) -> bool {
     let key = hex_of(key.as_bytes());
     paths.any(|path| {
         let marker = read_json::<DeviceMarker>(&path.join(DEVICE_MARKER));
@@ -98,12 +101,14 @@ pub(crate) fn is_anothers<'a>(key: &VerifyingKey, mut paths: impl Iterator<Item 
     })
 }
 
-/// Who the vendor called `name` was whose devices are at `paths`; `None` if they are no devices yet.
+/// Recovers the identity of the vendor called `name` from its devices at `paths`. Returns `None` if none of
+/// the paths holds a device yet.
 ///
 /// # Errors
-/// When they are of several vendors, or of one with another name; when none has a copy of the key; when one is not in
-/// its place: a device that is made anew there would take its number.
-pub(crate) fn find<'a>(
+/// Fails if the devices belong to several vendors or to a vendor with a different name, or if none of them
+/// has a copy of the key. Also fails if only some of the paths hold a device, because a new device created at
+/// an empty path would take the id of the missing one.
+pub(crate) fn recover_identity<'a>(
     name: &str,
     paths: impl Iterator<Item = &'a Path>,
 ) -> Result<Option<Identity>, AgentError> {
@@ -121,7 +126,7 @@ pub(crate) fn find<'a>(
                 return Err(foreign(
                     path,
                     format!(
-                        "it is a device of another vendor than {}: name the devices of one vendor, or empty folders",
+                        "it belongs to a different vendor than {}; configure only the devices of one vendor, or empty directories",
                         other.display()
                     ),
                 ));
@@ -130,7 +135,7 @@ pub(crate) fn find<'a>(
             None => first = Some((path, marker.vendor_key.clone())),
         }
         if found.is_none() {
-            found = copy_at(path, &marker)?;
+            found = read_key_copy(path, &marker)?;
         }
     }
     let Some((device, key)) = first else {
@@ -140,8 +145,8 @@ pub(crate) fn find<'a>(
         return Err(foreign(
             device,
             format!(
-                "it is a device of the vendor with key {key}, and has no copy of that key: name that vendor's data \
-                 directory by `data`, or an empty folder here"
+                "it is a device of the vendor with key {key}, but has no copy of that key; set `data` \
+                 to that vendor's data directory, or configure an empty directory for this device"
             ),
         ));
     };
@@ -149,8 +154,9 @@ pub(crate) fn find<'a>(
         return Err(foreign(
             device,
             format!(
-                "it is a device of the vendor {:?}, and this one is called {name:?}: to bring that vendor back, whose data \
-                 directory is lost, call this one so; else name an empty folder here",
+                "it is a device of the vendor {:?}, but this vendor is named {name:?}; to recover that \
+                 vendor after the loss of its data directory, use its name, or else configure an empty \
+                 directory for this device",
                 copy.name
             ),
         ));
@@ -159,21 +165,23 @@ pub(crate) fn find<'a>(
         return Err(foreign(
             empty,
             format!(
-                "there is no device in it, and {} is one of a vendor whose data directory is lost: if this one is not \
-                 mounted, mount it; else take it out of the settings until the vendor is back",
+                "it contains no device, but {} belongs to a vendor whose data directory was lost; if \
+                 this path is not mounted, mount it, or else remove it from the settings until the \
+                 vendor has been recovered",
                 device.display()
             ),
         ));
     }
     tracing::warn!(
         device = %device.display(),
-        "the data directory is no vendor's yet, and the devices are: the vendor comes back by its key on them"
+        "the data directory has no vendor identity, but the devices do; recovering the vendor from the key stored on them"
     );
     identity(device, &copy).map(Some)
 }
 
-/// The copy of the key on the device at `path`, if it has one that fits its marker.
-fn copy_at(path: &Path, marker: &DeviceMarker) -> Result<Option<KeyCopy>, AgentError> {
+/// Returns the key copy on the device at `path`, if it has one. Fails if the key does not match the device's
+/// marker.
+fn read_key_copy(path: &Path, marker: &DeviceMarker) -> Result<Option<KeyCopy>, AgentError> {
     let Some(copy) = read_json::<KeyCopy>(&path.join(KEY_COPY))? else {
         return Ok(None);
     };
@@ -182,7 +190,7 @@ fn copy_at(path: &Path, marker: &DeviceMarker) -> Result<Option<KeyCopy>, AgentE
     if hex_of(key.verifying_key().as_bytes()) != marker.vendor_key {
         return Err(foreign(
             path,
-            format!("its {KEY_COPY} and its {DEVICE_MARKER} are of two vendors"),
+            format!("its {KEY_COPY} and {DEVICE_MARKER} files belong to different vendors"),
         ));
     }
     Ok(Some(copy))

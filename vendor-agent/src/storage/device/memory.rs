@@ -1,9 +1,9 @@
-//! A device in memory that fails when told to: for tests and simulation. It keeps the same records as the
+//! An in-memory device with fault injection, for tests and simulation. It stores the same records as the
 //! directory device.
 
-use super::record::{HEADER_BYTES, Record, is_aligned, place};
-use super::scan::{Payloads, ScanSummary, Scanned, Source, walk};
-use super::{Device, Durable, Fault, Location, Position, Purpose, SegmentInfo, Space, Wait};
+use super::record::{HEADER_BYTES, Record, is_aligned, record_span};
+use super::scan::{PayloadCheck, ScanSummary, ScannedRecord, Source, walk};
+use super::{Device, DurableBatch, Fault, Location, Position, SegmentInfo, Space, Wait, WritePurpose};
 use crate::error::DeviceError;
 use crate::sync::{Shared, lock};
 use std::collections::BTreeMap;
@@ -11,18 +11,18 @@ use std::io::IoSliceMut;
 use ullage_model::ids::DeviceId;
 use ullage_model::limits::BLOCK_BYTES;
 
-/// Faults to come.
+/// The faults to inject.
 #[derive(Clone, Debug, Default)]
 pub struct Faults {
-    /// The next batch writes only this many bytes, then the device is poisoned.
+    /// The next batch writes only this many bytes and then poisons the device.
     pub tear_after: Option<usize>,
-    /// Batches fail as if the medium had no room.
+    /// Batches of new pieces fail as if the device were full.
     pub full: bool,
-    /// Batches of upkeep fail so, too: the medium has no byte left.
-    pub no_room: bool,
-    /// The next batch fails and poisons the device, with nothing written.
+    /// All batches fail as if the device were full, including those for deletion and compaction.
+    pub completely_full: bool,
+    /// The next batch fails without writing anything, and poisons the device.
     pub fail_write: bool,
-    /// Everything fails as if the device had been pulled.
+    /// All operations fail as if the disk had been pulled.
     pub gone: bool,
 }
 
@@ -39,7 +39,6 @@ struct State {
     faults: Faults,
 }
 
-/// A device in memory.
 pub struct MemoryDevice {
     id: DeviceId,
     capacity: u64,
@@ -48,7 +47,6 @@ pub struct MemoryDevice {
 }
 
 impl MemoryDevice {
-    /// An empty device.
     #[must_use]
     pub fn new(id: DeviceId, capacity: u64, segment_bytes: u64) -> Self {
         let state = State {
@@ -66,12 +64,12 @@ impl MemoryDevice {
         }
     }
 
-    /// Sets the faults to come.
     pub fn set_faults(&self, faults: Faults) {
         lock(&self.state).faults = faults;
     }
 
-    /// The device as a restart finds it: no faults, nothing poisoned, no segment being written.
+    /// Returns the device as it would be after a restart: without faults, not poisoned, and with no active
+    /// segment.
     #[must_use]
     pub fn restarted(&self) -> Self {
         let state = lock(&self.state);
@@ -103,7 +101,7 @@ impl MemoryDevice {
         }
     }
 
-    /// Changes one stored byte. Returns whether there was one.
+    /// Corrupts one stored byte. Returns whether that byte exists.
     pub fn flip(&self, segment: u64, offset: usize) -> bool {
         let mut state = lock(&self.state);
         let byte = state
@@ -116,9 +114,9 @@ impl MemoryDevice {
         })
     }
 
-    fn write(&self, state: &mut State, records: &[Record]) -> Result<Durable, DeviceError> {
+    fn write(&self, state: &mut State, records: &[Record]) -> Result<DurableBatch, DeviceError> {
         let mut locations = Vec::with_capacity(records.len());
-        let mut left = state.faults.tear_after.take();
+        let mut remaining = state.faults.tear_after.take();
         let mut end = Position::default();
         for record in records {
             let payload = record.payload().concat();
@@ -127,8 +125,9 @@ impl MemoryDevice {
                 .active
                 .and_then(|id| state.segments.get(&id))
                 .map(|segment| segment.bytes.len() as u64);
-            let fits =
-                used.is_some_and(|used| place(used, bytes).1 <= self.segment_bytes.max(bytes + BLOCK_BYTES));
+            let fits = used.is_some_and(|used| {
+                record_span(used, bytes).1 <= self.segment_bytes.max(bytes + BLOCK_BYTES)
+            });
             if !fits {
                 state.active = Some(state.next);
                 state.segments.insert(
@@ -144,14 +143,14 @@ impl MemoryDevice {
             let Some(segment) = state.segments.get_mut(&id) else {
                 continue;
             };
-            let (offset, finish) = place(segment.bytes.len() as u64, bytes);
+            let (offset, finish) = record_span(segment.bytes.len() as u64, bytes);
             let mut written = vec![0; usize::try_from(offset).unwrap_or(0) - segment.bytes.len()];
             written.extend_from_slice(&record.header(id, u32::try_from(payload.len()).unwrap_or(u32::MAX)));
             written.extend_from_slice(&payload);
             written.resize(usize::try_from(finish).unwrap_or(0) - segment.bytes.len(), 0);
-            if let Some(left) = &mut left {
-                if *left < written.len() {
-                    segment.bytes.extend_from_slice(&written[..*left]);
+            if let Some(remaining) = &mut remaining {
+                if *remaining < written.len() {
+                    segment.bytes.extend_from_slice(&written[..*remaining]);
                     let reason = "torn".to_owned();
                     state.poisoned = Some(reason.clone());
                     return Err(DeviceError::Poisoned {
@@ -159,7 +158,7 @@ impl MemoryDevice {
                         reason,
                     });
                 }
-                *left -= written.len();
+                *remaining -= written.len();
             }
             segment.bytes.extend_from_slice(&written);
             locations.push(Location {
@@ -172,21 +171,21 @@ impl MemoryDevice {
                 offset: finish,
             };
         }
-        Ok(Durable { locations, end })
+        Ok(DurableBatch { locations, end })
     }
 
     fn walk_segment(
         &self,
         segment: u64,
         from: u64,
-        each: &mut dyn FnMut(Scanned) -> Result<(), DeviceError>,
+        each: &mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>,
     ) -> Result<ScanSummary, DeviceError> {
         let bytes = lock(&self.state)
             .segments
             .get(&segment)
             .map(|found| found.bytes.clone());
         let bytes = bytes.ok_or_else(|| self.missing(segment))?;
-        walk(&MemorySource(&bytes), segment, from, Payloads::Verified, each)
+        walk(&MemorySource(&bytes), segment, from, PayloadCheck::Verified, each)
     }
 
     fn missing(&self, segment: u64) -> DeviceError {
@@ -200,7 +199,7 @@ impl MemoryDevice {
     fn gone(&self) -> DeviceError {
         DeviceError::Gone {
             device: self.id,
-            reason: "told to be".to_owned(),
+            reason: "injected fault".to_owned(),
         }
     }
 }
@@ -221,7 +220,7 @@ impl Device for MemoryDevice {
         self.id
     }
 
-    fn put_batch(&self, records: &[Record], purpose: Purpose) -> Result<Durable, DeviceError> {
+    fn put_batch(&self, records: &[Record], purpose: WritePurpose) -> Result<DurableBatch, DeviceError> {
         let mut state = lock(&self.state);
         if state.faults.gone {
             return Err(self.gone());
@@ -233,14 +232,14 @@ impl Device for MemoryDevice {
             });
         }
         if state.faults.fail_write {
-            let reason = "told to fail".to_owned();
+            let reason = "injected write failure".to_owned();
             state.poisoned = Some(reason.clone());
             return Err(DeviceError::Poisoned {
                 device: self.id,
                 reason,
             });
         }
-        if state.faults.no_room {
+        if state.faults.completely_full {
             return Err(DeviceError::Full { device: self.id });
         }
         let used: u64 = state
@@ -248,7 +247,8 @@ impl Device for MemoryDevice {
             .values()
             .map(|segment| segment.bytes.len() as u64)
             .sum();
-        if purpose == Purpose::Store && (state.faults.full || used + self.segment_bytes > self.capacity) {
+        if purpose == WritePurpose::Store && (state.faults.full || used + self.segment_bytes > self.capacity)
+        {
             return Err(DeviceError::Full { device: self.id });
         }
         self.write(&mut state, records)
@@ -304,7 +304,7 @@ impl Device for MemoryDevice {
     fn scan(
         &self,
         from: Option<Position>,
-        each: &mut dyn FnMut(Scanned) -> Result<(), DeviceError>,
+        each: &mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>,
     ) -> Result<ScanSummary, DeviceError> {
         let from = from.unwrap_or_default();
         let segments: Vec<u64> = lock(&self.state)
@@ -323,7 +323,7 @@ impl Device for MemoryDevice {
     fn scan_segment(
         &self,
         segment: u64,
-        each: &mut dyn FnMut(Scanned) -> Result<(), DeviceError>,
+        each: &mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>,
     ) -> Result<ScanSummary, DeviceError> {
         self.walk_segment(segment, 0, each)
     }
@@ -358,15 +358,15 @@ impl Device for MemoryDevice {
         let allocated = self.segments().iter().map(|segment| segment.allocated).sum();
         let state = lock(&self.state);
         let fault = if state.faults.gone {
-            Some(Fault::Gone("told to be".to_owned()))
+            Some(Fault::Gone("injected fault".to_owned()))
         } else if let Some(reason) = &state.poisoned {
             Some(Fault::Poisoned(reason.clone()))
         } else {
-            (state.faults.full || state.faults.no_room).then_some(Fault::Full)
+            (state.faults.full || state.faults.completely_full).then_some(Fault::Full)
         };
         Space {
             capacity: self.capacity,
-            whole: false,
+            uses_whole_file_system: false,
             file_system_free: self.capacity.saturating_sub(allocated),
             allocated,
             share: u64::MAX - u64::from(self.id.0),

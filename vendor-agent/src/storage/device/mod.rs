@@ -1,12 +1,12 @@
-//! Devices: where pieces lie. The [`Device`] trait, its value types and the on-disk record format live
-//! below this module; which copy is where (the local FAT) and when to write (the lane) do not.
+//! Devices, which store pieces. This module contains the [`Device`] trait, its value types and the on-disk
+//! record format. The local FAT tracks where each copy is, and the device writer decides when to write.
 //!
-//! The agent's own directory, with its key and the list of devices, is here too ([`data_dir`]), and the copy of the key on
-//! each device ([`key_copy`]): all that touches disks but the index does.
+//! The agent's data directory with its key and device list ([`data_dir`]) and the backup of the key on each
+//! device ([`key_copy`]) are here too, so all disk access except that of the index is in this module.
 //!
-//! A device is a growing sequence of *segments* named by ids that never come back. A segment is a sequence
-//! of self-describing *records* ([`record`]). Everything that must survive is a record: pieces, erasures,
-//! judgements to keep, closed leases. The local FAT is rebuilt from them.
+//! A device is a growing sequence of *segments*, whose ids are never reused. A segment is a sequence of
+//! self-describing *records* ([`record`]). Everything that must survive a restart is a record: pieces,
+//! tombstones, decisions to keep a copy, and closed leases. The local FAT can be rebuilt from them.
 
 mod closed_state;
 pub(crate) mod credentials;
@@ -20,136 +20,136 @@ pub mod memory;
 pub(crate) mod monitor;
 pub(crate) mod mounts;
 mod owner_space;
-mod pace;
 mod reclaim;
 pub mod record;
 pub mod scan;
 mod segment;
 mod uncached;
+mod write_rate;
 
 use crate::error::DeviceError;
 use bytes::{Bytes, BytesMut};
 pub use owner_space::OwnerSpace;
 use record::Record;
-use scan::{ScanSummary, Scanned};
+use scan::{ScanSummary, ScannedRecord};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io::IoSliceMut;
 use ullage_model::ids::{CopyId, DeviceId};
 
-/// Where a record lies on its device.
+/// The location of a record on its device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Location {
-    /// The segment.
     pub segment: u64,
-    /// Offset of the record's header in the segment, in bytes.
+    /// The offset of the record's header in the segment, in bytes.
     pub offset: u32,
-    /// Bytes of the record: header and payload, without padding.
+    /// The size of the header and payload, without padding.
     pub bytes: u32,
 }
 
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "segment {} at {}", self.segment, self.offset)
+        write!(f, "segment {} at offset {}", self.segment, self.offset)
     }
 }
 
-/// A place in a device's sequence of records: everything before it.
+/// A position in a device's sequence of records. It covers all records before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
-    /// The segment.
     pub segment: u64,
-    /// Offset in it, in bytes.
+    /// The offset in the segment, in bytes.
     pub offset: u64,
 }
 
-/// What a durable batch came to.
+/// The result of writing a batch durably.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Durable {
+pub struct DurableBatch {
     /// One per record, in order.
     pub locations: Vec<Location>,
-    /// All records of the device before this are durable.
+    /// All records on the device before this position are durable.
     pub end: Position,
 }
 
-/// Which room a batch may use.
+/// Determines which space a batch may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purpose {
-    /// New pieces: refused when the capacity is used up but for what compaction needs.
+pub enum WritePurpose {
+    /// New pieces. They are rejected when only the space that compaction needs is left.
     Store,
-    /// Records that give room back (erasures, judgements, closes) and compaction: may use the reserve.
-    Upkeep,
+    /// Compaction, and the records that lead to space being freed (tombstones, keep decisions and lease
+    /// closures). They may use the reserve.
+    Maintenance,
 }
 
-/// One segment as its device sees it.
+/// The state of one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentInfo {
-    /// Its id.
     pub segment: u64,
-    /// Bytes it occupies on the medium now (holes left out).
+    /// The bytes that it currently occupies on disk, excluding holes.
     pub allocated: u64,
-    /// No record will be added any more.
+    /// No more records will be added.
     pub sealed: bool,
 }
 
-/// A device's room and health as the device itself sees it.
+/// The space and health that a device reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Space {
-    /// Bound on what its segments may occupy, in bytes.
+    /// The limit on the total size of its segments, in bytes.
     pub capacity: u64,
-    /// The bound is what the file system holds now: devices with the same `share` have it together.
-    pub whole: bool,
-    /// What the file system has free for this agent, in bytes. Shared by devices with the same `share`.
+    /// The capacity is the current size of the file system, and is shared by all devices with the same
+    /// `share`.
+    pub uses_whole_file_system: bool,
+    /// The file system's free space that is available to this agent, in bytes. Shared by devices with the
+    /// same `share`.
     pub file_system_free: u64,
-    /// Bytes that its segments occupy on the medium.
+    /// The bytes that its segments occupy on disk.
     pub allocated: u64,
-    /// Devices with the same number draw on the same free bytes (`st_dev`).
+    /// Identifies the file system (`st_dev`). Devices with the same value use the same free space.
     pub share: u64,
-    /// What it leaves to the owner of the file system.
+    /// The space that the device leaves to the owner of the file system.
     pub owner: OwnerSpace,
-    /// Why it takes no pieces now, if it does not.
+    /// The reason why the device currently accepts no pieces, if any.
     pub fault: Option<Fault>,
 }
 
-/// Why a device does not do its work.
+/// The reason why a device is not fully operational.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// No room; it takes pieces again when room is back.
+    /// The device is out of space. It accepts pieces again when space is freed.
     Full,
-    /// A write or sync failed: nothing more is written until restart. Reads go on.
+    /// A write or sync failed. Nothing more is written until a restart, but reads continue.
     Poisoned(String),
-    /// It is not reachable.
+    /// The device is unreachable.
     Gone(String),
 }
 
-/// A reader's readiness to wait.
+/// Whether a read may block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
-    /// The call runs on a blocking thread and may wait for the medium.
+    /// The call runs on a blocking thread and may wait for disk I/O.
     ForMedium,
-    /// As [`Wait::ForMedium`], but the bytes are read from the medium even if they are in the page cache.
+    /// Like [`Wait::ForMedium`], but the bytes are read from disk even if they are in the page cache.
     BypassCache,
-    /// The call runs where nothing may block: only bytes already in memory.
+    /// The call must not block, so it returns only bytes that are already in memory.
     Never,
 }
 
-/// A medium that keeps records. Calls block (except [`Wait::Never`] reads) and come from threads made for it;
-/// `put_batch` calls come one at a time.
+/// A storage medium for records. All calls except [`Wait::Never`] reads may block, and are made from
+/// dedicated threads. Calls to `put_batch` are never concurrent.
 pub trait Device: Send + Sync + 'static {
-    /// Which device this is.
     fn id(&self) -> DeviceId;
 
     /// Writes `records` in order and returns when all are durable.
     ///
     /// # Errors
-    /// None of the records counts as stored. After a failed write or sync every later call fails too.
-    fn put_batch(&self, records: &[Record], purpose: Purpose) -> Result<Durable, DeviceError>;
+    /// On failure, none of the records counts as stored. After a failed write or sync, every later call fails
+    /// too.
+    fn put_batch(&self, records: &[Record], purpose: WritePurpose) -> Result<DurableBatch, DeviceError>;
 
-    /// Fills `into` with the bytes of a segment from `offset` on, one slice after the other.
+    /// Fills the slices of `into`, in order, with the bytes of a segment starting at `offset`.
     ///
     /// # Errors
-    /// When the segment is not there, ends before, cannot be read, or the bytes are not in memory and the
-    /// caller may not wait.
+    /// Fails if the segment does not exist, is too short or cannot be read, or if the bytes are not in memory
+    /// and the caller must not wait.
     fn read_into(
         &self,
         segment: u64,
@@ -158,67 +158,66 @@ pub trait Device: Send + Sync + 'static {
         wait: Wait,
     ) -> Result<(), DeviceError>;
 
-    /// `bytes` bytes of a segment from `offset`.
+    /// Reads `bytes` bytes of a segment starting at `offset`.
     ///
     /// # Errors
-    /// As [`Device::read_into`].
+    /// The same as [`Device::read_into`].
     fn read(&self, segment: u64, offset: u64, bytes: usize, wait: Wait) -> Result<Bytes, DeviceError> {
         let mut buffer = BytesMut::zeroed(bytes);
         self.read_into(segment, offset, &mut [IoSliceMut::new(&mut buffer)], wait)?;
         Ok(buffer.freeze())
     }
 
-    /// Gives back the medium under dead records, as far as they are large enough; the first block of each
-    /// stays. Idempotent. Returns the bytes given back, which is 0 where only compaction frees space (Btrfs).
+    /// Frees the disk space of those dead records that are large enough, except for the first block of each.
+    /// Idempotent. Returns the number of bytes freed, which is 0 where only compaction frees space (Btrfs).
     ///
     /// # Errors
-    /// When the medium refuses.
+    /// Fails on an I/O error.
     fn release(&self, locations: &[Location]) -> Result<u64, DeviceError>;
 
-    /// Durably overwrites the dead records of `copies` in `segment`, if the medium is one on which [`Device::release`] cannot
-    /// remove their bytes. Idempotent.
+    /// Durably overwrites the dead records of `copies` in `segment`, if [`Device::release`] cannot remove
+    /// their bytes on this medium. Idempotent.
     ///
     /// # Errors
-    /// When the medium fails or accepts no writes.
+    /// Fails on an I/O error, or if the device accepts no writes.
     fn wipe(&self, _segment: u64, _copies: &BTreeSet<CopyId>) -> Result<(), DeviceError> {
         Ok(())
     }
 
-    /// Reads all records from `from` on (from the beginning if `None`), in order.
+    /// Reads all records in order, starting at `from`, or at the beginning if it is `None`.
     ///
     /// # Errors
-    /// When the medium fails, or `each` does.
+    /// Fails on an I/O error, or if `each` fails.
     fn scan(
         &self,
         from: Option<Position>,
-        each: &mut dyn FnMut(Scanned) -> Result<(), DeviceError>,
+        each: &mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>,
     ) -> Result<ScanSummary, DeviceError>;
 
     /// Reads all records of one sealed segment, in order.
     ///
     /// # Errors
-    /// As [`Device::scan`].
+    /// The same as [`Device::scan`].
     fn scan_segment(
         &self,
         segment: u64,
-        each: &mut dyn FnMut(Scanned) -> Result<(), DeviceError>,
+        each: &mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>,
     ) -> Result<ScanSummary, DeviceError>;
 
-    /// Removes a sealed segment and gives its room back.
+    /// Removes a sealed segment and frees its space.
     ///
     /// # Errors
-    /// When the medium refuses.
+    /// Fails on an I/O error.
     fn remove_segment(&self, segment: u64) -> Result<(), DeviceError>;
 
-    /// Its segments, oldest first.
+    /// Returns the device's segments, oldest first.
     fn segments(&self) -> Vec<SegmentInfo>;
 
-    /// Whether `segment` is still there.
     fn has_segment(&self, segment: u64) -> bool;
 
-    /// Its room and health, looked at now.
+    /// Queries the device's current space and health.
     fn space(&self) -> Space;
 
-    /// Bytes of one segment: what it keeps in hand for compaction.
+    /// Returns the size of one segment, which is the headroom that the device keeps for compaction.
     fn segment_bytes(&self) -> u64;
 }

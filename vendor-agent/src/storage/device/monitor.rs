@@ -1,14 +1,17 @@
-//! Isolation of a device whose file system stops responding.
+//! Isolates a device whose file system stops responding.
 //!
-//! A system call on a hung mount cannot be cancelled, so no shared thread may make one. Reads and space queries run on threads
-//! that belong to the device, and their callers stop waiting once a watchdog declares the device hung. That state is final:
-//! the device is reopened and replayed after its last blocked call has returned (`configured_devices`).
+//! A system call on a hung mount cannot be cancelled, so no shared thread may make one. Reads and space
+//! queries run on threads that belong to the device, and their callers stop waiting once a watchdog declares
+//! the device hung. That state is final: the device is reopened and replayed after its last blocked call has
+//! returned (`configured_devices`).
 //!
-//! The watchdog distinguishes a hang from a busy disk by progress. It queries the free space every second, which on a network
-//! mount is a request to the server, and any completed query or write resets its count. It counts its own ticks instead of
-//! elapsed time, so a process that was suspended or starved of CPU time does not blame its devices.
+//! The watchdog distinguishes a hang from a busy disk by progress. It queries the free space every second,
+//! which on a network mount is a request to the server, and any completed query or write resets its count. It
+//! counts its own ticks instead of elapsed time, so a process that was suspended or starved of CPU time does
+//! not blame its devices.
 //!
-//! With [`Workers::Tasks`] there are no threads and no watchdog: every call is made directly, and a simulation stays deterministic.
+//! With [`Workers::Tasks`] there are no threads and no watchdog: every call is made directly, and a
+//! simulation stays deterministic.
 
 use crate::error::{AgentError, DeviceError};
 use crate::storage::device::{Device, Fault, Space};
@@ -25,17 +28,19 @@ use ullage_model::ids::DeviceId;
 pub(crate) const TICK: Duration = Duration::from_secs(1);
 /// A file system that completes nothing for this many ticks is hung.
 pub(crate) const HUNG_TICKS: u32 = 12;
-/// One group of writes that takes this many ticks is hung even though space queries succeed, as they do on a local file system
-/// whose block device is stuck. The kernel reports a hung task after the same time.
+/// A group of writes that takes this many ticks is hung even if space queries succeed, as they do on a local
+/// file system whose block device is stuck. The kernel reports a hung task after the same time.
 const WRITE_TICKS: u32 = 120;
-/// New pieces avoid a device whose current write has taken this many ticks, so that few of them hold intake memory there.
+/// New pieces avoid a device whose current write has taken this many ticks, so that few of them tie up ingest
+/// memory while they wait for it.
 const STALLED_TICKS: u32 = 2;
-/// How long after the start of a space query callers wait for it before they use the previous result. They do not wait for
-/// a device whose previous query took longer than this, so a slow or hung device delays only one heartbeat.
+/// How long callers wait for a space query, measured from its start, before they use the previous result.
+/// They do not wait for a device whose previous query took longer than this, so a slow or hung device delays
+/// only one heartbeat.
 const QUERY_WAIT: Duration = Duration::from_millis(750);
 /// A successful call that took this long counts as progress. A faster one may have been served from the page cache.
-const UNCACHED: Duration = Duration::from_millis(100);
-/// Calls that may wait for one device at the same time.
+const MIN_UNCACHED_DURATION: Duration = Duration::from_millis(100);
+/// The maximum number of concurrent blocking calls per device.
 const CALLS_MAX: usize = 32;
 
 /// Runs the blocking calls of one device and detects when they hang.
@@ -58,7 +63,7 @@ struct State {
     /// The last space query took longer than [`QUERY_WAIT`].
     slow: bool,
     /// Ticks since the device last made progress.
-    silent_ticks: u32,
+    idle_ticks: u32,
     /// Ticks since the running write began.
     write_ticks: Option<u32>,
 }
@@ -67,14 +72,14 @@ impl State {
     /// Counts a tick. Returns whether the device is hung.
     fn tick(&mut self) -> bool {
         if self.query.is_some() {
-            self.silent_ticks += 1;
+            self.idle_ticks += 1;
         }
         self.write_ticks = self.write_ticks.map(|ticks| ticks + 1);
-        self.silent_ticks >= HUNG_TICKS || self.write_ticks >= Some(WRITE_TICKS)
+        self.idle_ticks >= HUNG_TICKS || self.write_ticks >= Some(WRITE_TICKS)
     }
 }
 
-/// The error for a device that does not respond.
+/// Returns the error for a device that does not respond.
 pub(crate) fn unresponsive(device: DeviceId) -> DeviceError {
     DeviceError::Gone {
         device,
@@ -136,7 +141,7 @@ impl Monitor {
         self.hung.is_cancelled()
     }
 
-    /// Whether the current write is taking unusually long.
+    /// Returns whether the current write is taking unusually long.
     pub(crate) fn is_stalled(&self) -> bool {
         lock(&self.state).write_ticks >= Some(STALLED_TICKS)
     }
@@ -152,11 +157,11 @@ impl Monitor {
         drop(state);
         let monitor = Arc::clone(self);
         threads.spawn_blocking(move || {
-            let begun = Instant::now();
+            let started_at = Instant::now();
             let space = monitor.device.space();
             let mut state = lock(&monitor.state);
-            state.slow = begun.elapsed() > QUERY_WAIT;
-            (state.space, state.query, state.silent_ticks) = (Some(space), None, 0);
+            state.slow = started_at.elapsed() > QUERY_WAIT;
+            (state.space, state.query, state.idle_ticks) = (Some(space), None, 0);
             drop(state);
             monitor.changed.notify_all();
         });
@@ -169,10 +174,10 @@ impl Monitor {
             return self.device.space();
         }
         let mut state = lock(&self.state);
-        while let Some(begun) = state.query.filter(|_| !self.is_hung()) {
+        while let Some(started_at) = state.query.filter(|_| !self.is_hung()) {
             let wait = match state.space {
                 Some(_) if state.slow => break,
-                Some(_) => QUERY_WAIT.saturating_sub(begun.elapsed()),
+                Some(_) => QUERY_WAIT.saturating_sub(started_at.elapsed()),
                 None => TICK,
             };
             if wait.is_zero() {
@@ -180,7 +185,7 @@ impl Monitor {
             }
             let waited = self.changed.wait_timeout(state, wait);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
-            if state.query != Some(begun) {
+            if state.query != Some(started_at) {
                 break;
             }
         }
@@ -198,15 +203,16 @@ impl Monitor {
         let mut state = lock(&self.state);
         state.write_ticks = None;
         if written.is_ok() {
-            state.silent_ticks = 0;
+            state.idle_ticks = 0;
         }
         written
     }
 
-    /// Runs `work` on a thread of the device. It must not own the agent, because it may never return.
+    /// Runs `work` on one of the device's threads. `work` must not own the agent, because it may never
+    /// return.
     ///
     /// # Errors
-    /// What `work` returns, or [`DeviceError::Gone`] as soon as the device is declared hung.
+    /// Returns the error of `work`, or [`DeviceError::Gone`] as soon as the device is declared hung.
     pub(crate) async fn call<T: Send + 'static, E: From<DeviceError> + Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&dyn Device) -> Result<T, E> + Send + 'static,
@@ -219,10 +225,10 @@ impl Monitor {
             let monitor = Arc::clone(self);
             let running = threads.spawn_blocking(move || {
                 let _permit = permit;
-                let begun = Instant::now();
+                let started_at = Instant::now();
                 let result = work(&*monitor.device);
-                if result.is_ok() && begun.elapsed() >= UNCACHED {
-                    lock(&monitor.state).silent_ticks = 0;
+                if result.is_ok() && started_at.elapsed() >= MIN_UNCACHED_DURATION {
+                    lock(&monitor.state).idle_ticks = 0;
                 }
                 result
             });
@@ -240,9 +246,9 @@ impl Monitor {
         }
     }
 
-    /// Returns a handle that outlives the monitor and shows when the device may be opened again.
-    pub(crate) fn retired(&self) -> Retired {
-        Retired {
+    /// Returns a handle that outlives the monitor and indicates when the device may be reopened.
+    pub(crate) fn retired(&self) -> RetiredDevice {
+        RetiredDevice {
             device: Arc::downgrade(&self.device),
             hung: self.hung.clone(),
         }
@@ -259,13 +265,14 @@ impl Drop for Monitor {
 }
 
 /// A device that was taken out of service.
-pub(crate) struct Retired {
+pub(crate) struct RetiredDevice {
     device: std::sync::Weak<dyn Device>,
     hung: CancellationToken,
 }
 
-impl Retired {
-    /// Whether a blocked call may still change the device's files. Every such call holds a reference to the device.
+impl RetiredDevice {
+    /// Returns whether a blocked call may still change the device's files. Every such call holds a reference
+    /// to the device.
     pub(crate) fn is_blocked(&self) -> bool {
         self.hung.is_cancelled() && self.device.strong_count() > 0
     }
@@ -280,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_unfinished_query_or_write_counts_towards_a_hang() {
+    fn only_unfinished_query_or_write_counts_towards_hang() {
         assert_eq!(ticks_until_hung(&mut State::default()), None);
         let mut querying = State {
             query: Some(Instant::now()),

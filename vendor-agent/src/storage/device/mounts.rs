@@ -1,7 +1,9 @@
-//! Work on a device's directory before the device is open, when it has no [`crate::storage::device::monitor::Monitor`] yet.
+//! Runs work on a device's directory before the device is open, when it has no
+//! [`crate::storage::device::monitor::Monitor`] yet.
 //!
-//! The work runs on a thread of its own and may take any time, as a replay does, provided that the file system keeps responding
-//! to `statvfs`. Otherwise the thread is abandoned, and no other work starts on that path until it has ended.
+//! The work runs on a dedicated thread and may take arbitrarily long, as a replay can, provided that the file
+//! system keeps responding to `statvfs`. Otherwise the thread is abandoned, and no other work starts on that
+//! path until it has finished.
 
 use crate::error::AgentError;
 use crate::storage::device::monitor::{HUNG_TICKS, TICK};
@@ -12,24 +14,25 @@ use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread::JoinHandle;
 
-/// The paths on which work is running. Clones share them.
+/// The paths on which work is running. Clones share the set.
 #[derive(Clone, Default)]
 pub(crate) struct Mounts(Arc<Shared<BTreeSet<PathBuf>>>);
 
 /// Marks a path as busy until it is dropped.
-struct Busy(Mounts, PathBuf);
+struct BusyGuard(Mounts, PathBuf);
 
-impl Drop for Busy {
+impl Drop for BusyGuard {
     fn drop(&mut self) {
         lock(&self.0.0).remove(&self.1);
     }
 }
 
 impl Mounts {
-    /// Runs `work`, which accesses `path`, and blocks until it ends or the file system is found hung.
+    /// Runs `work`, which accesses `path`, and blocks until it finishes or the file system is found to be
+    /// hung.
     ///
     /// # Errors
-    /// What `work` returns, or [`AgentError::Unresponsive`].
+    /// Returns the error of `work`, or [`AgentError::Unresponsive`].
     pub(crate) fn run<T: Send + 'static>(
         &self,
         path: &Path,
@@ -39,10 +42,11 @@ impl Mounts {
         if !lock(&self.0).insert(path.to_owned()) {
             return Err(unresponsive());
         }
-        let busy = Busy(self.clone(), path.to_owned());
+        let busy = BusyGuard(self.clone(), path.to_owned());
         let (sender, result) = channel();
         spawn(move || {
-            // The work alone could succeed from the kernel's caches while the mount hangs.
+            // Probe first, because the work alone could succeed from the kernel's caches while the mount
+            // hangs.
             probe(&busy.1);
             let outcome = work();
             drop(busy);
@@ -50,18 +54,18 @@ impl Mounts {
             let _ = sender.send(outcome);
         })?;
         let mut probing: Option<JoinHandle<()>> = None;
-        let mut silent_ticks = 0;
-        while silent_ticks < HUNG_TICKS {
+        let mut idle_ticks = 0;
+        while idle_ticks < HUNG_TICKS {
             match result.recv_timeout(TICK) {
                 Ok(outcome) => return outcome,
                 Err(RecvTimeoutError::Disconnected) => {
                     let panicked = std::io::Error::other("the thread panicked");
                     return Err(AgentError::file("open", path)(panicked));
                 }
-                Err(RecvTimeoutError::Timeout) => silent_ticks += 1,
+                Err(RecvTimeoutError::Timeout) => idle_ticks += 1,
             }
             if probing.as_ref().is_none_or(JoinHandle::is_finished) {
-                silent_ticks = 1;
+                idle_ticks = 1;
                 let path = path.to_owned();
                 probing = Some(spawn(move || probe(&path))?);
             }
@@ -71,7 +75,7 @@ impl Mounts {
 }
 
 fn probe(path: &Path) {
-    // An error is a response too.
+    // An error also shows that the file system responds.
     let _ = rustix::fs::statvfs(path);
 }
 

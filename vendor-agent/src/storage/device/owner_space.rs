@@ -1,21 +1,22 @@
-//! The owner of a file system comes first: a device leaves `keep_free` bytes of it unused.
+//! Gives the owner of a file system priority: a device leaves `keep_free` bytes of it unused.
 //!
-//! The device never allocates that space for new data. When other files grow into it, the device starts *offloading*: it
-//! accepts no data and the vendor asks the leader to move its copies. Offloading ends only when a quarter more than
-//! `keep_free` is free, so that a file system near the threshold does not switch it on and off with every write.
+//! The device never allocates that space for new data. When other files grow into it, the device starts
+//! *offloading*: it accepts no data, and the vendor requests that the leader move its copies. Offloading ends
+//! only when the free space exceeds `keep_free` by a quarter, so that a file system near the threshold does
+//! not switch it on and off with every write.
 
 use crate::keep_free::KeepFree;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use ullage_model::units::in_words;
+use ullage_model::units::format_bytes;
 use ullage_protocol::disks::FileSystemId;
 
-/// Offloading frees one part in this many more than `keep_free`.
+/// Offloading continues until the free space exceeds `keep_free` by `keep_free` divided by this.
 const HYSTERESIS_SHARE: u64 = 4;
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-/// What a device leaves to the owner of its file system.
+/// The space that a device leaves to the owner of its file system.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OwnerSpace {
     /// `None` if the file system cannot be identified.
@@ -34,7 +35,7 @@ pub(super) struct OwnerGuard {
 }
 
 impl OwnerGuard {
-    /// A guard for the file system with the device number `device`.
+    /// Creates a guard for the file system with the device number `device`.
     pub(super) fn new(setting: KeepFree, device: u64) -> Self {
         let boot = boot_id().inspect_err(|error| {
             tracing::warn!(%error, "cannot read {BOOT_ID}; space that this vendor shares with another is counted twice");
@@ -53,7 +54,7 @@ impl OwnerGuard {
         let margin = if before { keep_free / HYSTERESIS_SHARE } else { 0 };
         let offloading = free < keep_free.saturating_add(margin);
         if self.offloading.swap(offloading, Ordering::Relaxed) != offloading {
-            let (path, free, keep_free) = (path.display(), in_words(free), in_words(keep_free));
+            let (path, free, keep_free) = (path.display(), format_bytes(free), format_bytes(keep_free));
             if offloading {
                 tracing::warn!(%path, free, keep_free, "free space is below keep_free; the device accepts no data and offloads its copies");
             } else {
@@ -67,7 +68,7 @@ impl OwnerGuard {
         }
     }
 
-    /// Whether `bytes` can be allocated in `directory` now without using the owner's space.
+    /// Returns whether `bytes` can be allocated in `directory` now without using the owner's space.
     pub(super) fn allows(&self, directory: &Path, bytes: u64) -> io::Result<bool> {
         let found = rustix::fs::statvfs(directory)?;
         let keep_free = self.setting.bytes_of(found.f_blocks * found.f_frsize);

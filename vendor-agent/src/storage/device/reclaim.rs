@@ -12,11 +12,11 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use ullage_model::limits::BLOCK_BYTES;
 
-/// Size of the extents that are preallocated on Btrfs. Truncating a segment frees only whole extents, so less than this
-/// stays allocated behind its end.
+/// The size of the extents that are preallocated on Btrfs. Truncating a segment frees only whole extents, so
+/// less than this remains allocated past its end.
 const EXTENT_BYTES: u64 = 1024 * 1024;
 
-/// What it takes to free the space of a dead record.
+/// The method for freeing the space of a dead record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reclaim {
     /// A hole is punched where the record is.
@@ -49,11 +49,11 @@ impl Reclaim {
         Ok(())
     }
 
-    /// Returns the bytes that a segment file occupies on its medium.
+    /// Returns the bytes that a segment file occupies on disk.
     pub(super) fn allocated(self, file: &Metadata) -> u64 {
         match self {
             Self::PunchHoles => file.blocks() * 512,
-            // Holes that an earlier release punched count too: their extents are still allocated.
+            // Holes punched by an earlier release count too, because their extents are still allocated.
             Self::RewriteSegments => file.len().next_multiple_of(BLOCK_BYTES),
         }
     }

@@ -1,37 +1,37 @@
-//! The record: the one thing that lies in segments. Its layout, encoding and checks live here; where records
-//! are put does not.
+//! The layout, encoding and verification of records, which are the only contents of segments. Other modules
+//! decide where records are written.
 //!
 //! # Layout, format 1
 //!
 //! All numbers are little-endian. A record starts at a multiple of 8. A record of
-//! `limits::ALIGNED_RECORD_BYTES` or more starts at a multiple of `limits::BLOCK_BYTES` and the next record
-//! starts at one too, so that everything but its first block can be given back by punching a hole.
+//! `limits::ALIGNED_RECORD_BYTES` or more starts at a multiple of `limits::BLOCK_BYTES`, and so does the next
+//! record, so that everything except its first block can be freed by punching a hole.
 //!
-//! | offset | bytes | what |
+//! | offset | bytes | field |
 //! |---|---|---|
 //! | 0 | 4 | magic `ULGR` |
 //! | 4 | 1 | format, 1 |
-//! | 5 | 1 | kind: 1 piece, 2 erased, 3 kept, 4 closed |
+//! | 5 | 1 | kind: 1 piece, 2 tombstones, 3 kept copies, 4 closed leases |
 //! | 6 | 2 | zero |
 //! | 8 | 4 | CRC32C of the header: bytes 0–7, then bytes 12–111 |
 //! | 12 | 4 | payload bytes after the header |
-//! | 16 | 8 | id of the segment the record was written to (a recycled file's old records do not match) |
+//! | 16 | 8 | id of the segment that the record was written to (a recycled file's old records do not match) |
 //! | 24 | 20 | copy: placement lease, chunk lease, chunk counter (`CopyId::to_bytes`) |
 //! | 44 | 2 | epoch in which it was written |
 //! | 46 | 2 | piece number |
-//! | 48 | 2 | pieces of the copy |
+//! | 48 | 2 | number of pieces in the copy |
 //! | 50 | 2 | zero |
 //! | 52 | 4 | first frame |
-//! | 56 | 4 | frames |
+//! | 56 | 4 | number of frames |
 //! | 60 | 4 | zero |
 //! | 64 | 8 | plaintext bytes of the whole chunk |
 //! | 72 | 8 | session that sent it |
 //! | 80 | 32 | BLAKE3 of the whole chunk's stored bytes |
 //!
-//! A piece's payload is its frames, each followed by the CRC32C of (copy, frame number as 4 bytes
-//! little-endian, the frame's bytes), so that a frame read from the wrong place does not verify.
-//! The payload of the other kinds is a postcard value ([`ErasedItem`]s, copies, a [`ClosedState`]) followed by
-//! the CRC32C of it; their copy, piece and chunk fields are zero.
+//! A piece's payload consists of its frames, each followed by the CRC32C of (copy, frame number as 4 bytes
+//! little-endian, the frame's bytes), so that a frame read from the wrong location fails verification. The
+//! payload of the other kinds is a postcard value ([`Tombstone`]s, copies, or a [`ClosedState`]) followed by
+//! its CRC32C. Their copy, piece and chunk fields are zero.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use crc_fast::{CrcAlgorithm, Digest as Crc};
@@ -43,53 +43,51 @@ use ullage_model::limits::{
 };
 use ullage_model::units;
 
-/// Bytes of a record's header.
 pub const HEADER_BYTES: usize = 112;
 /// Records start at multiples of this.
 pub const RECORD_ALIGN: u64 = 8;
-/// First bytes of every record.
+/// The first bytes of every record.
 pub const MAGIC: [u8; 4] = *b"ULGR";
-/// The layout documented above.
+/// The version of the layout that is documented above.
 pub const FORMAT: u8 = 1;
-/// Greatest payload a header may claim: a whole chunk in one piece, or a page of tombstones.
+/// The largest payload that a header may declare: a whole chunk in one piece, or a page of tombstones.
 pub const PAYLOAD_BYTES_MAX: u64 = CHUNK_BYTES_MAX + CHUNK_BYTES_MAX / 64;
-/// Bytes of a full stored frame with its checksum.
+/// The size of a full stored frame, including its checksum.
 pub const FRAME_STRIDE: u64 = FRAME_BYTES + FRAME_TAG_BYTES + FRAME_CRC_BYTES;
 
 const _: () = assert!(HEADER_BYTES as u64 + RECORD_ALIGN <= RECORD_HEADER_BYTES + 1);
 const _: () = assert!(CHUNK_BYTES_MAX / FRAME_BYTES * FRAME_STRIDE <= PAYLOAD_BYTES_MAX);
 const _: () = assert!(PAYLOAD_BYTES_MAX < u32::MAX as u64 / 2);
 
-/// What a piece record says about its piece.
+/// The header fields that describe a piece.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PieceHeader {
-    /// The copy it is part of.
     pub copy: CopyId,
-    /// Its number within the copy, from 0.
+    /// The index of the piece within the copy, starting at 0.
     pub piece: u16,
-    /// Pieces of the copy.
+    /// The number of pieces in the copy.
     pub pieces: u16,
-    /// First frame of the chunk in it.
+    /// The index within the chunk of the piece's first frame.
     pub first_frame: u32,
-    /// Frames in it.
+    /// The number of frames in the piece.
     pub frames: u32,
-    /// Plaintext bytes of the whole chunk.
+    /// The plaintext size of the whole chunk.
     pub plaintext_bytes: u64,
     /// BLAKE3 of the whole chunk's stored bytes.
     pub digest: Digest,
-    /// Who sent it.
+    /// The session that sent the chunk.
     pub session: SessionId,
 }
 
 impl PieceHeader {
-    /// Stored bytes of `frame` of the chunk (without its checksum); frames count from 0 in the chunk.
+    /// Returns the stored size of `frame`, without its checksum. Frames are numbered from 0 within the chunk.
     #[must_use]
     pub fn frame_bytes(&self, frame: u32) -> u64 {
         let before = u64::from(frame) * FRAME_BYTES;
         self.plaintext_bytes.saturating_sub(before).min(FRAME_BYTES) + FRAME_TAG_BYTES
     }
 
-    /// Payload bytes of the record of this piece.
+    /// Returns the payload size of this piece's record.
     #[must_use]
     pub fn payload_bytes(&self) -> u64 {
         let end = u64::from(self.first_frame) + u64::from(self.frames);
@@ -106,70 +104,63 @@ impl PieceHeader {
     }
 }
 
-/// One copy that is erased, and the records of it that are thereby dead.
+/// Marks one copy as deleted, and identifies the records that this makes dead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ErasedItem {
-    /// The copy.
+pub struct Tombstone {
     pub copy: CopyId,
-    /// Segments that hold its records. The tombstone is needed while one of them exists.
+    /// The segments that contain the copy's records. The tombstone is needed as long as any of them exists.
     pub killed: Vec<(DeviceId, u64)>,
 }
 
-/// Which leases are closed here. States merge; what is closed never opens again.
+/// The set of leases that are closed on this vendor. Sets can be merged, and a closed lease is never
+/// reopened.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClosedState {
     /// Leases below this are closed unless they are in `open`.
     pub mark: LeaseId,
-    /// Exceptions below the mark, in order.
+    /// The open leases below the mark, sorted.
     pub open: Vec<LeaseId>,
-    /// Closed leases at or above the mark, in order.
+    /// The closed leases at or above the mark, sorted.
     pub closed: Vec<LeaseId>,
 }
 
-/// What a record holds.
+/// The contents of a record.
 #[derive(Clone, Debug)]
 pub enum RecordBody {
-    /// A piece: its header and its payload (frames with checksums) in slices.
+    /// A piece's header and its payload (frames with checksums), in slices.
     Piece(PieceHeader, Vec<Bytes>),
-    /// These copies are erased.
-    Erased(Vec<ErasedItem>),
-    /// These copies were judged: the FAT names them.
+    /// These copies are deleted.
+    Deleted(Vec<Tombstone>),
+    /// These copies were evaluated and are kept, because the FAT lists them.
     Kept(Vec<CopyId>),
-    /// These leases are closed. The newest such record of a device holds all that is known.
+    /// These leases are closed. The newest such record on a device contains the complete known set.
     Closed(ClosedState),
 }
 
-/// A record to be written.
 #[derive(Clone, Debug)]
 pub struct Record {
-    /// The epoch its writer knew.
+    /// The epoch at the time of writing.
     pub epoch: Epoch,
-    /// What it holds.
     pub body: RecordBody,
 }
 
-/// A record's header as read, verified by its checksum.
+/// A parsed record header whose checksum has been verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// Kind byte.
     pub kind: u8,
-    /// Bytes after the header.
+    /// The size of the data after the header.
     pub payload_bytes: u32,
-    /// The segment it was written to.
+    /// The segment that the record was written to.
     pub segment: u64,
-    /// The epoch its writer knew.
+    /// The epoch at the time of writing.
     pub epoch: Epoch,
-    /// The piece fields (zero for other kinds).
+    /// All zero unless the record is a piece.
     pub piece: PieceHeader,
 }
 
-/// Kind byte of a piece.
 pub const KIND_PIECE: u8 = 1;
-/// Kind byte of a list of erased copies.
-pub const KIND_ERASED: u8 = 2;
-/// Kind byte of a list of kept copies.
+pub const KIND_DELETED: u8 = 2;
 pub const KIND_KEPT: u8 = 3;
-/// Kind byte of a closed-lease state.
 pub const KIND_CLOSED: u8 = 4;
 
 const NO_PIECE: PieceHeader = PieceHeader {
@@ -189,24 +180,25 @@ const NO_PIECE: PieceHeader = PieceHeader {
     session: SessionId(0),
 };
 
-/// CRC32C (Castagnoli) of `bytes`.
+/// Returns the CRC32C (Castagnoli) of `bytes`.
 #[must_use]
 pub fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(bytes)
 }
 
-/// The running checksum of one frame of `copy`: frames are bound to their place.
+/// Starts the checksum of one frame of `copy`. It covers the copy id and the frame number, which binds the
+/// frame to its position.
 #[must_use]
 pub fn frame_crc(copy: CopyId, frame: u32) -> Crc {
-    let mut name = [0; CopyId::BYTES + 4];
-    name[..CopyId::BYTES].copy_from_slice(&copy.to_bytes());
-    name[CopyId::BYTES..].copy_from_slice(&frame.to_le_bytes());
+    let mut prefix = [0; CopyId::BYTES + 4];
+    prefix[..CopyId::BYTES].copy_from_slice(&copy.to_bytes());
+    prefix[CopyId::BYTES..].copy_from_slice(&frame.to_le_bytes());
     let mut crc = Crc::new(CrcAlgorithm::Crc32Iscsi);
-    crc.update(&name);
+    crc.update(&prefix);
     crc
 }
 
-/// The 32 bits of a finished running checksum.
+/// Returns the final 32-bit value of a checksum.
 #[must_use]
 pub fn finish(crc: &Crc) -> u32 {
     // The crate widens every checksum to 64 bits; CRC32C leaves the upper half zero.
@@ -214,23 +206,23 @@ pub fn finish(crc: &Crc) -> u32 {
 }
 
 impl Record {
-    /// Its encoded payload, in slices.
+    /// Returns the encoded payload, in slices.
     #[must_use]
     pub fn payload(&self) -> Vec<Bytes> {
         match &self.body {
             RecordBody::Piece(_, payload) => payload.clone(),
-            RecordBody::Erased(items) => vec![control(items)],
-            RecordBody::Kept(copies) => vec![control(copies)],
-            RecordBody::Closed(state) => vec![control(state)],
+            RecordBody::Deleted(items) => vec![encode_control(items)],
+            RecordBody::Kept(copies) => vec![encode_control(copies)],
+            RecordBody::Closed(state) => vec![encode_control(state)],
         }
     }
 
-    /// Its header for `segment`, given the length of [`Record::payload`].
+    /// Returns the encoded header for `segment`, given the length of [`Record::payload`].
     #[must_use]
     pub fn header(&self, segment: u64, payload_bytes: u32) -> [u8; HEADER_BYTES] {
         let (kind, piece) = match &self.body {
             RecordBody::Piece(piece, _) => (KIND_PIECE, *piece),
-            RecordBody::Erased(_) => (KIND_ERASED, NO_PIECE),
+            RecordBody::Deleted(_) => (KIND_DELETED, NO_PIECE),
             RecordBody::Kept(_) => (KIND_KEPT, NO_PIECE),
             RecordBody::Closed(_) => (KIND_CLOSED, NO_PIECE),
         };
@@ -256,7 +248,7 @@ impl Record {
 }
 
 impl Header {
-    /// Reads a header; `None` if these bytes are not one.
+    /// Parses a header. Returns `None` if the bytes are not a valid header.
     #[must_use]
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let header: &[u8; HEADER_BYTES] = bytes.get(..HEADER_BYTES)?.try_into().ok()?;
@@ -287,29 +279,28 @@ impl Header {
             KIND_PIECE => {
                 parsed.piece.is_sane() && parsed.piece.payload_bytes() == u64::from(parsed.payload_bytes)
             }
-            KIND_ERASED | KIND_KEPT | KIND_CLOSED => u64::from(parsed.payload_bytes) <= PAYLOAD_BYTES_MAX,
+            KIND_DELETED | KIND_KEPT | KIND_CLOSED => u64::from(parsed.payload_bytes) <= PAYLOAD_BYTES_MAX,
             _ => false,
         };
         sane.then_some(parsed)
     }
 
-    /// Bytes of the record, without padding.
+    /// Returns the size of the record, without padding.
     #[must_use]
     pub fn record_bytes(&self) -> u64 {
         HEADER_BYTES as u64 + u64::from(self.payload_bytes)
     }
 }
 
-/// Whether a record of this length is aligned to blocks.
+/// Returns whether a record of this size is block-aligned.
 #[must_use]
 pub fn is_aligned(record_bytes: u64) -> bool {
     record_bytes >= ALIGNED_RECORD_BYTES
 }
 
-/// Where a record of `record_bytes` goes when the previous one ended at `at`: its offset and the end of its
-/// padding.
+/// Returns the offset and the padded end of a record of `record_bytes` that follows a record ending at `at`.
 #[must_use]
-pub fn place(at: u64, record_bytes: u64) -> (u64, u64) {
+pub fn record_span(at: u64, record_bytes: u64) -> (u64, u64) {
     let align = if is_aligned(record_bytes) {
         BLOCK_BYTES
     } else {
@@ -319,7 +310,7 @@ pub fn place(at: u64, record_bytes: u64) -> (u64, u64) {
     (offset, (offset + record_bytes).next_multiple_of(align))
 }
 
-/// Reads the payload of a record that is not a piece.
+/// Parses the payload of a control record, which is any record other than a piece.
 #[must_use]
 pub fn parse_control<T: DeserializeOwned>(payload: &[u8]) -> Option<T> {
     let (body, crc) = payload.split_at_checked(payload.len().checked_sub(4)?)?;
@@ -329,7 +320,7 @@ pub fn parse_control<T: DeserializeOwned>(payload: &[u8]) -> Option<T> {
     postcard::from_bytes(body).ok()
 }
 
-/// Checks every frame of a piece's payload.
+/// Verifies the checksum of every frame in a piece's payload.
 #[must_use]
 pub fn verify_payload(piece: &PieceHeader, payload: &[u8]) -> bool {
     let mut rest = payload;
@@ -353,7 +344,7 @@ pub fn verify_payload(piece: &PieceHeader, payload: &[u8]) -> bool {
     rest.is_empty()
 }
 
-fn control<T: Serialize>(value: &T) -> Bytes {
+fn encode_control<T: Serialize>(value: &T) -> Bytes {
     // Postcard fails only on maps of unknown length and full buffers; neither occurs here.
     let body = match postcard::to_extend(value, Vec::with_capacity(64)) {
         Ok(body) => body,
@@ -372,7 +363,7 @@ fn header_crc(header: &[u8; HEADER_BYTES]) -> u32 {
     finish(&crc)
 }
 
-/// Little-endian number at `at`; the callers' slices are long enough by construction.
+/// Reads a little-endian number at `at`. The callers' slices are long enough by construction.
 pub(crate) fn read_u32(bytes: &[u8], at: usize) -> u32 {
     let mut number = [0; 4];
     number.copy_from_slice(&bytes[at..at + 4]);
@@ -391,12 +382,13 @@ fn read_u64(bytes: &[u8], at: usize) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{HEADER_BYTES, NO_PIECE, PieceHeader, RECORD_ALIGN, place};
+    use super::{HEADER_BYTES, NO_PIECE, PieceHeader, RECORD_ALIGN, record_span};
     use ullage_model::limits::{CHUNK_BYTES_MAX, FRAME_BYTES, PIECES_MAX};
     use ullage_model::units;
 
-    /// Bytes that a copy takes when its pieces are put one after the other at the worst offset.
-    fn taken(plaintext_bytes: u64, pieces: u32) -> u64 {
+    /// Returns the space that a copy uses when its pieces are written consecutively at the worst possible
+    /// offset.
+    fn worst_case_bytes(plaintext_bytes: u64, pieces: u32) -> u64 {
         let frames = u32::try_from(units::frames(plaintext_bytes)).unwrap();
         let pieces = pieces.min(frames.max(1));
         (0..pieces)
@@ -409,14 +401,14 @@ mod tests {
                     ..NO_PIECE
                 };
                 let at = RECORD_ALIGN;
-                let (_, end) = place(at, HEADER_BYTES as u64 + header.payload_bytes());
+                let (_, end) = record_span(at, HEADER_BYTES as u64 + header.payload_bytes());
                 end - at
             })
             .sum()
     }
 
     #[test]
-    fn records_never_take_more_than_room() {
+    fn records_never_exceed_accounted_disk_space() {
         let mut lengths = vec![0, 1, 100, 4096, 8192, CHUNK_BYTES_MAX];
         for frames in [1, 2, 3, 7, 16, 31, 32, 100, 128, 511] {
             for off in [-1i64, 0, 1, 17] {
@@ -426,10 +418,10 @@ mod tests {
         lengths.extend((65_000..66_000).step_by(3));
         for len in lengths {
             for pieces in 1..=PIECES_MAX {
-                let (taken, room) = (taken(len, pieces), units::room(len, pieces));
+                let (used, accounted) = (worst_case_bytes(len, pieces), units::disk_space(len, pieces));
                 assert!(
-                    taken <= room,
-                    "{len} bytes in {pieces} pieces take {taken}, room says {room}"
+                    used <= accounted,
+                    "{len} bytes in {pieces} pieces use {used} bytes, but only {accounted} are accounted for"
                 );
             }
         }

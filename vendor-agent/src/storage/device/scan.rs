@@ -1,56 +1,50 @@
-//! Reading a segment record by record, whatever its medium: torn tails end it, damage in the middle is
-//! skipped by looking for the next header. What a record means is not decided here.
+//! Reads a segment record by record, on any medium. A torn tail ends the scan, and damage in the middle is
+//! skipped by searching for the next header. Records are not interpreted here.
 
-use super::record::{ClosedState, ErasedItem, PieceHeader};
+use super::record::{ClosedState, PieceHeader, Tombstone};
 use super::record::{
-    HEADER_BYTES, Header, KIND_CLOSED, KIND_ERASED, KIND_KEPT, KIND_PIECE, MAGIC, RECORD_ALIGN,
-    parse_control, place, verify_payload,
+    HEADER_BYTES, Header, KIND_CLOSED, KIND_DELETED, KIND_KEPT, KIND_PIECE, MAGIC, RECORD_ALIGN,
+    parse_control, record_span, verify_payload,
 };
 use super::{Location, Position};
 use crate::error::DeviceError;
 use ullage_model::ids::CopyId;
 use ullage_model::limits::BLOCK_BYTES;
 
-/// Bytes looked at in one step of the search for the next header.
+/// The number of bytes read in each step of the search for the next header.
 const RESYNC_STEP_BYTES: usize = 1024 * 1024;
 
 /// A record found on a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Scanned {
-    /// Where it lies.
+pub struct ScannedRecord {
     pub location: Location,
-    /// End of the record and its padding.
+    /// The end of the record, including its padding.
     pub end: Position,
-    /// What it says.
     pub body: ScannedBody,
 }
 
-/// What a record found says.
+/// The contents of a scanned record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScannedBody {
-    /// A piece.
     Piece(PieceHeader),
-    /// Erased copies.
-    Erased(Vec<ErasedItem>),
-    /// Kept copies.
+    Deleted(Vec<Tombstone>),
     Kept(Vec<CopyId>),
-    /// Closed leases.
     Closed(ClosedState),
 }
 
-/// How a scan went.
+/// The totals of a scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ScanSummary {
-    /// Records found.
+    /// The number of records found.
     pub records: u64,
-    /// Bytes skipped between records because no header or payload verified there.
+    /// The bytes skipped between records because they contained no valid header or payload.
     pub damaged_bytes: u64,
-    /// End of the last record (and its padding) in the last segment.
+    /// The end of the last record in the last segment, including its padding.
     pub end: u64,
 }
 
 impl ScanSummary {
-    /// Adds what a later segment came to.
+    /// Adds the totals of a later segment.
     pub fn add(&mut self, later: ScanSummary) {
         self.records += later.records;
         self.damaged_bytes += later.damaged_bytes;
@@ -58,44 +52,45 @@ impl ScanSummary {
     }
 }
 
-/// Which records of a segment need their payload looked at.
+/// Whether the payloads of a segment's pieces must be verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Payloads {
-    /// The segment was synced as a whole: a good header is enough for a piece.
+pub enum PayloadCheck {
+    /// The whole segment was synced, so a valid header is sufficient for a piece.
     Trusted,
-    /// The segment's end may never have been synced: a header may be there without its payload.
+    /// The segment's tail may never have been synced, so a header may exist without its payload.
     Verified,
 }
 
-/// Bytes of one segment.
+/// Provides the bytes of one segment.
 pub trait Source {
-    /// Fills `buffer` from `offset`; returns how many bytes there were.
+    /// Fills `buffer` starting at `offset`, and returns the number of bytes read.
     ///
     /// # Errors
-    /// When the medium fails.
+    /// Fails on an I/O error.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, DeviceError>;
 }
 
-/// What stands at a place of a segment.
-enum Place {
-    /// A good record.
-    Record(Scanned),
-    /// A good header whose payload does not verify: never finished, given back, or damaged. Ends here.
+/// The result of reading at one offset of a segment.
+enum RecordProbe {
+    /// A valid record.
+    Record(ScannedRecord),
+    /// A valid header whose payload fails verification because it was never completed, was punched out, or is
+    /// damaged. The value is the record's end offset.
     Unfinished(u64),
-    /// Nothing that can be read.
+    /// No readable record.
     Nothing,
 }
 
-/// Walks the records of `segment` from `from` on.
+/// Passes the records of `segment`, starting at `from`, to `each`.
 ///
 /// # Errors
-/// When the medium or `each` fails; damage is not an error.
+/// Fails on an I/O error or if `each` fails. Damage is not an error.
 pub fn walk(
     source: &dyn Source,
     segment: u64,
     from: u64,
-    payloads: Payloads,
-    each: &mut dyn FnMut(Scanned) -> Result<(), DeviceError>,
+    payloads: PayloadCheck,
+    each: &mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>,
 ) -> Result<ScanSummary, DeviceError> {
     let mut summary = ScanSummary {
         end: from,
@@ -103,64 +98,69 @@ pub fn walk(
     };
     let mut at = from.next_multiple_of(RECORD_ALIGN);
     loop {
-        let mut place = read_record(source, segment, at, payloads)?;
-        if matches!(place, Place::Nothing) && !at.is_multiple_of(BLOCK_BYTES) {
-            // The next record may be an aligned one behind padding.
-            place = read_record(source, segment, at.next_multiple_of(BLOCK_BYTES), payloads)?;
+        let mut probe = read_record(source, segment, at, payloads)?;
+        if matches!(probe, RecordProbe::Nothing) && !at.is_multiple_of(BLOCK_BYTES) {
+            // The next record may be a block-aligned one that follows padding.
+            probe = read_record(source, segment, at.next_multiple_of(BLOCK_BYTES), payloads)?;
         }
-        if matches!(place, Place::Nothing) {
-            place = resync(source, segment, at + RECORD_ALIGN, payloads)?;
-            if let Place::Record(found) = &place {
+        if matches!(probe, RecordProbe::Nothing) {
+            probe = resync(source, segment, at + RECORD_ALIGN, payloads)?;
+            if let RecordProbe::Record(found) = &probe {
                 summary.damaged_bytes += u64::from(found.location.offset) - at;
             }
         }
-        match place {
-            Place::Record(found) => {
+        match probe {
+            RecordProbe::Record(found) => {
                 at = found.end.offset;
                 summary.records += 1;
                 summary.end = at;
                 each(found)?;
             }
-            Place::Unfinished(end) => at = end,
-            Place::Nothing => return Ok(summary),
+            RecordProbe::Unfinished(end) => at = end,
+            RecordProbe::Nothing => return Ok(summary),
         }
     }
 }
 
-fn read_record(source: &dyn Source, segment: u64, at: u64, payloads: Payloads) -> Result<Place, DeviceError> {
+fn read_record(
+    source: &dyn Source,
+    segment: u64,
+    at: u64,
+    payloads: PayloadCheck,
+) -> Result<RecordProbe, DeviceError> {
     let mut bytes = [0; HEADER_BYTES];
     if source.read_at(at, &mut bytes)? < HEADER_BYTES {
-        return Ok(Place::Nothing);
+        return Ok(RecordProbe::Nothing);
     }
     let Some(header) = Header::parse(&bytes).filter(|header| header.segment == segment) else {
-        return Ok(Place::Nothing);
+        return Ok(RecordProbe::Nothing);
     };
-    let (offset, end) = place(at, header.record_bytes());
+    let (offset, end) = record_span(at, header.record_bytes());
     let (Ok(offset32), Ok(bytes32)) = (u32::try_from(at), u32::try_from(header.record_bytes())) else {
-        return Ok(Place::Nothing);
+        return Ok(RecordProbe::Nothing);
     };
     if offset != at {
-        return Ok(Place::Nothing);
+        return Ok(RecordProbe::Nothing);
     }
-    let payload = if header.kind == KIND_PIECE && payloads == Payloads::Trusted {
+    let payload = if header.kind == KIND_PIECE && payloads == PayloadCheck::Trusted {
         None
     } else {
         let mut payload = vec![0; header.payload_bytes as usize];
         if source.read_at(at + HEADER_BYTES as u64, &mut payload)? < payload.len() {
-            return Ok(Place::Nothing);
+            return Ok(RecordProbe::Nothing);
         }
         Some(payload)
     };
     let body = match (header.kind, payload) {
         (KIND_PIECE, Some(payload)) if !verify_payload(&header.piece, &payload) => None,
         (KIND_PIECE, _) => Some(ScannedBody::Piece(header.piece)),
-        (KIND_ERASED, Some(payload)) => parse_control(&payload).map(ScannedBody::Erased),
+        (KIND_DELETED, Some(payload)) => parse_control(&payload).map(ScannedBody::Deleted),
         (KIND_KEPT, Some(payload)) => parse_control(&payload).map(ScannedBody::Kept),
         (KIND_CLOSED, Some(payload)) => parse_control(&payload).map(ScannedBody::Closed),
         _ => None,
     };
     Ok(match body {
-        Some(body) => Place::Record(Scanned {
+        Some(body) => RecordProbe::Record(ScannedRecord {
             location: Location {
                 segment,
                 offset: offset32,
@@ -169,23 +169,29 @@ fn read_record(source: &dyn Source, segment: u64, at: u64, payloads: Payloads) -
             end: Position { segment, offset: end },
             body,
         }),
-        None => Place::Unfinished(end),
+        None => RecordProbe::Unfinished(end),
     })
 }
 
-/// The first good record at or after `from`.
-fn resync(source: &dyn Source, segment: u64, from: u64, payloads: Payloads) -> Result<Place, DeviceError> {
+/// Returns the first valid record at or after `from`.
+fn resync(
+    source: &dyn Source,
+    segment: u64,
+    from: u64,
+    payloads: PayloadCheck,
+) -> Result<RecordProbe, DeviceError> {
     let mut buffer = vec![0; RESYNC_STEP_BYTES];
     let step = usize::try_from(RECORD_ALIGN).unwrap_or(8);
     let mut at = from;
     loop {
         let read = source.read_at(at, &mut buffer)?;
         if read < HEADER_BYTES {
-            return Ok(Place::Nothing);
+            return Ok(RecordProbe::Nothing);
         }
         for offset in (0..read - 3).step_by(step) {
             if buffer[offset..offset + 4] == MAGIC
-                && let found @ Place::Record(_) = read_record(source, segment, at + offset as u64, payloads)?
+                && let found @ RecordProbe::Record(_) =
+                    read_record(source, segment, at + offset as u64, payloads)?
             {
                 return Ok(found);
             }

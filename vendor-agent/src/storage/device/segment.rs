@@ -1,11 +1,11 @@
-//! One segment file: making, writing, syncing, sealing, punching. Which segment is written to, and when, is
-//! decided by the directory device.
+//! Operations on one segment file: creating, writing, syncing, sealing and hole punching. The directory
+//! device decides which segment is written to, and when.
 
-use super::direct::{self, Staging};
-use super::pace::Pace;
+use super::direct::{self, StagingBuffer};
 use super::reclaim::Reclaim;
 use super::record;
 use super::scan::Source;
+use super::write_rate::WriteRate;
 use crate::error::DeviceError;
 use bytes::{Bytes, BytesMut};
 use rustix::fs::{Advice, FallocateFlags};
@@ -19,65 +19,64 @@ use std::time::Instant;
 use ullage_model::ids::DeviceId;
 use ullage_model::limits::{ALIGNED_RECORD_BYTES, BLOCK_BYTES};
 
-/// Records from this size on (padding included) are written past the page cache if they come in bulk: they lie in blocks of
-/// their own. The first read of one comes from the medium.
+/// Records of at least this size, including padding, bypass the page cache during bulk writes. They share no
+/// blocks with other records. The first read of such a record comes from disk.
 const DIRECT_RECORD_BYTES: u64 = 512 * 1024;
-/// Slices up to this are copied together; longer ones are written from where they are.
+/// Slices up to this size are copied into one buffer. Longer ones are written without copying.
 const COPIED_SLICE_BYTES: usize = 16 * 1024;
-/// Most slices one `pwritev` or `preadv2` takes (Linux `UIO_MAXIOV`).
+/// The maximum number of slices per `pwritev` or `preadv2` call (Linux `UIO_MAXIOV`).
 const SLICES_PER_CALL: usize = 1024;
-/// Zeroes for padding.
 const PADDING: [u8; 4096] = [0; 4096];
 
 const _: () = assert!(DIRECT_RECORD_BYTES >= 2 * ALIGNED_RECORD_BYTES);
 
-/// The file name of `segment`.
 pub(super) fn file_name(segment: u64) -> String {
     format!("{segment:016x}.seg")
 }
 
-/// The segment a file name stands for.
+/// Returns the segment id in a file name.
 pub(super) fn parse_name(name: &str) -> Option<u64> {
     let stem = name.strip_suffix(".seg").filter(|stem| stem.len() == 16)?;
     u64::from_str_radix(stem, 16).ok()
 }
 
-/// Makes the file of a segment with `bytes` allocated, which may be 0, durably but for its directory entry.
+/// Creates a segment file and preallocates `bytes`, which may be 0. Everything except its directory entry is
+/// durable afterwards.
 ///
-/// Its blocks are fresh. Writing over old ones would be synced sooner, but emptied segments are full of holes, and to
-/// fill a new one ahead writes everything twice.
-pub(super) fn create(path: &Path, bytes: u64, reclaim: Reclaim) -> io::Result<Writable> {
+/// The file's blocks are newly allocated. Overwriting old blocks would sync faster, but emptied segments are
+/// full of holes, and filling a new one in advance would write everything twice.
+pub(super) fn create(path: &Path, bytes: u64, reclaim: Reclaim) -> io::Result<WritableSegment> {
     let file = File::options()
         .read(true)
         .write(true)
         .create_new(true)
         .open(path)?;
-    let made = reclaim
+    let created = reclaim
         .preallocate(&file, bytes)
         .and_then(|()| file.sync_all())
         .and_then(|()| direct::open(path));
-    match made {
-        Ok(direct) => Ok(Writable {
+    match created {
+        Ok(direct) => Ok(WritableSegment {
             file: Arc::new(file),
             direct,
         }),
         Err(error) => {
             drop(file);
-            // What was reserved so far must not stay behind; the first error is the one to tell.
+            // Free the space allocated so far, and report the original error.
             let _ = std::fs::remove_file(path);
             Err(error)
         }
     }
 }
 
-/// Writes out what is cached of `file` and forgets it, so that what is read next is what the medium has: after a
-/// sync that failed, pages may be cached that never got there.
+/// Syncs `file` and drops its cached pages, so that the next read comes from disk. After a failed sync, the
+/// cache may contain pages that never reached the disk.
 pub(super) fn drop_cached(file: &File) -> io::Result<()> {
     file.sync_data()?;
     Ok(rustix::fs::fadvise(file, 0, None, Advice::DontNeed)?)
 }
 
-/// Fills `into` with the bytes of `file` from `offset` on, with `flags` of `preadv2`.
+/// Fills `into` with the bytes of `file` starting at `offset`. `flags` are passed to `preadv2`.
 pub(super) fn read(
     file: &File,
     mut offset: u64,
@@ -86,9 +85,9 @@ pub(super) fn read(
 ) -> rustix::io::Result<()> {
     IoSliceMut::advance_slices(&mut into, 0);
     while !into.is_empty() {
-        let most = into.len().min(SLICES_PER_CALL);
-        match rustix::io::preadv2(file, &mut into[..most], offset, flags) {
-            // Shorter than what it is said to hold.
+        let count = into.len().min(SLICES_PER_CALL);
+        match rustix::io::preadv2(file, &mut into[..count], offset, flags) {
+            // The file is shorter than expected.
             Ok(0) => return Err(rustix::io::Errno::IO),
             Ok(read) => {
                 offset += read as u64;
@@ -101,7 +100,7 @@ pub(super) fn read(
     Ok(())
 }
 
-/// Gives back the blocks of a dead aligned record but for the first. Returns the bytes given back.
+/// Frees all blocks of a dead aligned record except the first. Returns the number of bytes freed.
 pub(super) fn punch(file: &File, offset: u64, bytes: u64) -> io::Result<u64> {
     let start = offset + BLOCK_BYTES;
     let end = (offset + bytes).next_multiple_of(BLOCK_BYTES);
@@ -117,73 +116,72 @@ pub(super) fn punch(file: &File, offset: u64, bytes: u64) -> io::Result<u64> {
     Ok(end - start)
 }
 
-/// A segment file open for writing.
-pub(super) struct Writable {
+/// A segment file that is open for writing.
+pub(super) struct WritableSegment {
     pub(super) file: Arc<File>,
-    /// The same, past the page cache, where the file system can.
+    /// The same file opened for direct I/O, if the file system supports it.
     pub(super) direct: Option<File>,
 }
 
-/// Contiguous records waiting to be written, in stretches that are written alike.
+/// Contiguous records waiting to be written, split into runs of direct and buffered I/O.
 pub(super) struct Batch {
     at: u64,
-    stretches: Vec<Gather>,
+    runs: Vec<WriteRun>,
 }
 
 impl Batch {
-    /// Begins at `at`.
+    /// Creates a batch that starts at offset `at`.
     pub(super) fn new(at: u64) -> Self {
-        Self {
-            at,
-            stretches: Vec::new(),
-        }
+        Self { at, runs: Vec::new() }
     }
 
-    /// Adds a record that lies from `offset` to `end`, padding included. `pace` counts it if it is large.
+    /// Adds a record that spans `offset` to `end`, including padding. A large record is counted in
+    /// `write_rate`.
     pub(super) fn record(
         &mut self,
         (offset, end): (u64, u64),
         header: &[u8],
         payload: &[Bytes],
-        pace: &mut Pace,
+        write_rate: &mut WriteRate,
     ) {
-        let direct = end - offset >= DIRECT_RECORD_BYTES && pace.count(end - offset, Instant::now());
+        let direct = end - offset >= DIRECT_RECORD_BYTES && write_rate.count(end - offset, Instant::now());
         if self.at < offset || !direct {
-            self.stretch(false).pad(offset);
+            self.run(false).pad(offset);
             self.at = offset;
         }
-        let stretch = self.stretch(direct);
-        stretch.copy(header);
-        payload.iter().for_each(|slice| stretch.push(slice));
-        stretch.pad(end);
+        let run = self.run(direct);
+        run.copy(header);
+        payload.iter().for_each(|slice| run.push(slice));
+        run.pad(end);
         self.at = end;
     }
 
-    /// The last stretch, if it is written so, or a new one.
-    fn stretch(&mut self, direct: bool) -> &mut Gather {
+    /// Returns the last run if it uses the same I/O mode, and otherwise starts a new one.
+    fn run(&mut self, direct: bool) -> &mut WriteRun {
         let new = self
-            .stretches
+            .runs
             .pop_if(|last| last.direct == direct)
-            .unwrap_or_else(|| Gather {
+            .unwrap_or_else(|| WriteRun {
                 start: self.at,
                 direct,
-                ..Gather::default()
+                ..WriteRun::default()
             });
-        self.stretches.push_mut(new)
+        self.runs.push_mut(new)
     }
 
-    /// Writes everything to `to`; `staging` is memory for what goes past the page cache.
-    pub(super) fn write(self, to: &mut Writable, staging: &mut Staging) -> io::Result<()> {
-        for stretch in self.stretches {
-            stretch.write(to, staging)?;
+    /// Writes the batch to `output`. `staging` is the buffer for direct I/O.
+    pub(super) fn write(self, output: &mut WritableSegment, staging: &mut StagingBuffer) -> io::Result<()> {
+        for run in self.runs {
+            run.write(output, staging)?;
         }
         Ok(())
     }
 }
 
-/// Contiguous bytes waiting to be written, small slices copied together and large ones shared.
+/// Contiguous bytes waiting to be written. Small slices are copied into one buffer, and large ones are
+/// shared.
 #[derive(Default)]
-struct Gather {
+struct WriteRun {
     direct: bool,
     start: u64,
     bytes: u64,
@@ -191,8 +189,8 @@ struct Gather {
     small: BytesMut,
 }
 
-impl Gather {
-    /// Adds zeroes up to offset `to`.
+impl WriteRun {
+    /// Adds zeros up to offset `to`.
     fn pad(&mut self, to: u64) {
         let mut missing = usize::try_from(to - (self.start + self.bytes)).unwrap_or(0);
         while missing > 0 {
@@ -203,13 +201,13 @@ impl Gather {
         }
     }
 
-    /// Adds bytes that are copied.
+    /// Appends a copy of `bytes`.
     fn copy(&mut self, bytes: &[u8]) {
         self.small.extend_from_slice(bytes);
         self.bytes += bytes.len() as u64;
     }
 
-    /// Adds a slice.
+    /// Appends a slice, copying it only if it is small.
     fn push(&mut self, slice: &Bytes) {
         if slice.len() <= COPIED_SLICE_BYTES {
             self.copy(slice);
@@ -222,17 +220,17 @@ impl Gather {
         self.parts.push(slice.clone());
     }
 
-    fn write(mut self, to: &mut Writable, staging: &mut Staging) -> io::Result<()> {
+    fn write(mut self, output: &mut WritableSegment, staging: &mut StagingBuffer) -> io::Result<()> {
         if !self.small.is_empty() {
             self.parts.push(self.small.split().freeze());
         }
-        if let (true, Some(file)) = (self.direct, &to.direct) {
+        if let (true, Some(file)) = (self.direct, &output.direct) {
             match staging.write(file, self.start, &self.parts) {
-                Err(error) if direct::is_refusal(&error) => to.direct = None,
+                Err(error) if direct::is_unsupported(&error) => output.direct = None,
                 done => return done,
             }
         }
-        self.write_cached(&to.file)
+        self.write_cached(&output.file)
     }
 
     fn write_cached(&self, file: &File) -> io::Result<()> {

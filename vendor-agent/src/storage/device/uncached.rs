@@ -3,7 +3,7 @@
 //! `O_DIRECT` is preferred, because it neither evicts pages that clients use nor fills the cache with cold data. Where it
 //! is not available, the cached pages of the range are dropped before an ordinary read.
 
-use super::direct::is_refusal;
+use super::direct::is_unsupported;
 use rustix::fs::{Advice, OFlags};
 use std::fs::File;
 use std::io::{self, IoSliceMut};
@@ -11,19 +11,20 @@ use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-/// Alignment of the offset, length and memory of a direct read. It is a multiple of the usual logical block sizes.
+/// The alignment of the offset, length and buffer of a direct read. It is a multiple of the usual logical
+/// block sizes.
 const ALIGNMENT: usize = 4096;
 /// The kernel drops only folios that the range covers completely, so the range is widened to the usual largest folio.
 const FOLIO_BYTES: u64 = 2 * 1024 * 1024;
 
-/// Fills `into` from the medium with the bytes at `offset` of `file`, which is open at `path`.
+/// Fills `into` from disk with the bytes at `offset` of `file`, whose path is `path`.
 pub(super) fn read(path: &Path, file: &File, offset: u64, into: &mut [IoSliceMut<'_>]) -> io::Result<()> {
     let bytes: usize = into.iter().map(|slice| slice.len()).sum();
     let flags = i32::try_from(OFlags::DIRECT.bits()).unwrap_or_default();
     // A failure to open, such as EMFILE, is no evidence of damage, so the file that is already open is used instead.
     if let Ok(direct) = File::options().read(true).custom_flags(flags).open(path) {
         match read_aligned(&direct, offset, bytes, into) {
-            Err(error) if is_refusal(&error) => {}
+            Err(error) if is_unsupported(&error) => {}
             result => return result,
         }
     }

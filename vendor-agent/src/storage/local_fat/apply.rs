@@ -1,13 +1,14 @@
-//! How records change the index: the same rules for records just written and for records replayed at start.
+//! Applies records to the index. The same rules are used for newly written records and for records replayed
+//! at startup.
 
 use super::rows::{
-    ClosedRow, ErasedRow, PieceRow, PositionRow, SegmentRow, copy_prefix, device_key, erased_key, kept_key,
-    lease_key, piece_key, segment_key,
+    ClosedRow, PieceRow, PositionRow, SegmentRow, TombstoneRow, copy_prefix, device_key, kept_key, lease_key,
+    piece_key, segment_key, tombstone_key,
 };
 use super::store::{Batch, Walk};
 use super::{CopyEntry, LocalFat, add_row, empty};
 use crate::error::AgentError;
-use crate::storage::device::record::{ClosedState, ErasedItem, PieceHeader, place};
+use crate::storage::device::record::{ClosedState, PieceHeader, Tombstone, record_span};
 use crate::storage::device::scan::ScannedBody;
 use crate::storage::device::{Location, Position, Wait};
 use crate::sync::lock;
@@ -15,120 +16,116 @@ use std::collections::{BTreeMap, BTreeSet};
 use ullage_model::codec::{decode, encode};
 use ullage_model::ids::{CopyId, DeviceId, LeaseId};
 
-/// What a durable record means for the index.
+/// The effect of a durable record on the index.
 #[derive(Clone, Debug)]
-pub enum Applied {
-    /// A piece of a copy that was not here before.
+pub enum IndexUpdate {
+    /// A piece of a copy that was not stored here before.
     NewPiece(PieceHeader),
-    /// A piece found at start: it may be known, moved, or dead.
-    FoundPiece(PieceHeader),
-    /// A piece that compaction wrote again; it lay at the location before.
+    /// A piece found by a replay. It may be already indexed, moved, or dead.
+    ReplayedPiece(PieceHeader),
+    /// A piece that compaction rewrote, with its previous location.
     MovedPiece(PieceHeader, Location),
-    /// Erased copies.
-    Erased(Vec<ErasedItem>),
-    /// Tombstones that compaction wrote again; they lay at the location before.
-    MovedErased(Vec<ErasedItem>, Location),
-    /// Kept copies.
+    /// Tombstones for deleted copies.
+    Deleted(Vec<Tombstone>),
+    /// Tombstones that compaction rewrote, with their previous location.
+    MovedTombstones(Vec<Tombstone>, Location),
     Kept(Vec<CopyId>),
-    /// Closed leases.
     Closed(ClosedState),
 }
 
-impl Applied {
-    /// What a record found at start means.
+impl IndexUpdate {
+    /// Returns the update for a record found by a replay.
     #[must_use]
     pub fn from_scan(body: ScannedBody) -> Self {
         match body {
-            ScannedBody::Piece(piece) => Self::FoundPiece(piece),
-            ScannedBody::Erased(items) => Self::Erased(items),
+            ScannedBody::Piece(piece) => Self::ReplayedPiece(piece),
+            ScannedBody::Deleted(items) => Self::Deleted(items),
             ScannedBody::Kept(copies) => Self::Kept(copies),
             ScannedBody::Closed(state) => Self::Closed(state),
         }
     }
 }
 
-/// Bytes of a segment that a record of this length takes, without the padding in front of it.
-fn taken(bytes: u32) -> u64 {
-    place(0, u64::from(bytes)).1
+/// Returns the space that a record of this size uses in a segment, without the padding before it.
+fn padded_bytes(bytes: u32) -> u64 {
+    record_span(0, u64::from(bytes)).1
 }
 
-/// One batch under construction. What it changes of the rows in memory is shown when it is complete, for
-/// lookups may wait for a medium and nobody else shall wait for them.
-struct Changes<'a> {
+/// A batch under construction. Its changes to the in-memory rows are published only when it is complete,
+/// because its lookups may block on disk I/O and must not block other callers.
+struct BatchBuilder<'a> {
     fat: &'a LocalFat,
     batch: Batch,
     segments: BTreeMap<(DeviceId, u64), SegmentRow>,
-    unsettled: BTreeSet<LeaseId>,
+    unevaluated: BTreeSet<LeaseId>,
     dead: Vec<(DeviceId, Location)>,
 }
 
 impl LocalFat {
-    /// Enters durable records of `device`, all before `end`, in one batch. Returns the locations of piece
-    /// records that are dead now, for their devices to give back.
+    /// Adds durable records of `device`, all before `end`, to the index in one batch. Returns the locations
+    /// of the piece records that are now dead, so that their devices can free the space.
     ///
     /// # Errors
-    /// When the index fails: then the records are durable but not in the index, and the device must not be
-    /// written until a restart has replayed it.
+    /// Fails if the index fails. The records are then durable but not indexed, and the device must not be
+    /// written to until a restart has replayed it.
     pub fn apply(
         &self,
         device: DeviceId,
-        records: &[(Location, Applied)],
+        records: &[(Location, IndexUpdate)],
         end: Position,
     ) -> Result<Vec<(DeviceId, Location)>, AgentError> {
-        let _turn = lock(&self.turn);
-        let mut changes = Changes {
+        let _guard = lock(&self.write_lock);
+        let mut changes = BatchBuilder {
             fat: self,
             batch: Batch::default(),
             segments: BTreeMap::new(),
-            unsettled: BTreeSet::new(),
+            unevaluated: BTreeSet::new(),
             dead: Vec::new(),
         };
-        for (location, applied) in records {
-            changes.apply(device, *location, applied)?;
+        for (location, update) in records {
+            changes.apply(device, *location, update)?;
         }
-        let Changes {
+        let BatchBuilder {
             mut batch,
             dead,
             segments,
-            unsettled,
+            unevaluated,
             ..
         } = changes;
         for (key, row) in &segments {
             batch.put(segment_key(key.0, key.1), encode(row));
         }
         batch.put(device_key(b'm', device), encode(&PositionRow::from(end)));
-        // Held until the batch is written: who sees these rows finds the pieces they count.
-        let mut shown = lock(&self.segments);
+        // Hold the lock until the batch is written, so that a reader of these rows also finds the pieces that
+        // they count.
+        let mut published = lock(&self.segments);
         self.rows.write(batch)?;
-        shown.extend(segments);
-        drop(shown);
-        // After the rows: who reads how often pieces have come finds them all.
-        let mut arrivals = lock(&self.unsettled);
-        for lease in unsettled {
+        published.extend(segments);
+        drop(published);
+        // Update the counts after the rows, so that a reader of a count finds all the pieces that it covers.
+        let mut arrivals = lock(&self.unevaluated);
+        for lease in unevaluated {
             *arrivals.entry(lease).or_default() += 1;
         }
         Ok(dead)
     }
 
-    /// Drops tombstones that are not needed any more from the index: their record at `location` is about to
-    /// go.
-    ///
-    /// # Errors
-    /// When the index fails.
-    pub fn drop_erased(
+    /// Removes tombstones that are not needed any more from the index, because their record at `location` is
+    /// about to be removed.
+    pub fn drop_tombstones(
         &self,
         device: DeviceId,
         location: Location,
         copies: &[CopyId],
     ) -> Result<(), AgentError> {
-        let _turn = lock(&self.turn);
+        let _guard = lock(&self.write_lock);
         let mut batch = Batch::default();
         for &copy in copies {
-            let key = erased_key(copy, device);
+            let key = tombstone_key(copy, device);
             let row = self
                 .rows
                 .get(&key)?
-                .and_then(|row| decode::<ErasedRow>(&row).ok());
+                .and_then(|row| decode::<TombstoneRow>(&row).ok());
             if row.is_some_and(|row| (row.segment, row.offset) == (location.segment, location.offset)) {
                 batch.delete(key);
             }
@@ -137,15 +134,20 @@ impl LocalFat {
     }
 }
 
-impl Changes<'_> {
-    fn apply(&mut self, device: DeviceId, location: Location, applied: &Applied) -> Result<(), AgentError> {
-        match applied {
-            Applied::NewPiece(piece) => {
+impl BatchBuilder<'_> {
+    fn apply(
+        &mut self,
+        device: DeviceId,
+        location: Location,
+        update: &IndexUpdate,
+    ) -> Result<(), AgentError> {
+        match update {
+            IndexUpdate::NewPiece(piece) => {
                 self.put_piece(piece, PieceRow::new(device, location, piece));
-                self.unsettle(piece.copy.lease);
+                self.mark_unevaluated(piece.copy.lease);
             }
-            Applied::FoundPiece(piece) => self.found_piece(device, location, piece)?,
-            Applied::MovedPiece(piece, from) => {
+            IndexUpdate::ReplayedPiece(piece) => self.replay_piece(device, location, piece)?,
+            IndexUpdate::MovedPiece(piece, from) => {
                 let mut row = PieceRow::new(device, location, piece);
                 let old = self.entry(piece.copy)?;
                 if let Some(old) = piece_of(&old, piece.first_frame) {
@@ -153,23 +155,23 @@ impl Changes<'_> {
                 }
                 add_stale(&mut row.stale, (device, from.segment));
                 self.segment(device, from.segment, |stats| {
-                    stats.live = stats.live.saturating_sub(taken(from.bytes))
+                    stats.live = stats.live.saturating_sub(padded_bytes(from.bytes))
                 });
                 self.put_piece(piece, row);
             }
-            Applied::Erased(items) => {
+            IndexUpdate::Deleted(items) => {
                 for item in items {
-                    self.erased(device, location, item, None)?;
+                    self.apply_tombstone(device, location, item, None)?;
                 }
                 self.control(device, location);
             }
-            Applied::MovedErased(items, from) => {
+            IndexUpdate::MovedTombstones(items, from) => {
                 for item in items {
-                    self.erased(device, location, item, Some(*from))?;
+                    self.apply_tombstone(device, location, item, Some(*from))?;
                 }
                 self.control(device, location);
             }
-            Applied::Kept(copies) => {
+            IndexUpdate::Kept(copies) => {
                 for copy in copies {
                     if self.entry(*copy)?.is_some_and(|entry| !entry.pieces.is_empty()) {
                         self.batch.put(kept_key(*copy, device), []);
@@ -177,7 +179,7 @@ impl Changes<'_> {
                 }
                 self.control(device, location);
             }
-            Applied::Closed(state) => {
+            IndexUpdate::Closed(state) => {
                 let row = ClosedRow {
                     segment: location.segment,
                     offset: location.offset,
@@ -190,10 +192,10 @@ impl Changes<'_> {
         Ok(())
     }
 
-    /// What is known of `copy` after the records before this one, those of the same batch included.
+    /// Returns the entry for `copy` after all earlier records, including those in this batch.
     fn entry(&self, copy: CopyId) -> Result<Option<CopyEntry>, AgentError> {
         let prefix = copy_prefix(copy);
-        let mut changed = self.batch.below(&prefix).peekable();
+        let mut changed = self.batch.with_prefix(&prefix).peekable();
         if changed.peek().is_none() {
             return Ok(self.fat.lookup(copy, Wait::ForMedium)?);
         }
@@ -216,7 +218,7 @@ impl Changes<'_> {
         Ok(entry)
     }
 
-    fn found_piece(
+    fn replay_piece(
         &mut self,
         device: DeviceId,
         location: Location,
@@ -226,10 +228,10 @@ impl Changes<'_> {
         let here = (device, location.segment);
         let killed = entry
             .iter()
-            .flat_map(|entry| &entry.erased)
+            .flat_map(|entry| &entry.tombstones)
             .any(|(_, tombstone)| tombstone.killed.contains(&here));
         if killed {
-            // Makes the segment known, so that it is removed when nothing else is in it.
+            // Create the segment's row, so that the segment is removed when it contains nothing else.
             self.segment(device, location.segment, |_| {});
             return Ok(());
         }
@@ -238,15 +240,15 @@ impl Changes<'_> {
             if known.device == device && known.location() == location {
                 return Ok(());
             }
-            // Compaction that did not end leaves two records: the newer segment has the one to keep. A write
-            // that failed on one device and went to another may leave two as well.
+            // An interrupted compaction leaves two records, and the one in the newer segment is kept. A write
+            // that failed on one device and was retried on another may also leave two.
             let newer = known.device == device && known.segment < location.segment;
             if newer {
                 row.stale.clone_from(&known.stale);
                 add_stale(&mut row.stale, (known.device, known.segment));
                 let (old, bytes) = ((known.device, known.segment), known.bytes);
                 self.segment(old.0, old.1, |stats| {
-                    stats.live = stats.live.saturating_sub(taken(bytes))
+                    stats.live = stats.live.saturating_sub(padded_bytes(bytes))
                 });
             } else {
                 let mut kept = known.clone();
@@ -258,15 +260,15 @@ impl Changes<'_> {
             }
         }
         self.put_piece(piece, row);
-        self.unsettle(piece.copy.lease);
+        self.mark_unevaluated(piece.copy.lease);
         Ok(())
     }
 
-    fn erased(
+    fn apply_tombstone(
         &mut self,
         device: DeviceId,
         location: Location,
-        item: &ErasedItem,
+        item: &Tombstone,
         moved_from: Option<Location>,
     ) -> Result<(), AgentError> {
         let entry = self.entry(item.copy)?;
@@ -277,7 +279,7 @@ impl Changes<'_> {
                 continue;
             }
             self.batch.delete(piece_key(item.copy, *first_frame));
-            let bytes = taken(piece.bytes);
+            let bytes = padded_bytes(piece.bytes);
             self.segment(piece.device, piece.segment, |stats| {
                 stats.live = stats.live.saturating_sub(bytes)
             });
@@ -288,27 +290,28 @@ impl Changes<'_> {
                 self.batch.delete(kept_key(item.copy, *kept));
             }
         }
-        let mut row = ErasedRow::new(location, item);
+        let mut row = TombstoneRow::new(location, item);
         let known = entry
             .iter()
-            .flat_map(|entry| &entry.erased)
-            .find(|(home, _)| *home == device);
+            .flat_map(|entry| &entry.tombstones)
+            .find(|(stored_on, _)| *stored_on == device);
         if let Some((_, known)) = known {
             known
                 .killed
                 .iter()
                 .for_each(|segment| add_stale(&mut row.killed, *segment));
-            // A tombstone written since keeps the row: it is the one that will outlive the other.
+            // If a newer tombstone was written in the meantime, the row keeps pointing to it, because it will
+            // outlive the moved one.
             if moved_from.is_some_and(|from| (known.segment, known.offset) != (from.segment, from.offset)) {
                 (row.segment, row.offset) = (known.segment, known.offset);
             }
         }
-        self.batch.put(erased_key(item.copy, device), encode(&row));
+        self.batch.put(tombstone_key(item.copy, device), encode(&row));
         Ok(())
     }
 
     fn put_piece(&mut self, piece: &PieceHeader, row: PieceRow) {
-        let bytes = taken(row.bytes);
+        let bytes = padded_bytes(row.bytes);
         self.segment(row.device, row.segment, |stats| stats.live += bytes);
         self.batch
             .put(piece_key(piece.copy, piece.first_frame), encode(&row));
@@ -316,7 +319,7 @@ impl Changes<'_> {
 
     fn control(&mut self, device: DeviceId, location: Location) {
         self.segment(device, location.segment, |stats| {
-            stats.control += taken(location.bytes)
+            stats.control += padded_bytes(location.bytes)
         });
     }
 
@@ -327,8 +330,8 @@ impl Changes<'_> {
         change(self.segments.entry(key).or_insert_with(known));
     }
 
-    fn unsettle(&mut self, lease: LeaseId) {
-        if self.unsettled.insert(lease) && !self.fat.is_unsettled(lease) {
+    fn mark_unevaluated(&mut self, lease: LeaseId) {
+        if self.unevaluated.insert(lease) && !self.fat.is_unevaluated(lease) {
             self.batch.put(lease_key(lease), []);
         }
     }
@@ -351,14 +354,14 @@ fn add_stale(stale: &mut Vec<(DeviceId, u64)>, segment: (DeviceId, u64)) {
 #[cfg(test)]
 mod tests {
     use super::{
-        Applied, Batch, CopyId, DeviceId, ErasedItem, LeaseId, LocalFat, Location, PieceHeader, Position,
+        Batch, CopyId, DeviceId, IndexUpdate, LeaseId, LocalFat, Location, PieceHeader, Position, Tombstone,
         kept_key,
     };
-    use crate::storage::local_fat::{IndexHome, MemoryIndex};
+    use crate::storage::local_fat::{IndexBackend, MemoryIndex};
     use std::path::Path;
     use ullage_model::ids::{ChunkId, Digest, SessionId};
 
-    const HOME: DeviceId = DeviceId(0);
+    const DEVICE: DeviceId = DeviceId(0);
     const LEASE: LeaseId = LeaseId(7);
 
     fn copy(counter: u32) -> CopyId {
@@ -369,8 +372,8 @@ mod tests {
         CopyId { chunk, lease: LEASE }
     }
 
-    fn piece(counter: u32) -> Applied {
-        Applied::FoundPiece(PieceHeader {
+    fn piece(counter: u32) -> IndexUpdate {
+        IndexUpdate::ReplayedPiece(PieceHeader {
             copy: copy(counter),
             piece: 0,
             pieces: 1,
@@ -382,10 +385,10 @@ mod tests {
         })
     }
 
-    fn erased(counter: u32) -> Applied {
-        let killed = vec![(HOME, 1)];
+    fn tombstone(counter: u32) -> IndexUpdate {
+        let killed = vec![(DEVICE, 1)];
         let copy = copy(counter);
-        Applied::Erased(vec![ErasedItem { copy, killed }])
+        IndexUpdate::Deleted(vec![Tombstone { copy, killed }])
     }
 
     fn at(offset: u32) -> Location {
@@ -404,64 +407,66 @@ mod tests {
     }
 
     fn open() -> LocalFat {
-        let home = IndexHome::InMemory(MemoryIndex::default());
-        LocalFat::open(Path::new(""), &home, 0).unwrap()
+        let backend = IndexBackend::InMemory(MemoryIndex::default());
+        LocalFat::open(Path::new(""), &backend, 0).unwrap()
     }
 
     #[test]
-    fn records_mean_the_same_in_one_batch_and_one_by_one() {
-        let kept = || Applied::Kept(vec![copy(1)]);
+    fn batched_and_individual_records_give_same_index() {
+        let kept = || IndexUpdate::Kept(vec![copy(1)]);
         let control = [
-            vec![kept(), erased(1)],
-            vec![erased(1), kept()],
-            vec![erased(1), erased(1)],
-            vec![kept(), erased(1), kept(), erased(2)],
+            vec![kept(), tombstone(1)],
+            vec![tombstone(1), kept()],
+            vec![tombstone(1), tombstone(1)],
+            vec![kept(), tombstone(1), kept(), tombstone(2)],
         ];
         for records in control {
-            let records: Vec<(Location, Applied)> =
+            let records: Vec<(Location, IndexUpdate)> =
                 (2..).map(|place| at(place * 1000)).zip(records).collect();
             let fats = [open(), open()];
             for fat in &fats {
                 let pieces = [(at(0), piece(1)), (at(1000), piece(2))];
-                fat.apply(HOME, &pieces, end()).unwrap();
+                fat.apply(DEVICE, &pieces, end()).unwrap();
             }
-            fats[0].apply(HOME, &records, end()).unwrap();
+            fats[0].apply(DEVICE, &records, end()).unwrap();
             for record in &records {
-                fats[1].apply(HOME, std::slice::from_ref(record), end()).unwrap();
+                fats[1]
+                    .apply(DEVICE, std::slice::from_ref(record), end())
+                    .unwrap();
             }
-            let rows = |fat: &LocalFat| (fat.list(None, 10).unwrap(), fat.segment_rows(HOME));
+            let rows = |fat: &LocalFat| (fat.list(None, 10).unwrap(), fat.segment_rows(DEVICE));
             assert_eq!(rows(&fats[0]), rows(&fats[1]), "{records:?}");
         }
     }
 
     #[test]
-    fn a_mark_alone_is_no_copy() {
+    fn keep_mark_without_pieces_is_not_listed() {
         let fat = open();
-        fat.apply(HOME, &[(at(0), piece(2))], end()).unwrap();
+        fat.apply(DEVICE, &[(at(0), piece(2))], end()).unwrap();
         let mut batch = Batch::default();
         for counter in [0, 1, 3] {
-            batch.put(kept_key(copy(counter), HOME), []);
+            batch.put(kept_key(copy(counter), DEVICE), []);
         }
         fat.rows.write(batch).unwrap();
-        let names = |after, limit| -> Vec<CopyId> {
+        let ids = |after, limit| -> Vec<CopyId> {
             let listed = fat.list(after, limit).unwrap();
             listed.iter().map(|entry| entry.copy).collect()
         };
-        assert_eq!(names(None, 1), [copy(2)]);
-        assert_eq!(names(None, 9), [copy(2)]);
-        assert_eq!(names(Some(copy(2)), 1), []);
+        assert_eq!(ids(None, 1), [copy(2)]);
+        assert_eq!(ids(None, 9), [copy(2)]);
+        assert_eq!(ids(Some(copy(2)), 1), []);
     }
 
     #[test]
-    fn a_lease_is_not_settled_when_copies_have_come_since_they_were_listed() {
+    fn lease_stays_unevaluated_if_copies_arrive_after_listing() {
         let fat = open();
-        fat.apply(HOME, &[(at(0), piece(2))], end()).unwrap();
+        fat.apply(DEVICE, &[(at(0), piece(2))], end()).unwrap();
         let before = fat.arrivals(LEASE);
-        // As from a device that comes back: its name lies before what was listed.
-        fat.apply(HOME, &[(at(1000), piece(1))], end()).unwrap();
-        assert!(!fat.settle(LEASE, before).unwrap());
-        assert!(fat.is_unsettled(LEASE));
-        assert!(fat.settle(LEASE, fat.arrivals(LEASE)).unwrap());
-        assert!(!fat.is_unsettled(LEASE));
+        // Simulate a returning device with a copy whose id sorts before the listed ones.
+        fat.apply(DEVICE, &[(at(1000), piece(1))], end()).unwrap();
+        assert!(!fat.mark_evaluated(LEASE, before).unwrap());
+        assert!(fat.is_unevaluated(LEASE));
+        assert!(fat.mark_evaluated(LEASE, fat.arrivals(LEASE)).unwrap());
+        assert!(!fat.is_unevaluated(LEASE));
     }
 }

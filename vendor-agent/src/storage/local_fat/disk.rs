@@ -1,13 +1,14 @@
-//! The index in RocksDB, and how it continues when its disk is full.
+//! The RocksDB backend of the index, and how it keeps working when its disk is full.
 //!
-//! RocksDB cannot be opened for writing on a full disk, and rejects writes after a flush has failed. The agent must still serve
-//! reads and record deletions, because deletions are what frees the disk. In that *degraded* state changes are collected in an
-//! overlay in memory, which readers merge with the database. This is as safe as the memtable: the index has no write-ahead log,
-//! and whatever a crash loses is replayed from the segments.
+//! RocksDB cannot be opened for writing on a full disk, and rejects writes after a flush has failed. The
+//! agent must still serve reads and record deletions, because deletions are what frees the disk. In that
+//! *degraded* state, changes are collected in an in-memory overlay, which readers merge with the database.
+//! This is as safe as the memtable: the index has no write-ahead log, and whatever a crash loses is replayed
+//! from the segments.
 //!
-//! When there is space again, [`Disk::recover`] reopens the database and writes the overlay to it. RocksDB's automatic resume is
-//! not relied on, because it can wait forever for a flush that keeps being aborted. All unflushed rows go to new files, so a
-//! failed sync is never taken for a success.
+//! When there is space again, [`Disk::recover`] reopens the database and writes the overlay to it. RocksDB's
+//! automatic resume is not relied on, because it can wait forever for a flush that keeps being aborted. All
+//! unflushed rows are written to new files, so a failed sync is never mistaken for a success.
 
 use super::LookupError;
 use crate::error::AgentError;
@@ -22,14 +23,15 @@ use std::time::{Duration, Instant};
 /// Rows by key; `None` deletes a row.
 pub(super) type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
-/// Memory that the overlay may use. Device writers stop at half of it, which leaves space for the groups that they have begun.
+/// The memory limit of the overlay. Device writers stop at half of it, which leaves space for the groups that
+/// they have already started.
 const OVERLAY_BYTES_MAX: usize = 128 * 1024 * 1024;
-/// Estimated memory of an overlay entry besides its key and row.
+/// The estimated memory overhead of an overlay entry, in addition to its key and row.
 const ENTRY_BYTES: usize = 96;
 /// Free space below which opening for writing is not attempted. Each failed attempt leaves files behind.
 const REOPEN_BYTES: u64 = 4 * 1024 * 1024;
 
-/// Pause after a recovery that failed although there was space.
+/// The delay after a recovery that failed even though there was space.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// A RocksDB with an overlay.
@@ -60,7 +62,8 @@ impl Drop for Disk {
 }
 
 impl Disk {
-    /// Opens the database at `path`, or creates it. A corrupt one is discarded, because the segments rebuild it.
+    /// Opens the database at `path`, or creates it. A corrupt one is discarded, because it can be rebuilt
+    /// from the segments.
     pub(super) fn open(path: &Path, options: Options) -> Result<Self, AgentError> {
         let mut opened = open(path, &options, true);
         let writable = !opened.as_ref().is_err_and(is_out_of_space);
@@ -114,7 +117,7 @@ impl Disk {
         }
     }
 
-    /// Passes the rows from `from` on to `each`, in key order, until it returns false.
+    /// Passes the rows starting at `from` to `each`, in key order, until it returns false.
     pub(super) fn walk(
         &self,
         from: &[u8],
@@ -173,7 +176,7 @@ impl Disk {
         let mut state = self.exclusive();
         if self.overlay_bytes.load(Ordering::Relaxed) > OVERLAY_BYTES_MAX {
             return Err(AgentError::Index(format!(
-                "too many changes wait to be written to {}; free space on its disk",
+                "too many changes are waiting to be written to {}; free up space on its disk",
                 self.path.display()
             )));
         }
@@ -211,7 +214,7 @@ impl Disk {
         reopened
     }
 
-    /// Replaces a database that has failed by a read-only one. The rows of its memtables move to the overlay.
+    /// Replaces a failed database with a read-only one. The rows in its memtables are moved to the overlay.
     fn close_failed(&self) -> Result<(), AgentError> {
         let state = self.shared();
         let Some(failed) = state.db.as_ref().filter(|_| state.writable) else {
@@ -254,7 +257,8 @@ impl Disk {
     }
 }
 
-/// Closing waits for an automatic resume, which in turn may wait until background work is cancelled.
+/// Cancels background work first, because closing waits for an automatic resume, which may itself wait until
+/// that work is cancelled.
 fn close(db: DB) {
     db.cancel_all_background_work(true);
 }
@@ -271,7 +275,7 @@ fn difference(current: &DB, stored: &DB) -> Result<Changes, rocksdb::Error> {
     });
     let mut changes = Changes::new();
     loop {
-        // An iterator that has failed looks like one that has ended.
+        // A failed iterator looks the same as an exhausted one.
         new.status()?;
         old.status()?;
         match (new.item(), old.item()) {
@@ -304,7 +308,7 @@ fn open(path: &Path, options: &Options, writable: bool) -> Result<Option<DB>, Ag
     };
     match attempt() {
         Err(error) if error.kind() == ErrorKind::Corruption => {
-            tracing::warn!(path = %path.display(), %error, "index of the local FAT is damaged; rebuilding it");
+            tracing::warn!(path = %path.display(), %error, "the local FAT index is corrupt; rebuilding it");
             std::fs::remove_dir_all(path).map_err(AgentError::file("remove", path))?;
             Ok(attempt()?)
         }
@@ -322,7 +326,7 @@ fn log_degraded(path: &Path, error: &dyn std::fmt::Display) {
     tracing::error!(
         path = %path.display(),
         %error,
-        "cannot write the index; reads and deletions continue, but devices accept no new data. Free space on its disk"
+        "cannot write the index; reads and deletions continue, but devices accept no new data. Free up space on its disk"
     );
 }
 
@@ -358,11 +362,11 @@ mod tests {
     }
 
     #[test]
-    fn the_overlay_is_merged_with_stored_rows_and_persisted_by_recovery() {
-        let home = tempfile::tempdir().unwrap();
+    fn overlay_is_merged_with_stored_rows_and_persisted_by_recovery() {
+        let temp_dir = tempfile::tempdir().unwrap();
         let mut options = Options::default();
         options.create_if_missing(true);
-        let disk = Disk::open(home.path(), options.clone()).unwrap();
+        let disk = Disk::open(temp_dir.path(), options.clone()).unwrap();
         disk.write(changes(&[(2, Some(0)), (4, Some(0)), (6, Some(0))]))
             .unwrap();
         disk.degraded.store(true, Ordering::Release);
@@ -381,6 +385,6 @@ mod tests {
         disk.recover().unwrap();
         assert!(!disk.is_degraded());
         drop(disk);
-        assert_eq!(rows(&Disk::open(home.path(), options).unwrap()), expected);
+        assert_eq!(rows(&Disk::open(temp_dir.path(), options).unwrap()), expected);
     }
 }

@@ -1,12 +1,12 @@
-//! What lies on a vendor's disks, byte by byte: records in segments and rows of the index. Each sample must encode to
-//! the bytes in `tests/golden/`, and those bytes must decode to the sample for as long as there are disks that hold
-//! them: no file there is ever changed or deleted.
+//! Golden tests for the vendor's on-disk formats: segment records and index rows. Each sample must encode to
+//! the bytes in `tests/golden/`, and those bytes must decode to the sample for as long as any disk may hold
+//! them, so no file there is ever changed or deleted.
 //!
-//! `ULLAGE_WRITE_GOLDEN=1` writes the files that are missing, and only those.
+//! `ULLAGE_WRITE_GOLDEN=1` writes the missing files, and only those.
 
-use super::rows::{ClosedRow, ErasedRow, PieceRow, PositionRow, SegmentRow};
+use super::rows::{ClosedRow, PieceRow, PositionRow, SegmentRow, TombstoneRow};
 use crate::storage::device::record::{
-    ClosedState, ErasedItem, HEADER_BYTES, Header, PieceHeader, Record, RecordBody, finish, frame_crc,
+    ClosedState, HEADER_BYTES, Header, PieceHeader, Record, RecordBody, Tombstone, finish, frame_crc,
     parse_control, verify_payload,
 };
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use std::path::Path;
 use ullage_model::codec::{Versioned, decode, encode};
 use ullage_model::ids::{ChunkId, CopyId, DeviceId, Digest, Epoch, LeaseId, SessionId};
 
-/// Requires that the file has these bytes.
+/// Asserts that the golden file of `sample` contains `encoded`.
 fn check(sample: &str, encoded: &[u8]) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/golden")
@@ -64,7 +64,7 @@ fn closed() -> ClosedState {
     }
 }
 
-/// Checks a record whole, and answers what follows its header.
+/// Checks a complete record, and returns its payload.
 fn check_record(sample: &str, body: RecordBody) -> Bytes {
     let record = Record {
         epoch: Epoch(2),
@@ -83,7 +83,7 @@ fn check_record(sample: &str, body: RecordBody) -> Bytes {
 }
 
 #[test]
-fn records_of_segments() {
+fn segment_records_match_golden_files() {
     let piece = piece();
     // The three bytes of plaintext that do not fit into the first frame, and their tag.
     let frame = [8; 3 + 16];
@@ -93,12 +93,12 @@ fn records_of_segments() {
     let payload = check_record("record-1-piece", RecordBody::Piece(piece, vec![payload.into()]));
     assert!(verify_payload(&piece, &payload));
 
-    let erased = vec![ErasedItem {
+    let tombstones = vec![Tombstone {
         copy: COPY,
         killed: vec![KILLED],
     }];
-    let payload = check_record("record-1-erased", RecordBody::Erased(erased.clone()));
-    assert_eq!(parse_control(&payload), Some(erased));
+    let payload = check_record("record-1-erased", RecordBody::Deleted(tombstones.clone()));
+    assert_eq!(parse_control(&payload), Some(tombstones));
     let payload = check_record("record-1-kept", RecordBody::Kept(vec![COPY]));
     assert_eq!(parse_control(&payload), Some(vec![COPY]));
     let payload = check_record("record-1-closed", RecordBody::Closed(closed()));
@@ -106,7 +106,7 @@ fn records_of_segments() {
 }
 
 #[test]
-fn rows_of_the_index() {
+fn index_rows_match_golden_files() {
     let header = piece();
     let piece = PieceRow {
         device: DeviceId(2),
@@ -122,12 +122,12 @@ fn rows_of_the_index() {
         stale: vec![KILLED],
     };
     check_row("PieceRow-1", &piece);
-    let erased = ErasedRow {
+    let tombstone = TombstoneRow {
         segment: 300,
         offset: 4096,
         killed: vec![KILLED],
     };
-    check_row("ErasedRow-1", &erased);
+    check_row("ErasedRow-1", &tombstone);
     let position = PositionRow {
         segment: 300,
         offset: 1 << 26,

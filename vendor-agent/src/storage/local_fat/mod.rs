@@ -1,9 +1,10 @@
-//! The local FAT: which piece of which copy lies where on this vendor's devices. An index over the records of
-//! the segments, and rebuilt from them when it is gone; it never decides what is stored or erased.
+//! The local FAT, which maps each piece of each copy to its location on this vendor's devices. It is an index
+//! over the records in the segments, and is rebuilt from them if it is lost. It never decides what is stored
+//! or deleted.
 //!
-//! The index is a RocksDB without write-ahead log. Its rows lie in one column family, so what a crash leaves
-//! is a prefix of the batches written; each batch carries the position in its device up to which it is
-//! complete, and a start replays the segments from there.
+//! The index is a RocksDB without a write-ahead log. All rows are in one column family, so a crash leaves a
+//! prefix of the batches that were written. Each batch records the device position up to which the index is
+//! complete, and startup replays the segments from there.
 
 mod apply;
 mod disk;
@@ -12,8 +13,8 @@ mod golden;
 pub mod rows;
 mod store;
 
-pub use apply::Applied;
-pub use store::{IndexHome, MemoryIndex};
+pub use apply::IndexUpdate;
+pub use store::{IndexBackend, MemoryIndex};
 
 use crate::error::AgentError;
 use crate::storage::device::record::ClosedState;
@@ -23,7 +24,7 @@ use crate::sync::{Shared, lock};
 use disk::Disk;
 use rocksdb::{Cache, WriteBufferManager};
 use rows::{
-    ClosedRow, ErasedRow, PieceRow, PositionRow, SegmentRow, copy_prefix, device_key, lease_key,
+    ClosedRow, PieceRow, PositionRow, SegmentRow, TombstoneRow, copy_prefix, device_key, lease_key,
     parse_copy_key, segment_key,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,17 +33,17 @@ use store::{Batch, Store, Walk};
 use ullage_model::codec::decode;
 use ullage_model::ids::{CopyId, DeviceId, LeaseId};
 
-/// Memory that the RocksDBs of one process share.
+/// Memory that the RocksDB instances of one process share.
 #[derive(Clone)]
 pub struct IndexMemory {
-    /// Blocks read.
+    /// The block cache.
     pub cache: Cache,
-    /// Rows not yet flushed.
+    /// Limits the memory for unflushed rows.
     pub write_buffers: WriteBufferManager,
 }
 
 impl IndexMemory {
-    /// Memory of its own for one agent: `bytes` for blocks and rows not yet flushed together.
+    /// Creates a memory budget for one agent. `bytes` covers both the block cache and unflushed rows.
     #[must_use]
     pub fn new(bytes: usize) -> Self {
         let cache = Cache::new_lru_cache(bytes);
@@ -52,47 +53,46 @@ impl IndexMemory {
     }
 }
 
-/// All that the local FAT knows of one copy.
+/// All rows of the local FAT for one copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopyEntry {
-    /// The copy.
     pub copy: CopyId,
-    /// Its pieces with their first frames, in order of those.
+    /// The pieces with their first frames, sorted by first frame.
     pub pieces: Vec<(u32, PieceRow)>,
-    /// Its tombstones and the devices they lie on.
-    pub erased: Vec<(DeviceId, ErasedRow)>,
-    /// It was judged "keep"; the devices on which that is recorded.
+    /// The tombstones, with the devices that store them.
+    pub tombstones: Vec<(DeviceId, TombstoneRow)>,
+    /// The devices that record a decision to keep the copy.
     pub kept: Vec<DeviceId>,
 }
 
 impl CopyEntry {
-    /// Whether every piece is there and no erasure has begun.
+    /// Returns whether all pieces are present and no deletion has started.
     #[must_use]
     pub fn is_complete(&self) -> bool {
-        self.erased.is_empty()
+        self.tombstones.is_empty()
             && self
                 .pieces
                 .first()
                 .is_some_and(|(_, piece)| usize::from(piece.pieces) == self.pieces.len())
     }
 
-    /// Whether nothing is left of it but that it was kept once: the first release could leave such marks behind.
-    fn is_over(&self) -> bool {
-        self.pieces.is_empty() && self.erased.is_empty()
+    /// Returns whether only keep marks remain of the copy. The first release could leave such marks behind.
+    fn has_only_keep_marks(&self) -> bool {
+        self.pieces.is_empty() && self.tombstones.is_empty()
     }
 
-    /// Bytes that its records take.
+    /// Returns the total size of the copy's records.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.pieces.iter().map(|(_, piece)| u64::from(piece.bytes)).sum()
     }
 }
 
-/// Why a lookup gave nothing.
+/// An error from a lookup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LookupError {
-    /// The rows are not in memory and the caller must not wait.
-    #[error("the local FAT would have to wait for its medium")]
+    /// The rows are not in memory and the caller must not block.
+    #[error("the local FAT lookup would block on disk I/O")]
     WouldWait,
     /// The index failed.
     #[error("local FAT index: {0}")]
@@ -120,38 +120,39 @@ impl From<rocksdb::Error> for AgentError {
     }
 }
 
-/// The index. Calls may block (but for lookups that must not wait).
+/// The index. Calls may block, except for lookups with [`Wait::Never`].
 pub struct LocalFat {
     rows: Store,
-    /// Held while a batch that depends on rows is made and written, also over reads from the index's medium;
-    /// taken before the other locks, and only where the caller may block.
-    turn: Shared<()>,
-    /// Needed bytes of each segment. Held over no read.
+    /// Held while a batch that depends on existing rows is built and written, including any disk reads. It is
+    /// acquired before the other locks, and only where the caller may block.
+    write_lock: Shared<()>,
+    /// The needed bytes of each segment. Never held during a read.
     segments: Shared<BTreeMap<(DeviceId, u64), SegmentRow>>,
-    /// Leases whose copies have not all been judged, and how many batches have brought pieces of theirs. Held for
-    /// moments only, so that async callers may look.
-    unsettled: Shared<BTreeMap<LeaseId, u64>>,
+    /// The leases whose copies have not all been evaluated, each with the number of batches that added pieces
+    /// under it. Held only briefly, so that async callers may lock it.
+    unevaluated: Shared<BTreeMap<LeaseId, u64>>,
     /// See [`LocalFat::take_damaged_devices`].
     damaged_devices: Shared<BTreeSet<DeviceId>>,
 }
 
 impl LocalFat {
-    /// Opens the index at `path`, or begins a new one; a corrupt one is thrown away, because the segments
-    /// rebuild it. `memory` is what it may take, unless `home` says where else it lies.
+    /// Opens the index at `path`, or creates a new one. A corrupt index is discarded, because it can be
+    /// rebuilt from the segments. `memory` is its memory budget, unless `backend` selects shared memory or an
+    /// in-memory index.
     ///
     /// # Errors
-    /// When the files cannot be used.
-    pub fn open(path: &Path, home: &IndexHome, memory: usize) -> Result<Self, AgentError> {
-        let rows = match home {
-            IndexHome::OnDisk => Store::on_disk(path, &IndexMemory::new(memory))?,
-            IndexHome::Sharing(shared) => Store::on_disk(path, shared)?,
-            IndexHome::InMemory(memory) => Store::Memory(memory.clone()),
+    /// Fails if the files cannot be used.
+    pub fn open(path: &Path, backend: &IndexBackend, memory: usize) -> Result<Self, AgentError> {
+        let rows = match backend {
+            IndexBackend::OnDisk => Store::on_disk(path, &IndexMemory::new(memory))?,
+            IndexBackend::SharedMemory(shared) => Store::on_disk(path, shared)?,
+            IndexBackend::InMemory(memory) => Store::Memory(memory.clone()),
         };
         let fat = Self {
             rows,
-            turn: Shared::default(),
+            write_lock: Shared::default(),
             segments: Shared::default(),
-            unsettled: Shared::default(),
+            unevaluated: Shared::default(),
             damaged_devices: Shared::default(),
         };
         fat.load()?;
@@ -160,7 +161,7 @@ impl LocalFat {
 
     fn load(&self) -> Result<(), AgentError> {
         let mut segments = lock(&self.segments);
-        let mut unsettled = lock(&self.unsettled);
+        let mut unevaluated = lock(&self.unevaluated);
         let mut unreadable = 0;
         self.each_row(b"s", |key, row| {
             match (
@@ -175,33 +176,34 @@ impl LocalFat {
             }
         })?;
         if unreadable > 0 {
-            // A segment without a row is one in which nothing is needed.
+            // Skipping these rows is not safe, because a segment without a row is treated as containing
+            // nothing needed.
             return Err(AgentError::Index(format!(
-                "{unreadable} rows of segments cannot be read; without its directory the index is rebuilt"
+                "{unreadable} segment rows cannot be decoded; delete the index directory to rebuild the index"
             )));
         }
         self.each_row(b"l", |key, _| {
             if let Some(lease) = number64(key.get(1..9)) {
-                unsettled.insert(LeaseId(lease), 0);
+                unevaluated.insert(LeaseId(lease), 0);
             }
         })
     }
 
     fn each_row(&self, prefix: &[u8], mut each: impl FnMut(&[u8], &[u8])) -> Result<(), AgentError> {
         let walked = self.rows.walk(prefix, Walk::Ordered, |key, row| {
-            let wanted = key.starts_with(prefix);
-            if wanted {
+            let has_prefix = key.starts_with(prefix);
+            if has_prefix {
                 each(key, row);
             }
-            Ok(wanted)
+            Ok(has_prefix)
         });
         Ok(walked?)
     }
 
-    /// Brings the index up to what `device` holds.
+    /// Replays the records of `device` that are not in the index yet.
     ///
     /// # Errors
-    /// When the device or the index fails.
+    /// Fails if the device or the index fails.
     pub fn replay(&self, device: &dyn Device) -> Result<ScanSummary, AgentError> {
         let id = device.id();
         let from = self.position(id)?;
@@ -209,7 +211,7 @@ impl LocalFat {
         let scanned = device.scan(from, &mut |found| {
             let location = found.location;
             let end = found.end;
-            self.apply(id, &[(location, Applied::from_scan(found.body))], end)
+            self.apply(id, &[(location, IndexUpdate::from_scan(found.body))], end)
                 .map(drop)
                 .map_err(|error| {
                     let reason = error.to_string();
@@ -231,15 +233,12 @@ impl LocalFat {
         Ok(summary)
     }
 
-    /// The devices on which a replay has found damaged records since the last call.
+    /// Returns the devices on which a replay has found damaged records since the last call.
     pub(crate) fn take_damaged_devices(&self) -> BTreeSet<DeviceId> {
         std::mem::take(&mut lock(&self.damaged_devices))
     }
 
-    /// Up to where `device` is in the index.
-    ///
-    /// # Errors
-    /// When the index fails.
+    /// Returns the position up to which the records of `device` are indexed.
     pub fn position(&self, device: DeviceId) -> Result<Option<Position>, AgentError> {
         let row = self.rows.get(&device_key(b'm', device))?;
         Ok(row
@@ -250,10 +249,10 @@ impl LocalFat {
             }))
     }
 
-    /// What is known of `copy`; `None` if nothing.
+    /// Returns the entry for `copy`, or `None` if it has no rows.
     ///
     /// # Errors
-    /// When the index fails, or would have to read its files and must not.
+    /// Fails if the index fails, or if it would have to read from disk and `wait` forbids that.
     pub fn lookup(&self, copy: CopyId, wait: Wait) -> Result<Option<CopyEntry>, LookupError> {
         let mut entry = None;
         self.rows.walk(&copy_prefix(copy), Walk::Copy(wait), |key, row| {
@@ -263,18 +262,12 @@ impl LocalFat {
         Ok(entry)
     }
 
-    /// Copies in order of their names (placement lease first), after `after`, at most `limit`.
-    ///
-    /// # Errors
-    /// When the index fails.
+    /// Returns at most `limit` copies after `after`, ordered by id (placement lease first).
     pub fn list(&self, after: Option<CopyId>, limit: usize) -> Result<Vec<CopyEntry>, AgentError> {
         self.list_while(after, limit, |_| true)
     }
 
-    /// Copies placed under `lease`, after `after`, at most `limit`.
-    ///
-    /// # Errors
-    /// When the index fails.
+    /// Returns at most `limit` copies after `after` that were placed under `lease`.
     pub fn list_lease(
         &self,
         lease: LeaseId,
@@ -295,15 +288,15 @@ impl LocalFat {
         &self,
         after: Option<CopyId>,
         limit: usize,
-        wanted: impl Fn(CopyId) -> bool,
+        filter: impl Fn(CopyId) -> bool,
     ) -> Result<Vec<CopyEntry>, AgentError> {
         match after {
             Some(after) => {
                 let mut key = copy_prefix(after).to_vec();
                 key.extend([0xff; 6]);
-                self.list_from(&key, limit, wanted)
+                self.list_from(&key, limit, filter)
             }
-            None => self.list_from(b"c", limit, wanted),
+            None => self.list_from(b"c", limit, filter),
         }
     }
 
@@ -311,15 +304,15 @@ impl LocalFat {
         &self,
         key: &[u8],
         limit: usize,
-        wanted: impl Fn(CopyId) -> bool,
+        filter: impl Fn(CopyId) -> bool,
     ) -> Result<Vec<CopyEntry>, AgentError> {
         let mut entries: Vec<CopyEntry> = Vec::new();
         self.rows.walk(key, Walk::Ordered, |key, row| {
-            let Some((copy, _, _)) = parse_copy_key(key).filter(|(copy, _, _)| wanted(*copy)) else {
+            let Some((copy, _, _)) = parse_copy_key(key).filter(|(copy, _, _)| filter(*copy)) else {
                 return Ok(false);
             };
             if entries.last().is_none_or(|entry| entry.copy != copy) {
-                entries.pop_if(|entry| entry.is_over());
+                entries.pop_if(|entry| entry.has_only_keep_marks());
                 if entries.len() == limit {
                     return Ok(false);
                 }
@@ -330,49 +323,45 @@ impl LocalFat {
             }
             Ok(true)
         })?;
-        entries.pop_if(|entry| entry.is_over());
+        entries.pop_if(|entry| entry.has_only_keep_marks());
         Ok(entries)
     }
 
-    /// Leases whose copies have not all been judged, in order.
+    /// Returns the leases whose copies have not all been evaluated, in order.
     #[must_use]
-    pub fn unsettled(&self) -> Vec<LeaseId> {
-        lock(&self.unsettled).keys().copied().collect()
+    pub fn unevaluated(&self) -> Vec<LeaseId> {
+        lock(&self.unevaluated).keys().copied().collect()
     }
 
-    /// Whether copies under `lease` may await judgement.
+    /// Returns whether copies under `lease` may still need to be evaluated.
     #[must_use]
-    pub fn is_unsettled(&self, lease: LeaseId) -> bool {
-        lock(&self.unsettled).contains_key(&lease)
+    pub fn is_unevaluated(&self, lease: LeaseId) -> bool {
+        lock(&self.unevaluated).contains_key(&lease)
     }
 
-    /// How many batches have brought pieces under `lease` since it was settled or this index was opened.
+    /// Returns the number of batches that have added pieces under `lease` since it was marked as evaluated or
+    /// the index was opened.
     #[must_use]
     pub fn arrivals(&self, lease: LeaseId) -> u64 {
-        lock(&self.unsettled).get(&lease).copied().unwrap_or_default()
+        lock(&self.unevaluated).get(&lease).copied().unwrap_or_default()
     }
 
-    /// Notes that all copies under `lease` are judged, as they were listed after `arrivals` were read. Returns false
-    /// if more have come meanwhile, of a device that is being replayed: then some may not have been listed.
-    ///
-    /// # Errors
-    /// When the index fails.
-    pub fn settle(&self, lease: LeaseId, arrivals: u64) -> Result<bool, AgentError> {
-        let _turn = lock(&self.turn);
+    /// Records that all copies under `lease` have been evaluated. `arrivals` must have been read before the
+    /// copies were listed. Returns false if the replay of a device has added more in the meantime, because
+    /// the listing may have missed them.
+    pub fn mark_evaluated(&self, lease: LeaseId, arrivals: u64) -> Result<bool, AgentError> {
+        let _guard = lock(&self.write_lock);
         if self.arrivals(lease) != arrivals {
             return Ok(false);
         }
-        lock(&self.unsettled).remove(&lease);
+        lock(&self.unevaluated).remove(&lease);
         let mut batch = Batch::default();
         batch.delete(lease_key(lease));
         self.rows.write(batch)?;
         Ok(true)
     }
 
-    /// All that the devices recorded of closed leases.
-    ///
-    /// # Errors
-    /// When the index fails.
+    /// Returns the union of the closed leases that the devices have recorded.
     pub fn closed(&self) -> Result<ClosedState, AgentError> {
         let mut state = ClosedState::default();
         self.each_row(b"x", |_, row| {
@@ -383,10 +372,7 @@ impl LocalFat {
         Ok(state)
     }
 
-    /// The newest record of closed leases on `device`.
-    ///
-    /// # Errors
-    /// When the index fails.
+    /// Returns the newest record of closed leases on `device`.
     pub fn closed_row(&self, device: DeviceId) -> Result<Option<ClosedRow>, AgentError> {
         Ok(self
             .rows
@@ -394,7 +380,7 @@ impl LocalFat {
             .and_then(|row| decode(&row).ok()))
     }
 
-    /// Needed bytes of each segment of `device`.
+    /// Returns the needed bytes of each segment of `device`.
     #[must_use]
     pub fn segment_rows(&self, device: DeviceId) -> BTreeMap<u64, SegmentRow> {
         let rows = lock(&self.segments);
@@ -403,7 +389,7 @@ impl LocalFat {
             .collect()
     }
 
-    /// Devices that have pieces.
+    /// Returns the devices that have pieces.
     #[must_use]
     pub fn devices(&self) -> BTreeSet<DeviceId> {
         let rows = lock(&self.segments);
@@ -411,7 +397,7 @@ impl LocalFat {
         needed.map(|((device, _), _)| *device).collect()
     }
 
-    /// Bytes of all pieces on `device`.
+    /// Returns the total size of the pieces on `device`.
     #[must_use]
     pub fn live_bytes(&self, device: DeviceId) -> u64 {
         let rows = lock(&self.segments);
@@ -420,12 +406,9 @@ impl LocalFat {
             .sum()
     }
 
-    /// Forgets a segment that was removed.
-    ///
-    /// # Errors
-    /// When the index fails.
+    /// Deletes the row of a segment that was removed.
     pub fn forget_segment(&self, device: DeviceId, segment: u64) -> Result<(), AgentError> {
-        let _turn = lock(&self.turn);
+        let _guard = lock(&self.write_lock);
         let mut rows = lock(&self.segments);
         rows.remove(&(device, segment));
         let mut batch = Batch::default();
@@ -433,29 +416,31 @@ impl LocalFat {
         self.rows.write(batch)
     }
 
-    /// Writes everything to the index's files, so that a start has little to replay. If that fails, the index becomes degraded.
+    /// Flushes the index to disk, so that startup has little to replay. If that fails, the index becomes
+    /// degraded.
     pub fn flush(&self) {
         self.rows.flush();
     }
 
-    /// Whether the index's files cannot be written, so that changes are kept in memory. No new pieces should be stored then.
+    /// Returns whether the index cannot be written to disk, so that changes are kept in memory. No new pieces
+    /// should be stored in that state.
     #[must_use]
     pub fn is_degraded(&self) -> bool {
         self.rows.disk().is_some_and(Disk::is_degraded)
     }
 
-    /// Whether a degraded index holds so many changes in memory that no more records may be written.
+    /// Returns whether a degraded index holds so many changes in memory that no more records may be written.
     #[must_use]
     pub fn is_backlogged(&self) -> bool {
         self.rows.disk().is_some_and(Disk::is_backlogged)
     }
 
-    /// Tries to write a degraded index to its files.
+    /// Tries to write a degraded index to disk.
     ///
     /// # Errors
-    /// When they still cannot be written.
+    /// Fails if it still cannot be written.
     pub fn recover(&self) -> Result<(), AgentError> {
-        let _turn = lock(&self.turn);
+        let _guard = lock(&self.write_lock);
         let degraded = self.rows.disk().filter(|disk| disk.is_degraded());
         degraded.map_or(Ok(()), Disk::recover)
     }
@@ -465,26 +450,26 @@ fn empty(copy: CopyId) -> CopyEntry {
     CopyEntry {
         copy,
         pieces: Vec::new(),
-        erased: Vec::new(),
+        tombstones: Vec::new(),
         kept: Vec::new(),
     }
 }
 
 fn add_row(entry: &mut CopyEntry, key: &[u8], row: &[u8]) -> Result<(), LookupError> {
     let copy = entry.copy;
-    let bad = |error| LookupError::Failed(format!("a row of {copy} cannot be read: {error}"));
+    let decode_error = |error| LookupError::Failed(format!("cannot decode a row of {copy}: {error}"));
     match parse_copy_key(key) {
         Some((_, b'p', first_frame)) => {
-            let row = decode(row).map_err(bad)?;
+            let row = decode(row).map_err(decode_error)?;
             entry.pieces.push((first_frame, row));
         }
         Some((_, b'e', device)) => {
-            let row = decode(row).map_err(bad)?;
-            entry.erased.push((DeviceId(device), row));
+            let row = decode(row).map_err(decode_error)?;
+            entry.tombstones.push((DeviceId(device), row));
         }
         Some((_, b'k', device)) => entry.kept.push(DeviceId(device)),
         _ => {
-            let unknown = format!("a row of {copy} is of no known kind");
+            let unknown = format!("a row of {copy} has an unknown kind");
             return Err(LookupError::Failed(unknown));
         }
     }
@@ -504,12 +489,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn leases_can_be_looked_at_while_a_batch_waits_for_its_medium() {
-        let home = tempfile::tempdir().unwrap();
-        let fat = LocalFat::open(home.path(), &IndexHome::OnDisk, 1 << 20).unwrap();
-        let _turn = lock(&fat.turn);
-        assert!(!fat.is_unsettled(LeaseId(1)));
-        assert!(fat.unsettled().is_empty());
+    fn lease_queries_do_not_block_while_batch_is_written() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let fat = LocalFat::open(temp_dir.path(), &IndexBackend::OnDisk, 1 << 20).unwrap();
+        let _guard = lock(&fat.write_lock);
+        assert!(!fat.is_unevaluated(LeaseId(1)));
+        assert!(fat.unevaluated().is_empty());
         assert_eq!(fat.live_bytes(DeviceId(0)), 0);
     }
 }

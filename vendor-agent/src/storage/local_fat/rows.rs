@@ -1,57 +1,54 @@
-//! Keys and rows of the local FAT's index, and nothing that reads or writes them.
+//! The keys and row types of the local FAT's index. Other modules read and write them.
 //!
-//! All rows lie in one column family, so that a flush is atomic: what is on disk is always a prefix of the
+//! All rows are in one column family, so that a flush is atomic: the data on disk is always a prefix of the
 //! batches written. Numbers in keys are big-endian.
 //!
 //! | key | row |
 //! |---|---|
 //! | `c` copy(20) `p` first frame(4) | [`PieceRow`] |
-//! | `c` copy(20) `e` device(4) | [`ErasedRow`]: the copy is erased, the tombstone lies on that device |
-//! | `c` copy(20) `k` device(4) | empty: the copy was judged "keep", the record of that lies on that device |
-//! | `l` lease(8) | empty: copies under this lease have not all been judged |
-//! | `m` device(4) | [`PositionRow`]: all records of the device before it are in the index |
+//! | `c` copy(20) `e` device(4) | [`TombstoneRow`]: the copy is deleted, and the tombstone is on that device |
+//! | `c` copy(20) `k` device(4) | empty: the copy is to be kept, and the record of that decision is on that device |
+//! | `l` lease(8) | empty: the copies under this lease have not all been evaluated |
+//! | `m` device(4) | [`PositionRow`]: all records of the device before this position are in the index |
 //! | `s` device(4) segment(8) | [`SegmentRow`] |
 //! | `x` device(4) | [`ClosedRow`]: the device's newest record of closed leases |
 //!
 //! Rows are encoded by [`ullage_model::codec`].
 
-use crate::storage::device::record::{ClosedState, ErasedItem, PieceHeader};
+use crate::storage::device::record::{ClosedState, PieceHeader, Tombstone};
 use crate::storage::device::{Location, Position};
 use serde::{Deserialize, Serialize};
 use ullage_model::ids::{CopyId, DeviceId, Digest, LeaseId, SessionId};
 
-/// Length of the prefix that all rows of a copy share: `c` and the copy.
+/// The length of the prefix that all rows of a copy share: `c` and the copy id.
 pub const COPY_PREFIX: usize = 1 + CopyId::BYTES;
 
-/// A piece of a copy and where it lies.
+/// A piece of a copy, and its location.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PieceRow {
-    /// The device.
     pub device: DeviceId,
-    /// The segment.
     pub segment: u64,
-    /// Offset of the record.
+    /// The offset of the record in the segment.
     pub offset: u32,
-    /// Bytes of the record.
+    /// The size of the record.
     pub bytes: u32,
-    /// Number of the piece within the copy.
+    /// The index of the piece within the copy.
     pub piece: u16,
-    /// Pieces of the copy.
+    /// The number of pieces in the copy.
     pub pieces: u16,
-    /// Frames in the piece.
+    /// The number of frames in the piece.
     pub frames: u32,
-    /// Plaintext bytes of the whole chunk.
+    /// The plaintext size of the whole chunk.
     pub plaintext_bytes: u64,
     /// BLAKE3 of the whole chunk's stored bytes.
     pub digest: Digest,
-    /// Who sent it.
+    /// The session that sent the chunk.
     pub session: SessionId,
-    /// Where dead records of the same piece may still lie.
+    /// The segments that may still contain dead records of the same piece.
     pub stale: Vec<(DeviceId, u64)>,
 }
 
 impl PieceRow {
-    /// A row for a record.
     #[must_use]
     pub fn new(device: DeviceId, location: Location, piece: &PieceHeader) -> Self {
         Self {
@@ -69,7 +66,7 @@ impl PieceRow {
         }
     }
 
-    /// Where it lies on its device.
+    /// Returns the location of the record on its device.
     #[must_use]
     pub fn location(&self) -> Location {
         Location {
@@ -79,7 +76,7 @@ impl PieceRow {
         }
     }
 
-    /// The piece as its record's header describes it.
+    /// Reconstructs the piece's record header.
     #[must_use]
     pub fn header(&self, copy: CopyId, first_frame: u32) -> PieceHeader {
         PieceHeader {
@@ -95,21 +92,21 @@ impl PieceRow {
     }
 }
 
-/// A tombstone: where its record lies and which records it kills.
+/// A tombstone: the location of its record, and the records that it deletes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ErasedRow {
-    /// The segment of the tombstone's record.
+pub struct TombstoneRow {
+    /// The segment that contains the tombstone's record.
     pub segment: u64,
-    /// Its offset.
+    /// The offset of that record.
     pub offset: u32,
-    /// Segments that hold dead records of the copy.
+    /// The segments that contain dead records of the copy.
     pub killed: Vec<(DeviceId, u64)>,
 }
 
-impl ErasedRow {
-    /// A row for one item of a tombstone record.
+impl TombstoneRow {
+    /// Creates the row for one entry of a tombstone record.
     #[must_use]
-    pub fn new(location: Location, item: &ErasedItem) -> Self {
+    pub fn new(location: Location, item: &Tombstone) -> Self {
         Self {
             segment: location.segment,
             offset: location.offset,
@@ -118,12 +115,10 @@ impl ErasedRow {
     }
 }
 
-/// How far a device's records are in the index.
+/// The position up to which a device's records are indexed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PositionRow {
-    /// The segment.
     pub segment: u64,
-    /// Offset in it.
     pub offset: u64,
 }
 
@@ -136,27 +131,25 @@ impl From<Position> for PositionRow {
     }
 }
 
-/// Bytes of a segment that are needed.
+/// The number of bytes in a segment that are still needed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SegmentRow {
-    /// Bytes of pieces that the local FAT names.
+    /// The bytes of pieces that the local FAT lists.
     pub live: u64,
-    /// Bytes of other records; whether they are still needed shows when the segment is compacted.
+    /// The bytes of control records. Whether they are still needed is determined when the segment is
+    /// compacted.
     pub control: u64,
 }
 
-/// The newest record of closed leases on a device.
+/// The newest record of closed leases on a device, with its location.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClosedRow {
-    /// Its segment.
     pub segment: u64,
-    /// Its offset.
     pub offset: u32,
-    /// What it says.
     pub state: ClosedState,
 }
 
-/// Prefix of all rows of a copy.
+/// Returns the key prefix of all rows of a copy.
 #[must_use]
 pub fn copy_prefix(copy: CopyId) -> [u8; COPY_PREFIX] {
     let mut key = [b'c'; COPY_PREFIX];
@@ -171,25 +164,25 @@ fn copy_key(copy: CopyId, kind: u8, number: u32) -> [u8; COPY_PREFIX + 5] {
     key
 }
 
-/// Key of a [`PieceRow`].
+/// Returns the key of a [`PieceRow`].
 #[must_use]
 pub fn piece_key(copy: CopyId, first_frame: u32) -> [u8; COPY_PREFIX + 5] {
     copy_key(copy, b'p', first_frame)
 }
 
-/// Key of an [`ErasedRow`].
+/// Returns the key of a [`TombstoneRow`].
 #[must_use]
-pub fn erased_key(copy: CopyId, device: DeviceId) -> [u8; COPY_PREFIX + 5] {
+pub fn tombstone_key(copy: CopyId, device: DeviceId) -> [u8; COPY_PREFIX + 5] {
     copy_key(copy, b'e', device.0)
 }
 
-/// Key of a mark "keep".
+/// Returns the key of a keep mark.
 #[must_use]
 pub fn kept_key(copy: CopyId, device: DeviceId) -> [u8; COPY_PREFIX + 5] {
     copy_key(copy, b'k', device.0)
 }
 
-/// A row of a copy by its key: the copy, the kind and the number.
+/// Parses the key of a copy's row into the copy, the kind and the number.
 #[must_use]
 pub fn parse_copy_key(key: &[u8]) -> Option<(CopyId, u8, u32)> {
     let key: &[u8; COPY_PREFIX + 5] = key.try_into().ok()?;
@@ -198,7 +191,7 @@ pub fn parse_copy_key(key: &[u8]) -> Option<(CopyId, u8, u32)> {
     (key[0] == b'c').then(|| (CopyId::from_bytes(copy), key[COPY_PREFIX], number))
 }
 
-/// Key of the mark that a lease is not settled.
+/// Returns the key that marks a lease as not fully evaluated.
 #[must_use]
 pub fn lease_key(lease: LeaseId) -> [u8; 9] {
     let mut key = [b'l'; 9];
@@ -206,7 +199,7 @@ pub fn lease_key(lease: LeaseId) -> [u8; 9] {
     key
 }
 
-/// Key of a device's [`PositionRow`] (`m`) or [`ClosedRow`] (`x`).
+/// Returns the key of a device's [`PositionRow`] (`m`) or [`ClosedRow`] (`x`).
 #[must_use]
 pub fn device_key(kind: u8, device: DeviceId) -> [u8; 5] {
     let mut key = [kind; 5];
@@ -214,7 +207,7 @@ pub fn device_key(kind: u8, device: DeviceId) -> [u8; 5] {
     key
 }
 
-/// Key of a [`SegmentRow`].
+/// Returns the key of a [`SegmentRow`].
 #[must_use]
 pub fn segment_key(device: DeviceId, segment: u64) -> [u8; 13] {
     let mut key = [b's'; 13];
@@ -223,4 +216,4 @@ pub fn segment_key(device: DeviceId, segment: u64) -> [u8; 13] {
     key
 }
 
-ullage_model::codec::versioned!(PieceRow, ErasedRow, PositionRow, SegmentRow, ClosedRow);
+ullage_model::codec::versioned!(PieceRow, TombstoneRow as "ErasedRow", PositionRow, SegmentRow, ClosedRow);

@@ -1,5 +1,5 @@
-//! Where the index's rows lie: an ordered map from keys to rows, on disk in a RocksDB or, for simulations, in
-//! memory. What the rows mean is not known here.
+//! The key-value store behind the index: an ordered map from keys to rows, in RocksDB or, for simulations, in
+//! memory. It does not interpret the rows.
 
 use super::disk::{Changes, Disk};
 use super::{IndexMemory, LookupError};
@@ -15,19 +15,18 @@ use std::sync::Arc;
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// Which store an index gets.
+/// Selects the store for an index.
 #[derive(Clone, Default)]
-pub enum IndexHome {
-    /// A RocksDB in the agent's data directory, with memory of its own.
+pub enum IndexBackend {
+    /// A RocksDB in the agent's data directory, with its own memory budget.
     #[default]
     OnDisk,
-    /// A RocksDB in the agent's data directory, with memory that the process shares.
-    Sharing(IndexMemory),
-    /// In memory.
+    /// A RocksDB in the agent's data directory, with a memory budget that the whole process shares.
+    SharedMemory(IndexMemory),
     InMemory(MemoryIndex),
 }
 
-/// An index in memory that outlives the agent which uses it, as a disk would. Clones share.
+/// An in-memory index that outlives the agent that uses it, as a disk would. Clones share the same rows.
 #[derive(Clone, Default)]
 pub struct MemoryIndex(Arc<Shared<MemoryRows>>);
 
@@ -38,14 +37,14 @@ struct MemoryRows {
 }
 
 impl MemoryIndex {
-    /// Loses what was not flushed, as a crash does. The segments bring it back.
+    /// Discards unflushed rows, as a crash would. A replay of the segments restores them.
     pub fn crash(&self) {
         let mut rows = lock(&self.0);
         rows.live = rows.flushed.clone();
     }
 }
 
-/// Changes that are made together or not at all: rows, or `None` where one goes.
+/// Changes that are applied atomically. `None` deletes a row.
 #[derive(Default)]
 pub(super) struct Batch(Changes);
 
@@ -58,8 +57,8 @@ impl Batch {
         self.0.insert(key.as_ref().to_vec(), None);
     }
 
-    /// What it changes of the rows whose keys begin with `prefix`.
-    pub(super) fn below<'a>(
+    /// Returns the changes to the rows whose keys start with `prefix`.
+    pub(super) fn with_prefix<'a>(
         &'a self,
         prefix: &'a [u8],
     ) -> impl Iterator<Item = (&'a Vec<u8>, &'a Option<Vec<u8>>)> {
@@ -69,29 +68,28 @@ impl Batch {
     }
 }
 
-/// Which rows are walked, and whether that may wait.
+/// Selects the rows to iterate over, and whether the iteration may block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Walk {
-    /// All from the key on. May wait for the medium.
+    /// All rows starting at the key. May block on disk I/O.
     Ordered,
-    /// Those that share the key's prefix of a copy.
+    /// The rows that have the same copy prefix as the key.
     Copy(Wait),
 }
 
-/// The rows.
 pub(super) enum Store {
     Rocks(Box<Disk>),
     Memory(MemoryIndex),
 }
 
 impl Store {
-    /// Opens the RocksDB at `path`, or begins a new one; a corrupt one is thrown away, because the segments
-    /// rebuild it.
+    /// Opens the RocksDB at `path`, or creates a new one. A corrupt one is discarded, because it can be
+    /// rebuilt from the segments.
     pub(super) fn on_disk(path: &Path, memory: &IndexMemory) -> Result<Self, AgentError> {
         Ok(Self::Rocks(Box::new(Disk::open(path, options(memory))?)))
     }
 
-    /// The RocksDB, unless the rows are in memory.
+    /// Returns the RocksDB, or `None` if the rows are in memory.
     pub(super) fn disk(&self) -> Option<&Disk> {
         match self {
             Self::Rocks(disk) => Some(disk),
@@ -106,7 +104,7 @@ impl Store {
         }
     }
 
-    /// Shows rows in the order of their keys, from `from` on, until `each` says that it has seen enough.
+    /// Passes the rows starting at `from` to `each`, in key order, until it returns false.
     pub(super) fn walk(
         &self,
         from: &[u8],
@@ -136,7 +134,7 @@ impl Store {
         }
     }
 
-    /// Makes all changes of a batch. They survive a crash of the machine from the next flush on.
+    /// Applies all changes of a batch. They survive a machine crash only after the next flush.
     pub(super) fn write(&self, batch: Batch) -> Result<(), AgentError> {
         match self {
             Self::Rocks(disk) => disk.write(batch.0),
@@ -215,10 +213,10 @@ mod tests {
     }
 
     #[test]
-    fn both_stores_answer_alike() {
-        let home = tempfile::tempdir().unwrap();
+    fn rocksdb_and_memory_stores_return_same_results() {
+        let temp_dir = tempfile::tempdir().unwrap();
         let stores = [
-            Store::on_disk(home.path(), &IndexMemory::new(1 << 20)).unwrap(),
+            Store::on_disk(temp_dir.path(), &IndexMemory::new(1 << 20)).unwrap(),
             Store::Memory(MemoryIndex::default()),
         ];
         let key = |copy: u8, tail: u8| [vec![b'c'; 20], vec![copy, tail]].concat();
@@ -231,7 +229,7 @@ mod tests {
             batch.delete(key(2, 2));
             store.write(batch).unwrap();
         }
-        let shown = |store: &Store| {
+        let results = |store: &Store| {
             (
                 store.get(&key(1, 1)).unwrap(),
                 store.get(&key(2, 2)).unwrap(),
@@ -241,13 +239,13 @@ mod tests {
                 keys(store, b"d", Walk::Ordered),
             )
         };
-        assert_eq!(shown(&stores[0]), shown(&stores[1]));
-        assert_eq!(shown(&stores[1]).2, [key(1, 2), key(2, 1), key(3, 1)]);
-        assert_eq!(shown(&stores[1]).3, [key(2, 1)]);
+        assert_eq!(results(&stores[0]), results(&stores[1]));
+        assert_eq!(results(&stores[1]).2, [key(1, 2), key(2, 1), key(3, 1)]);
+        assert_eq!(results(&stores[1]).3, [key(2, 1)]);
     }
 
     #[test]
-    fn a_crash_takes_what_was_not_flushed() {
+    fn crash_loses_unflushed_rows() {
         let memory = MemoryIndex::default();
         let store = Store::Memory(memory.clone());
         let put = |key: &[u8]| {

@@ -14,19 +14,19 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 use tokio_util::sync::CancellationToken;
 use ullage_model::codec;
-use ullage_model::fat::query::{JudgeReply, JudgeRequest};
+use ullage_model::fat::query::{CopyVerdictReply, CopyVerdictRequest};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{CopyId, Digest, Epoch, VendorId};
 use ullage_model::rejection::Rejection;
 use ullage_model::signature::PublicKey;
 use ullage_protocol::agent::{Directory, Heartbeat, HeartbeatReply, RegisterReply};
-use ullage_protocol::chunk::{ChunkHeader, ChunkRefusal, Hop, HopReport, ReadRequest};
+use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, Hop, HopReport, ReadRequest};
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, JoinToken};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::routes;
 use ullage_transport::api::{Api, Route};
-use ullage_transport::authority::{Authority, ClusterSecret, Fingerprint};
-use ullage_transport::client::{Answer, CallError, Client, ClientLimits, Target};
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret, Fingerprint};
+use ullage_transport::client::{CallError, Client, ClientLimits, IncomingBody, Target};
 use ullage_transport::credentials::{Chain, Credentials, TlsKey};
 use ullage_transport::frame::{framed, messages};
 use ullage_transport::identity::{Callers, Expect, Identity, Peer};
@@ -44,7 +44,7 @@ struct Known {
 
 /// What the metadata service of these tests remembers.
 pub struct Books {
-    pub authority: Authority,
+    pub authority: CertificateAuthority,
     /// Secrets of invitations not yet used.
     pub invited: Mutex<Vec<[u8; 32]>>,
     /// Enrolments answered.
@@ -146,7 +146,7 @@ impl Books {
         Ok(EnrolReply {
             registered,
             certificate: Bytes::from(chain.leaf),
-            authority: Bytes::from(chain.authority),
+            authority: Bytes::from(chain.ca),
             metad: self.metad_addresses(),
         })
     }
@@ -159,8 +159,8 @@ impl Books {
         reply.map_err(|error| MetadError::Unavailable(error.to_string()))
     }
 
-    async fn judge(&self, request: JudgeRequest) -> Result<JudgeReply, MetadError> {
-        let reply = self.metad(request.vendor).judge(request).await;
+    async fn judge(&self, request: CopyVerdictRequest) -> Result<CopyVerdictReply, MetadError> {
+        let reply = self.metad(request.vendor).evaluate_copies(request).await;
         reply.map_err(|error| MetadError::Unavailable(error.to_string()))
     }
 }
@@ -193,7 +193,7 @@ fn client_of(credentials: Credentials) -> Client {
 
 impl Cluster {
     pub async fn new(home: &Path, secret: u8) -> Self {
-        let authority = Authority::derive(&ClusterSecret::new([secret; 32])).unwrap();
+        let authority = CertificateAuthority::derive(&ClusterSecret::new([secret; 32])).unwrap();
         let issue = |identity| Credentials::issued_by(&authority, identity, SystemTime::now()).unwrap();
         let (of_metad, of_gateway) = (issue(Identity::Metad(1)), issue(Identity::Gateway(1)));
         let listener = TokioNetwork.listen("127.0.0.1:0").await.unwrap();
@@ -221,13 +221,13 @@ impl Cluster {
             .call(
                 route(routes::HEARTBEAT, Callers::VENDOR),
                 |books: Arc<Books>, peer: Peer, heartbeat: Heartbeat| {
-                    assert_eq!(peer, Peer::Known(Identity::Vendor(heartbeat.vendor)));
+                    assert_eq!(peer, Peer::Authenticated(Identity::Vendor(heartbeat.vendor)));
                     async move { books.heartbeat(heartbeat).await }.boxed()
                 },
             )
             .call(
-                route(routes::JUDGE, Callers::VENDOR),
-                |books: Arc<Books>, _: Peer, request: JudgeRequest| {
+                route(routes::EVALUATE_COPIES, Callers::VENDOR),
+                |books: Arc<Books>, _: Peer, request: CopyVerdictRequest| {
                     async move { books.judge(request).await }.boxed()
                 },
             );
@@ -321,7 +321,7 @@ impl Cluster {
         let revision = self.books.directory().revision;
         for running in agents {
             let metad = self.books.metad(running.vendor());
-            running.service.agent().kick();
+            running.service.agent().trigger_heartbeat();
             metad
                 .until("the directory is known", |state| {
                     state
@@ -357,14 +357,14 @@ impl Running {
         Target {
             address: self.service.address().to_string(),
             expect: Expect::Exactly(Identity::Vendor(self.vendor())),
-            lane: 0,
+            channel: 0,
         }
     }
 
     pub async fn end(self) {
         self.stop.cancel();
         let agent = Arc::clone(self.service.agent());
-        self.service.ended().await.unwrap();
+        self.service.wait().await.unwrap();
         super::close(agent).await;
     }
 }
@@ -384,7 +384,7 @@ pub async fn until(what: &str, wanted: impl Fn() -> bool) {
 #[derive(Debug)]
 pub enum Put {
     Reports(BTreeMap<VendorId, HopReport>),
-    Refused(ChunkRefusal),
+    Refused(ChunkRejection),
     Status(StatusCode),
 }
 
@@ -444,7 +444,7 @@ pub async fn put_with(
     answered(opened.unwrap()).await
 }
 
-async fn answered(response: Response<Answer>) -> Put {
+async fn answered(response: Response<IncomingBody>) -> Put {
     match response.status() {
         StatusCode::OK => {
             let mut reports = BTreeMap::new();
@@ -470,7 +470,12 @@ async fn answered(response: Response<Answer>) -> Put {
 }
 
 /// Reads all of a copy as a gateway does.
-pub async fn read(client: &Client, from: &Running, copy: CopyId, frames: u32) -> Result<Bytes, ChunkRefusal> {
+pub async fn read(
+    client: &Client,
+    from: &Running,
+    copy: CopyId,
+    frames: u32,
+) -> Result<Bytes, ChunkRejection> {
     let request = ReadRequest {
         session: SESSION,
         grant: read_grant(from.vendor()),
@@ -496,7 +501,7 @@ pub async fn read(client: &Client, from: &Running, copy: CopyId, frames: u32) ->
 
 /// A certificate of `secret`'s cluster, for a vendor of any number.
 pub fn credentials_of(secret: u8, identity: Identity) -> (Credentials, Fingerprint) {
-    let authority = Authority::derive(&ClusterSecret::new([secret; 32])).unwrap();
+    let authority = CertificateAuthority::derive(&ClusterSecret::new([secret; 32])).unwrap();
     let key = TlsKey::generate().unwrap();
     let chain: Chain = authority.issue(identity, &key.spki(), SystemTime::now()).unwrap();
     let fingerprint = authority.fingerprint();

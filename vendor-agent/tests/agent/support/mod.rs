@@ -14,21 +14,23 @@ use tokio::sync::watch;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::codec;
 use ullage_model::fat::adopt::OfferedCopy;
-use ullage_model::fat::query::{ClosedLeases, JudgeReply, JudgeRequest, Judgement};
-use ullage_model::fat::query::{CompareReply, CompareRequest, LackingChunk, copies_digest};
+use ullage_model::fat::query::{ClosedLeases, CopyVerdict, CopyVerdictReply, CopyVerdictRequest};
+use ullage_model::fat::query::{CompareReply, CompareRequest, UnderReplicatedChunk, copies_digest};
 use ullage_model::fat::vendor::RegisterRequest;
-use ullage_model::ids::{ChunkId, ClusterId, CopyId, Digest, Epoch, LeaseId, Life, SessionId, VendorId};
+use ullage_model::ids::{
+    ChunkId, ClusterId, ClusterIncarnation, CopyId, Digest, Epoch, LeaseId, SessionId, VendorId,
+};
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_model::units;
 use ullage_protocol::agent::{CommandOutcome, Directory, Heartbeat, HeartbeatReply, RegisterReply};
 use ullage_protocol::audit::AuditOrder;
 use ullage_protocol::chunk::{
-    ChunkHeader, ChunkPart, ChunkRefusal, GRANT_CONTEXT, Grant, GrantAction, GrantBody, Hop, HopReport,
-    RECEIPTS_CONTEXT, ReadRequest, Receipt, ReceiptList, SignedReceipts,
+    ACCESS_TOKEN_CONTEXT, AccessToken, AccessTokenBody, ChunkHeader, ChunkPart, ChunkRejection, Hop,
+    HopReport, RECEIPTS_CONTEXT, ReadRequest, Receipt, ReceiptList, SignedReceipts, TokenAction,
 };
-use ullage_protocol::upkeep::{OfferReply, OfferRequest, SendOrder, Sent};
+use ullage_protocol::repair::{OfferReply, OfferRequest, SendOrder, SendResult};
 use ullage_vendor_agent::storage::device::Device;
-use ullage_vendor_agent::storage::local_fat::IndexHome;
+use ullage_vendor_agent::storage::local_fat::IndexBackend;
 use ullage_vendor_agent::{
     Agent, AgentError, ChunkParts, Config, DeviceConfig, Environment, HopReports, MetadClient, MetadError,
     PeerSender, SystemClock, Workers,
@@ -67,7 +69,7 @@ pub struct MetadState {
     pub named_open: BTreeSet<CopyId>,
     pub undecided: BTreeSet<CopyId>,
     /// Chunks that lack copies.
-    pub lacking: Vec<LackingChunk>,
+    pub lacking: Vec<UnderReplicatedChunk>,
     /// Quarantined copies of these that were offered.
     pub offered: Vec<OfferedCopy>,
     pub outcomes: Vec<CommandOutcome>,
@@ -81,7 +83,7 @@ pub struct MetadState {
     /// Copies that the agent is to send to others, until it has told what became of them.
     pub send: Vec<SendOrder>,
     /// What it told.
-    pub sent: Vec<Sent>,
+    pub sent: Vec<SendResult>,
     /// Parts of copies that the agent is to show.
     pub audits: Vec<AuditOrder>,
     /// Heartbeats answered.
@@ -144,7 +146,7 @@ impl FakeMetad {
     /// the first may be under way already.
     pub async fn exchange(&self, agent: &Agent) {
         let before = self.with(|state| state.answered);
-        agent.kick();
+        agent.trigger_heartbeat();
         self.until("two more reports", |state| state.answered >= before + 2)
             .await;
     }
@@ -157,7 +159,7 @@ impl FakeMetad {
 
     pub async fn erase_and_wait(&self, agent: &Agent, copies: &[CopyId]) {
         self.with(|state| state.erase.extend(copies));
-        agent.kick();
+        agent.trigger_heartbeat();
         self.until("erased outcomes", |state| {
             copies.iter().all(|copy| !state.erase.contains(copy))
         })
@@ -166,7 +168,7 @@ impl FakeMetad {
 
     pub async fn close_and_wait(&self, agent: &Agent, lease: LeaseId) {
         self.order_close(lease);
-        agent.kick();
+        agent.trigger_heartbeat();
         self.until("lease closed", |state| !state.close.contains(&lease))
             .await;
     }
@@ -216,7 +218,7 @@ impl MetadClient for FakeMetad {
         let reply = self.with(|state| {
             state.offered.extend(request.offered);
             OfferReply {
-                life: Life {
+                life: ClusterIncarnation {
                     founded: state.founded,
                     epoch: Epoch(state.epoch),
                 },
@@ -287,8 +289,11 @@ impl MetadClient for FakeMetad {
         Box::pin(async move { reply })
     }
 
-    fn judge(&self, request: JudgeRequest) -> BoxFuture<'_, Result<JudgeReply, MetadError>> {
-        let life = Some(self.with(|state| Life {
+    fn evaluate_copies(
+        &self,
+        request: CopyVerdictRequest,
+    ) -> BoxFuture<'_, Result<CopyVerdictReply, MetadError>> {
+        let life = Some(self.with(|state| ClusterIncarnation {
             founded: state.founded,
             epoch: Epoch(state.epoch),
         }));
@@ -299,16 +304,16 @@ impl MetadClient for FakeMetad {
                 .iter()
                 .map(|copy| {
                     if state.undecided.contains(copy) {
-                        Judgement::Undecided
+                        CopyVerdict::Undecided
                     } else if state.named.contains(copy) {
-                        Judgement::Keep
+                        CopyVerdict::Keep
                     } else {
-                        Judgement::Erase
+                        CopyVerdict::Erase
                     }
                 })
                 .collect()
         });
-        Box::pin(async move { Ok(JudgeReply { judgements, life }) })
+        Box::pin(async move { Ok(CopyVerdictReply { judgements, life }) })
     }
 }
 
@@ -330,7 +335,7 @@ impl PeerSender for Peers {
             match agent {
                 Some(agent) => agent.put_chunk(header, parts).await,
                 None => {
-                    let refusal = ChunkRefusal::Link("no such vendor".to_owned());
+                    let refusal = ChunkRejection::Link("no such vendor".to_owned());
                     futures::stream::iter([HopReport::Failed {
                         vendor,
                         from: None,
@@ -393,7 +398,7 @@ pub fn environment(metad: Arc<FakeMetad>, peers: Arc<Peers>) -> Environment {
         }),
         metad,
         peers,
-        index: IndexHome::OnDisk,
+        index: IndexBackend::OnDisk,
         workers: Workers::Threads,
         registry: prometheus::Registry::new(),
         devices: None,
@@ -450,23 +455,23 @@ pub fn issuer() -> SigningKey {
     SigningKey::from_bytes(&[3; 32])
 }
 
-pub fn grant_of(body: &GrantBody, key: &SigningKey) -> Grant {
+pub fn grant_of(body: &AccessTokenBody, key: &SigningKey) -> AccessToken {
     let encoded = codec::encode(body);
-    let signature = key.sign(&[GRANT_CONTEXT, &encoded].concat());
-    Grant {
+    let signature = key.sign(&[ACCESS_TOKEN_CONTEXT, &encoded].concat());
+    AccessToken {
         body: encoded,
         issuer: PublicKey(key.verifying_key().to_bytes()),
         signature: Signature(Bytes::copy_from_slice(&signature.to_bytes())),
     }
 }
 
-pub fn write_body(vendor: VendorId, lease: LeaseId) -> GrantBody {
-    GrantBody {
+pub fn write_body(vendor: VendorId, lease: LeaseId) -> AccessTokenBody {
+    AccessTokenBody {
         cluster: CLUSTER,
         epoch: Epoch(0),
         session: SESSION,
         vendor,
-        action: GrantAction::Write {
+        action: TokenAction::Write {
             lease,
             device_class: "ssd".to_owned(),
             bytes: 1 << 40,
@@ -475,14 +480,14 @@ pub fn write_body(vendor: VendorId, lease: LeaseId) -> GrantBody {
     }
 }
 
-pub fn write_grant(vendor: VendorId, lease: LeaseId) -> Grant {
+pub fn write_grant(vendor: VendorId, lease: LeaseId) -> AccessToken {
     grant_of(&write_body(vendor, lease), &issuer())
 }
 
-pub fn read_grant(vendor: VendorId) -> Grant {
+pub fn read_grant(vendor: VendorId) -> AccessToken {
     grant_of(
-        &GrantBody {
-            action: GrantAction::Read,
+        &AccessTokenBody {
+            action: TokenAction::Read,
             ..write_body(vendor, LeaseId(0))
         },
         &issuer(),
@@ -529,7 +534,7 @@ pub fn header(vendor: VendorId, copy: CopyId, plaintext_bytes: u64, pieces: u32)
 }
 
 pub fn parts(bytes: &Bytes, step: usize) -> ChunkParts {
-    let mut list: Vec<Result<ChunkPart, ChunkRefusal>> = Vec::new();
+    let mut list: Vec<Result<ChunkPart, ChunkRejection>> = Vec::new();
     let mut at = 0;
     while at < bytes.len() {
         let end = bytes.len().min(at + step);
@@ -558,7 +563,7 @@ pub async fn put(
     bytes: &Bytes,
     plaintext: u64,
     pieces: u32,
-) -> Result<Receipt, ChunkRefusal> {
+) -> Result<Receipt, ChunkRejection> {
     let vendor = agent.vendor().unwrap();
     let reports: Vec<HopReport> = agent
         .put_chunk(header(vendor, copy, plaintext, pieces), parts(bytes, 100_000))
@@ -597,7 +602,7 @@ pub async fn read(
     copy: CopyId,
     first_frame: u32,
     frames: u32,
-) -> Result<Vec<u8>, ChunkRefusal> {
+) -> Result<Vec<u8>, ChunkRejection> {
     let vendor = agent.vendor().unwrap();
     let request = ReadRequest {
         session: SESSION,

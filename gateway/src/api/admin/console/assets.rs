@@ -1,8 +1,9 @@
-//! The files of the console's page, built from `console/` and compiled in. They are public, and tell nothing of the store.
+//! The console's static files, built from `console/` and compiled into the binary. They are public and reveal
+//! nothing about the store.
 
 use super::browser;
-use crate::api::admin::response::{TEXT, whole};
-use crate::api::io::answer_body::AnswerBody;
+use crate::api::admin::response::{TEXT, buffered_response};
+use crate::api::io::response_body::ResponseBody;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, Method, Response, StatusCode, header};
@@ -26,7 +27,7 @@ static FILES: [(&str, &str, &[u8]); 4] = [
     ("/console/icon.svg", "image/svg+xml", built!("icon.svg")),
 ];
 
-/// One entity tag for all of them.
+/// A single ETag shared by all of the files.
 static ETAG: LazyLock<String> = LazyLock::new(|| {
     let mut digest = blake3::Hasher::new();
     for (_, _, bytes) in &FILES {
@@ -35,8 +36,9 @@ static ETAG: LazyLock<String> = LazyLock::new(|| {
     format!("\"{}\"", digest.finalize().to_hex())
 });
 
-/// One of the files, or the way to the page for a browser that was given the port alone; `None` for any other request.
-pub(super) fn answer(parts: &Parts) -> Option<Response<AnswerBody>> {
+/// Returns the requested file, or a redirect to the console if a browser requests just the port. Returns
+/// `None` for any other request.
+pub(super) fn serve(parts: &Parts) -> Option<Response<ResponseBody>> {
     if !matches!(parts.method, Method::GET | Method::HEAD) {
         return None;
     }
@@ -49,8 +51,8 @@ pub(super) fn answer(parts: &Parts) -> Option<Response<AnswerBody>> {
     };
     let path = parts.uri.path();
     if path == "/console" || (path == "/" && has(header::ACCEPT, "text/html")) {
-        let mut response = whole(StatusCode::FOUND, TEXT, Bytes::new());
-        // Relative, so that a proxy may put a path in front.
+        let mut response = buffered_response(StatusCode::FOUND, TEXT, Bytes::new());
+        // The redirect is relative, so that a proxy can add a path prefix.
         response
             .headers_mut()
             .insert(header::LOCATION, HeaderValue::from_static("console/"));
@@ -58,9 +60,9 @@ pub(super) fn answer(parts: &Parts) -> Option<Response<AnswerBody>> {
     }
     let (_, kind, bytes) = FILES.iter().find(|(known, ..)| *known == path)?;
     let mut response = if has(header::IF_NONE_MATCH, &ETAG) {
-        whole(StatusCode::NOT_MODIFIED, kind, Bytes::new())
+        buffered_response(StatusCode::NOT_MODIFIED, kind, Bytes::new())
     } else {
-        whole(StatusCode::OK, kind, Bytes::from_static(bytes))
+        buffered_response(StatusCode::OK, kind, Bytes::from_static(bytes))
     };
     response
         .headers_mut()

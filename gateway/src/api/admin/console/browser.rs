@@ -1,6 +1,8 @@
-//! What keeps other pages out of the console, and users' objects from acting in it: checks of requests, headers of answers.
+//! Request checks and response headers that keep other web pages from using the console, and keep users'
+//! objects from running as code in its origin.
 //!
-//! `SameSite` is not enough. Browsers take all ports of a host for one site, and the S3 port serves pages that any user wrote.
+//! `SameSite` is not enough. Browsers treat all ports of a host as one site, and the S3 port serves pages
+//! that any user can write.
 
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::admin::response::JSON;
@@ -12,20 +14,21 @@ const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'sel
     require-trusted-types-for 'script'; trusted-types 'none'";
 const DATA_POLICY: &str = "default-src 'none'; frame-ancestors 'none'; sandbox allow-downloads";
 
-/// Refuses what a browser says that another page asked for. Browsers say so only to HTTPS and to loopback; elsewhere the token
-/// and [`guard_data`] do it alone.
+/// Rejects requests that the browser marks as coming from another origin. Browsers only send this header over
+/// HTTPS and to loopback addresses. Elsewhere, the token and [`guard_data`] are the only protection.
 pub(super) fn require_same_origin(head: &Head<'_>) -> Result<()> {
     match head.header("sec-fetch-site")? {
         None | Some("same-origin" | "none") => Ok(()),
         Some(_) => Err(AdminError::new(
             StatusCode::FORBIDDEN,
             "AccessDenied",
-            "only the console's own page may ask this",
+            "cross-origin request rejected: only the console's own page may call this route",
         )),
     }
 }
 
-/// Signing in has no token yet. No other page can send JSON without a preflight, which is never granted.
+/// A sign-in request has no token yet. Other origins cannot send JSON without a CORS preflight, which is
+/// never approved.
 pub(super) fn require_json(head: &Head<'_>) -> Result<()> {
     let kind = head
         .header("content-type")?
@@ -33,18 +36,21 @@ pub(super) fn require_json(head: &Head<'_>) -> Result<()> {
     if kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case(JSON)) {
         Ok(())
     } else {
-        Err(AdminError::invalid("the keys must come as application/json"))
+        Err(AdminError::invalid(
+            "the sign-in request must have the content type application/json",
+        ))
     }
 }
 
-/// Headers of the page's own files.
+/// Sets the security headers for the console's static files.
 pub(super) fn guard_page(headers: &mut HeaderMap) {
     guard(headers, PAGE_POLICY, "no-cache");
 }
 
-/// Headers of everything else, whatever its writer stored with it: it never runs, is never cached, and no other page reads it.
+/// Sets the security headers for all other responses. Whatever headers were stored with an object, it is
+/// never executed, cached, or readable by another origin.
 pub(super) fn guard_data(method: &Method, headers: &mut HeaderMap) {
-    // The page shows what was stored with an object, from a HEAD.
+    // The console sends a HEAD request to display the headers that were stored with an object.
     if let Some(stored) = headers.remove(header::CACHE_CONTROL) {
         headers.insert("x-ullage-cache-control", stored);
     }
@@ -52,14 +58,15 @@ pub(super) fn guard_data(method: &Method, headers: &mut HeaderMap) {
     if method == Method::HEAD {
         return;
     }
-    // A download has the bytes that are stored, not what they unpack to.
+    // A download must contain the stored bytes, not their decompressed form.
     headers.remove(header::CONTENT_ENCODING);
     let text = |name: &str| {
         let bytes = headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
         String::from_utf8_lossy(bytes).to_ascii_lowercase()
     };
     let (kind, disposition) = (text("content-type"), text("content-disposition"));
-    // To the page's policy an object is of its own origin. Every JavaScript type of the MIME Sniffing standard has "script" in it.
+    // The page's Content Security Policy treats objects as same-origin. Every JavaScript type in the MIME
+    // Sniffing standard contains "script".
     if kind.contains("script") || kind.contains("css") {
         headers.insert(
             header::CONTENT_TYPE,

@@ -1,4 +1,5 @@
-//! A browser's request as a client of S3, IAM or the admin API would have sent it.
+//! Converts a browser's request into the signed request that a client of S3, IAM or the admin API would have
+//! sent.
 
 use crate::api::admin::error::{AdminError, Result};
 use http::Request;
@@ -8,28 +9,29 @@ use ullage_s3_client::signing::Signer;
 use ullage_s3_protocol::Head;
 use ullage_s3_protocol::percent::{Slash, encode};
 
-/// Headers that go along, beside those of [`PASSED_FAMILIES`]. Never `Origin`: a bucket's CORS rules would open the session to
-/// other pages.
-const PASSED: &[&str] = &[
+/// Headers that are forwarded, in addition to those matching [`FORWARDED_PREFIXES`]. Never add `Origin`: a
+/// bucket's CORS rules would expose the session to other pages.
+const FORWARDED_HEADERS: &[&str] = &[
     "expect",
     "range",
     "transfer-encoding",
     "user-agent",
     "x-ullage-reservation",
 ];
-const PASSED_FAMILIES: &[&str] = &["content-", "if-", "x-amz-"];
-/// Headers that belong to a signature, which is made here.
-const OF_SIGNATURES: &[&str] = &["x-amz-content-sha256", "x-amz-date", "x-amz-security-token"];
+const FORWARDED_PREFIXES: &[&str] = &["content-", "if-", "x-amz-"];
+/// Headers that are part of the signature. They are generated here, not forwarded.
+const SIGNATURE_HEADERS: &[&str] = &["x-amz-content-sha256", "x-amz-date", "x-amz-security-token"];
 
-/// Path and query of S3. The page names bucket and key in parameters, because browsers resolve `..` in paths.
+/// Returns the path and query for the S3 request. The page passes the bucket and key as query parameters,
+/// because browsers resolve `..` in paths.
 ///
 /// # Errors
-/// 400 for an empty name and for a key without a bucket: the request would be about more than was meant.
+/// 400 for an empty name or a key without a bucket, because the request would affect more than was intended.
 pub(super) fn s3_target(head: &Head<'_>) -> Result<String> {
     let path = match (head.parameter("bucket")?, head.parameter("key")?) {
         (None, None) => "/".to_owned(),
-        (None | Some(""), _) => return Err(AdminError::invalid("the parameter bucket is missing")),
-        (_, Some("")) => return Err(AdminError::invalid("the parameter key is empty")),
+        (None | Some(""), _) => return Err(AdminError::invalid("the `bucket` parameter is missing")),
+        (_, Some("")) => return Err(AdminError::invalid("the `key` parameter is empty")),
         (Some(bucket), None) => format!("/{}", encode(bucket, Slash::Encode)),
         (Some(bucket), Some(key)) => {
             format!("/{}/{}", encode(bucket, Slash::Encode), encode(key, Slash::Keep))
@@ -38,19 +40,19 @@ pub(super) fn s3_target(head: &Head<'_>) -> Result<String> {
     Ok(target(&path, head, &["bucket", "key"]))
 }
 
-/// `path` with the request's query, but for the parameters that are `left_out`.
-pub(super) fn target(path: &str, head: &Head<'_>, left_out: &[&str]) -> String {
+/// Returns `path` followed by the request's query, without the parameters in `omitted`.
+pub(super) fn target(path: &str, head: &Head<'_>, omitted: &[&str]) -> String {
     let parameters = head.query().iter().map(|(name, value)| (&**name, &**value));
-    match signing::query(parameters.filter(|(name, _)| !left_out.contains(name))).as_str() {
+    match signing::query(parameters.filter(|(name, _)| !omitted.contains(name))).as_str() {
         "" => path.to_owned(),
         query => format!("{path}?{query}"),
     }
 }
 
-/// The head of the request for `target` at `host`, signed; over `body` too, if that is given.
+/// Builds and signs the request head for `target` at `host`. The signature also covers `body`, if given.
 ///
 /// # Errors
-/// 400 for what cannot stand in a signed request.
+/// 400 if the request contains something that cannot be signed.
 pub(super) fn signed(
     head: &Head<'_>,
     host: &str,
@@ -63,11 +65,15 @@ pub(super) fn signed(
         .uri(target)
         .header("host", host);
     let mut covered = vec![("host", host)];
-    for (name, value) in head.headers().iter().filter(|(name, _)| is_passed(name.as_str())) {
+    for (name, value) in head
+        .headers()
+        .iter()
+        .filter(|(name, _)| is_forwarded(name.as_str()))
+    {
         request = request.header(name, value);
         if name.as_str().starts_with("x-amz-") {
             let text = std::str::from_utf8(value.as_bytes())
-                .map_err(|_| AdminError::invalid(format!("the header {name} is not UTF-8")))?;
+                .map_err(|_| AdminError::invalid(format!("the header {name} is not valid UTF-8")))?;
             covered.push((name.as_str(), text));
         }
     }
@@ -82,7 +88,7 @@ pub(super) fn signed(
     Ok(request.into_parts().0)
 }
 
-fn is_passed(name: &str) -> bool {
-    let is_of_family = PASSED_FAMILIES.iter().any(|family| name.starts_with(family));
-    PASSED.contains(&name) || (is_of_family && !OF_SIGNATURES.contains(&name))
+fn is_forwarded(name: &str) -> bool {
+    let has_prefix = FORWARDED_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+    FORWARDED_HEADERS.contains(&name) || (has_prefix && !SIGNATURE_HEADERS.contains(&name))
 }

@@ -1,7 +1,8 @@
-//! The web console's server, under `/console/` of the admin listener. It has no rights of its own: it signs what a browser asks
-//! with the keys of the user who signed in, and hands that to S3, IAM or the admin API. This file has the order of the checks.
+//! The web console's server, under `/console/` on the admin listener. It has no permissions of its own: it
+//! signs each browser request with the keys of the signed-in user and forwards it to S3, IAM or the admin
+//! API. This file defines the order of the checks.
 //!
-//! Only the files of the page (`assets.rs`) and signing in need no session.
+//! Every request needs a session, except for the static files (`assets.rs`) and the sign-in request.
 
 mod assets;
 mod browser;
@@ -12,11 +13,11 @@ mod sign_in;
 
 use super::AdminApi;
 use super::error::{AdminError, Result};
-use super::response::{answer_of, json, settled};
+use super::response::{finish_response, into_response, json};
 use crate::api::context::{Api, ApiContext};
 use crate::api::iam;
-use crate::api::io::answer_body::AnswerBody;
 use crate::api::io::request_body::{RequestBody, anonymous_memory};
+use crate::api::io::response_body::ResponseBody;
 use crate::api::metrics::ServerMetrics;
 use crate::api::s3::pipeline::S3Api;
 use crate::memory::Budget;
@@ -26,41 +27,42 @@ use futures::future::BoxFuture;
 use http::request::Parts;
 use http::{Method, Request, Response};
 use hyper::body::Incoming;
-use session::SignedOut;
-use sign_in::SignedIn;
+use session::SignedOutSessions;
+use sign_in::ConsoleUser;
 use std::sync::Arc;
 use ullage_admin_api::{SERVICE, parse_json};
 use ullage_s3_protocol::{Authenticated, BodyPlan, BodyUse, Head, RequestIds};
 
-/// What the page calls lies below this path.
+/// The path prefix of the routes that the web page calls.
 const API: &str = "/console/api";
-/// Most bytes of the console's own documents: a key of 1024 bytes with each one escaped, and some names.
+/// Maximum size of a request body for the console's own routes: enough for a 1024-byte key with every byte
+/// escaped, plus a few names.
 const DOCUMENT_BYTES_MAX: u64 = 8 * 1024;
 
-/// Answers the admin listener: the console's paths itself, all others by the admin API.
+/// Serves the admin listener. It handles the console's paths itself and passes all others to the admin API.
 #[derive(Debug)]
 pub(crate) struct Console {
     shared: Arc<ApiContext>,
     admin: Arc<AdminApi>,
     s3: Arc<S3Api>,
     metrics: Arc<ServerMetrics>,
-    /// Memory for the documents of those who have not signed in yet.
+    /// Memory budget for request bodies from clients that have not signed in yet.
     anonymous: Budget,
-    signed_out: SignedOut,
+    signed_out: SignedOutSessions,
 }
 
-/// Who answers a request that has passed the checks.
-enum Admitted<'a> {
-    /// S3, to this signed head with the body as it comes.
+/// Where a request goes after it has passed the checks.
+enum ConsoleDestination<'a> {
+    /// The S3 API, with this signed request head. The body is streamed through unchanged.
     S3(Parts),
-    /// The admin API, likewise.
+    /// The admin API, in the same way.
     Admin(Parts),
-    /// The console, for this user; for nobody yet if the request is to sign in.
-    Own(Option<SignedIn<'a>>),
+    /// The console itself, for this user. `None` for a sign-in request.
+    Console(Option<ConsoleUser<'a>>),
 }
 
 impl Api for Console {
-    async fn answer(self: Arc<Self>, request: Request<Incoming>, peer: Peer) -> Response<AnswerBody> {
+    async fn respond(self: Arc<Self>, request: Request<Incoming>, peer: Peer) -> Response<ResponseBody> {
         if route_of(request.uri()).is_some() {
             let method = request.method().clone();
             let mut response = self.call(request, peer).await;
@@ -68,11 +70,11 @@ impl Api for Console {
             return response;
         }
         let (parts, incoming) = request.into_parts();
-        match assets::answer(&parts) {
-            Some(response) => settled(&parts, self.body(&parts, incoming), response).await,
+        match assets::serve(&parts) {
+            Some(response) => finish_response(&parts, self.body(&parts, incoming), response).await,
             None => {
                 Arc::clone(&self.admin)
-                    .answer(Request::from_parts(parts, incoming), peer)
+                    .respond(Request::from_parts(parts, incoming), peer)
                     .await
             }
         }
@@ -87,7 +89,7 @@ impl Console {
             s3,
             metrics,
             anonymous: anonymous_memory(),
-            signed_out: SignedOut::default(),
+            signed_out: SignedOutSessions::default(),
         }
     }
 
@@ -95,50 +97,52 @@ impl Console {
         RequestBody::new(incoming, &parts.headers, self.metrics.admin_received.clone())
     }
 
-    /// Answers a request below [`API`].
-    fn call(&self, request: Request<Incoming>, peer: Peer) -> BoxFuture<'_, Response<AnswerBody>> {
+    /// Handles a request under [`API`].
+    fn call(&self, request: Request<Incoming>, peer: Peer) -> BoxFuture<'_, Response<ResponseBody>> {
         Box::pin(async move {
             let (parts, incoming) = request.into_parts();
             match self.admit(&parts).await {
-                Ok(Admitted::S3(signed)) => {
+                Ok(ConsoleDestination::S3(signed)) => {
                     Arc::clone(&self.s3)
-                        .answer(Request::from_parts(signed, incoming), peer)
+                        .respond(Request::from_parts(signed, incoming), peer)
                         .await
                 }
-                Ok(Admitted::Admin(signed)) => {
+                Ok(ConsoleDestination::Admin(signed)) => {
                     Arc::clone(&self.admin)
-                        .answer(Request::from_parts(signed, incoming), peer)
+                        .respond(Request::from_parts(signed, incoming), peer)
                         .await
                 }
-                Ok(Admitted::Own(user)) => {
+                Ok(ConsoleDestination::Console(user)) => {
                     let mut body = self.body(&parts, incoming);
-                    let response = answer_of(self.perform(&parts, &mut body, user, peer).await);
-                    settled(&parts, body, response).await
+                    let response = into_response(self.perform(&parts, &mut body, user, peer).await);
+                    finish_response(&parts, body, response).await
                 }
-                Err(error) => settled(&parts, self.body(&parts, incoming), answer_of(Err(error))).await,
+                Err(error) => {
+                    finish_response(&parts, self.body(&parts, incoming), into_response(Err(error))).await
+                }
             }
         })
     }
 
-    /// Checks where the request comes from, its session and its token. Reads nothing of the body.
-    async fn admit(&self, parts: &Parts) -> Result<Admitted<'_>> {
+    /// Checks the request's origin, session and CSRF token. Does not read the body.
+    async fn admit(&self, parts: &Parts) -> Result<ConsoleDestination<'_>> {
         let head = Head::parse(parts, &self.admin.endpoint)?;
         let route = route_of(&parts.uri).unwrap_or_default();
         browser::require_same_origin(&head)?;
         if route == "/session" && parts.method == Method::POST {
             browser::require_json(&head)?;
-            return Ok(Admitted::Own(None));
+            return Ok(ConsoleDestination::Console(None));
         }
         let user = self.signed_in(&head).await?;
-        // Downloads and previews cannot send the token, and a page that was just loaded has none.
-        let reads = matches!(parts.method, Method::GET | Method::HEAD);
-        if !(reads && matches!(route, "/s3" | "/session")) {
+        // Downloads and previews cannot send the token, and a freshly loaded page does not have it yet.
+        let is_read = matches!(parts.method, Method::GET | Method::HEAD);
+        if !(is_read && matches!(route, "/s3" | "/session")) {
             user.require_token(&head)?;
         }
         Ok(if route == "/s3" {
             let target = forward::s3_target(&head)?;
-            // The console's own host could be that of a bucket or of a website.
-            Admitted::S3(forward::signed(
+            // Do not use the console's host name, which could be mistaken for that of a bucket or a website.
+            ConsoleDestination::S3(forward::signed(
                 &head,
                 "localhost",
                 &target,
@@ -147,7 +151,7 @@ impl Console {
             )?)
         } else if route.starts_with("/v1/") {
             let target = forward::target(route, &head, &[]);
-            Admitted::Admin(forward::signed(
+            ConsoleDestination::Admin(forward::signed(
                 &head,
                 head.host(),
                 &target,
@@ -155,7 +159,7 @@ impl Console {
                 None,
             )?)
         } else {
-            Admitted::Own(Some(user))
+            ConsoleDestination::Console(Some(user))
         })
     }
 
@@ -163,9 +167,9 @@ impl Console {
         &self,
         parts: &Parts,
         body: &mut RequestBody,
-        user: Option<SignedIn<'_>>,
+        user: Option<ConsoleUser<'_>>,
         peer: Peer,
-    ) -> Result<Response<AnswerBody>> {
+    ) -> Result<Response<ResponseBody>> {
         let head = Head::parse(parts, &self.admin.endpoint)?;
         let Some(user) = user else {
             let keys = document(&head, body, DOCUMENT_BYTES_MAX, &self.anonymous).await?;
@@ -177,28 +181,32 @@ impl Console {
             ("PUT", "/session") => self.renew(&head, user, peer),
             ("DELETE", "/session") => self.sign_out(&head, &user, peer),
             ("POST", "/link") => {
-                let asked = parse_json(&document(&head, body, DOCUMENT_BYTES_MAX, memory).await?)?;
-                let link = link::make(asked, self.shared.s3.url(head.host()), &self.signer(&user, "s3"))?;
+                let link_request = parse_json(&document(&head, body, DOCUMENT_BYTES_MAX, memory).await?)?;
+                let link = link::create(
+                    link_request,
+                    self.shared.s3.url(head.host()),
+                    &self.signer(&user, "s3"),
+                )?;
                 json(serde_json::to_vec(&link))
             }
             ("POST", "/iam") => {
                 let form = document(&head, body, iam::FORM_BYTES_MAX, memory).await?;
                 self.iam(&head, form, &user, peer).await
             }
-            _ => Err(AdminError::not_found("there is no such route")),
+            _ => Err(AdminError::not_found("no such API route")),
         }
     }
 
-    /// IAM's signatures cover the form, so it is read before it is handed on.
+    /// IAM signatures cover the form, so it must be read in full before it is forwarded.
     async fn iam(
         &self,
         head: &Head<'_>,
         form: Bytes,
-        user: &SignedIn<'_>,
+        user: &ConsoleUser<'_>,
         peer: Peer,
-    ) -> Result<Response<AnswerBody>> {
+    ) -> Result<Response<ResponseBody>> {
         let signed = forward::signed(head, head.host(), "/", &self.signer(user, "iam"), Some(&form))?;
-        let asked = iam::Asked {
+        let iam_request = iam::IncomingIamRequest {
             shared: &self.shared,
             store: self.shared.store().ok_or_else(AdminError::starting)?,
             metrics: &self.metrics,
@@ -208,15 +216,15 @@ impl Console {
             memory: &self.admin.documents,
         };
         let ids = RequestIds {
-            request_id: format!("{:016X}", asked.request_id),
+            request_id: format!("{:016X}", iam_request.request_id),
             host_id: String::new(),
         };
-        let reply = asked.answer_form(form).await;
-        Ok(reply.into_http(head.method(), &ids).map(AnswerBody::whole))
+        let reply = iam_request.respond_to_form(form).await;
+        Ok(reply.into_http(head.method(), &ids).map(ResponseBody::whole))
     }
 }
 
-/// The rest of a path below [`API`], from its slash on.
+/// Returns the part of the path after [`API`], including the leading slash.
 fn route_of(uri: &http::Uri) -> Option<&str> {
     uri.path().strip_prefix(API).filter(|rest| rest.starts_with('/'))
 }

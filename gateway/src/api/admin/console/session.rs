@@ -1,5 +1,6 @@
-//! Sessions of the console. All of one stands in its cookie, under a MAC by its user's secret: every gateway of a cluster takes it,
-//! and it ends with its key.
+//! Console sessions. The whole session is stored in its cookie, authenticated by a MAC that is keyed with the
+//! user's secret key. Every gateway in the cluster therefore accepts it, and it ends when its access key
+//! becomes invalid.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
@@ -9,14 +10,15 @@ use subtle::ConstantTimeEq as _;
 use ullage_model::cluster_time::WallTime;
 use zeroize::Zeroizing;
 
-/// A session ends when it was not renewed for so many milliseconds …
-const IDLE_MS: u64 = 30 * 60 * 1000;
-/// … and so many after it began. Both are the bounds of NIST SP 800-63B (revision 3), section 4.2.3.
-const LIFE_MS: u64 = 12 * 60 * 60 * 1000;
-/// Most sessions that a gateway remembers as signed out; the oldest is forgotten first.
+/// A session expires if it is not renewed for this long.
+const IDLE_TIMEOUT_MS: u64 = 30 * 60 * 1000;
+/// A session expires this long after it began. This limit and [`IDLE_TIMEOUT_MS`] are from NIST SP 800-63B
+/// (revision 3), section 4.2.3.
+const LIFETIME_MS: u64 = 12 * 60 * 60 * 1000;
+/// Maximum number of signed-out sessions that a gateway remembers. The oldest is evicted first.
 const SIGNED_OUT_MAX: usize = 100_000;
 
-/// What a cookie says. Believe it only after [`Session::is_proved_by`].
+/// The contents of a session cookie. Do not trust them until [`Session::is_authentic`] has returned true.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Session {
     pub(super) access_key: String,
@@ -26,7 +28,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// `id` is random.
+    /// `id` must be random.
     pub(super) fn begin(access_key: &str, id: u64, now: WallTime) -> Self {
         Self {
             access_key: access_key.to_owned(),
@@ -40,16 +42,16 @@ impl Session {
         self.renewed_ms = now.0;
     }
 
-    /// Milliseconds until it ends; 0 when it has.
-    pub(super) fn left_ms(&self, now: WallTime) -> u64 {
+    /// Returns the time until the session expires, or 0 if it has expired.
+    pub(super) fn remaining_ms(&self, now: WallTime) -> u64 {
         let end = self
             .renewed_ms
-            .saturating_add(IDLE_MS)
-            .min(self.began_ms.saturating_add(LIFE_MS));
+            .saturating_add(IDLE_TIMEOUT_MS)
+            .min(self.began_ms.saturating_add(LIFETIME_MS));
         end.saturating_sub(now.0)
     }
 
-    /// The cookie's value: `KEY.ID.BEGAN.RENEWED.MAC`.
+    /// Returns the cookie's value: `KEY.ID.BEGAN.SESSION_RENEWAL_INTERVAL.MAC`.
     pub(super) fn cookie(&self, secret: &str) -> String {
         let fields = format!(
             "{}.{}.{}.{}",
@@ -61,7 +63,7 @@ impl Session {
         format!("{fields}.{}", mac("ullage console cookie 1", secret, &fields))
     }
 
-    /// The inverse of [`Session::cookie`], unchecked.
+    /// The inverse of [`Session::cookie`]. Does not verify the MAC.
     pub(super) fn parse(cookie: &str) -> Option<Self> {
         let mut fields = cookie.split('.');
         Some(Self {
@@ -72,11 +74,12 @@ impl Session {
         })
     }
 
-    pub(super) fn is_proved_by(&self, cookie: &str, secret: &str) -> bool {
-        same(cookie, &self.cookie(secret))
+    pub(super) fn is_authentic(&self, cookie: &str, secret: &str) -> bool {
+        constant_time_eq(cookie, &self.cookie(secret))
     }
 
-    /// What the page sends with each change. It stays the same through renewals.
+    /// Returns the CSRF token that the page sends with every change. It stays the same when the session is
+    /// renewed.
     pub(super) fn token(&self, secret: &str) -> String {
         mac(
             "ullage console token 1",
@@ -91,14 +94,14 @@ fn mac(purpose: &str, secret: &str, text: &str) -> String {
     BASE64.encode(blake3::keyed_hash(&key, text.as_bytes()).as_bytes())
 }
 
-/// Compares in a time that does not tell where the texts differ.
-pub(super) fn same(one: &str, other: &str) -> bool {
+/// Compares in constant time, so that the timing does not reveal where the strings differ.
+pub(super) fn constant_time_eq(one: &str, other: &str) -> bool {
     one.as_bytes().ct_eq(other.as_bytes()).into()
 }
 
-/// Sessions that were signed out at this gateway, so that a copy of their cookie is of no use here.
+/// Sessions that were signed out at this gateway. This gateway rejects any copy of their cookies.
 #[derive(Debug, Default)]
-pub(super) struct SignedOut(Mutex<Ids>);
+pub(super) struct SignedOutSessions(Mutex<Ids>);
 
 #[derive(Debug, Default)]
 struct Ids {
@@ -106,7 +109,7 @@ struct Ids {
     oldest_first: VecDeque<u64>,
 }
 
-impl SignedOut {
+impl SignedOutSessions {
     pub(super) fn add(&self, session: &Session) {
         let mut ids = self.ids();
         if ids.all.insert(session.id) {

@@ -1,13 +1,13 @@
-//! Signing in and out, and whose session a request's cookie is.
+//! Signing in and out, and authenticating a request by its session cookie.
 
 use super::Console;
-use super::session::{Session, same};
+use super::session::{Session, constant_time_eq};
 use crate::api::admin::error::{AdminError, Result};
-use crate::api::admin::response::{JSON, json, whole};
+use crate::api::admin::response::{JSON, buffered_response, json};
 use crate::api::audit::AUDIT;
 use crate::api::context::SESSION_COOKIE;
 use crate::api::identity::{Identity, identify};
-use crate::api::io::answer_body::AnswerBody;
+use crate::api::io::response_body::ResponseBody;
 use crate::proxies::Peer;
 use http::uri::Authority;
 use http::{HeaderValue, Response, StatusCode, header};
@@ -19,17 +19,17 @@ use ullage_s3_protocol::time::UnixMs;
 use ullage_s3_protocol::{ErrorCode, Head};
 use zeroize::ZeroizeOnDrop;
 
-/// The header with the session's token.
+/// The header that carries the session's CSRF token.
 const TOKEN: &str = "x-ullage-token";
 
-/// The document of `POST /console/api/session`.
+/// The request body of `POST /console/api/session`.
 #[derive(Deserialize, ZeroizeOnDrop)]
 pub(super) struct Keys {
     access_key: String,
     secret_key: String,
 }
 
-/// A session as its page sees it.
+/// The session as it is returned to the web page.
 #[derive(Serialize)]
 struct SessionView<'a> {
     user: &'a str,
@@ -43,74 +43,75 @@ struct SessionView<'a> {
     version: &'static str,
 }
 
-/// A session that holds, with its user.
-pub(super) struct SignedIn<'a> {
+/// A valid session and its user.
+pub(super) struct ConsoleUser<'a> {
     session: Session,
     identity: Identity<'a>,
 }
 
-impl SignedIn<'_> {
+impl ConsoleUser<'_> {
     pub(super) fn require_token(&self, head: &Head<'_>) -> Result<()> {
-        if same(
+        if constant_time_eq(
             head.header(TOKEN)?.unwrap_or_default(),
             &self.session.token(self.identity.secret()),
         ) {
             return Ok(());
         }
-        let why = "the request lacks this session's token: load the page again";
-        Err(AdminError::new(StatusCode::FORBIDDEN, "InvalidToken", why))
+        let message = "the session's CSRF token is missing or invalid: reload the page";
+        Err(AdminError::new(StatusCode::FORBIDDEN, "InvalidToken", message))
     }
 
-    fn audit(&self, peer: Peer, what: &str) {
-        info!(target: AUDIT, user = self.identity.name(), access_key = self.session.access_key, address = %peer.address, "{what}");
+    fn audit(&self, peer: Peer, event: &str) {
+        info!(target: AUDIT, user = self.identity.name(), access_key = self.session.access_key, address = %peer.address, "{event}");
     }
 }
 
 impl Console {
-    /// Whose request it is.
+    /// Returns the user whose session cookie the request carries.
     ///
     /// # Errors
-    /// 401 without a session that holds; 503 when that cannot be told.
-    pub(super) async fn signed_in(&self, head: &Head<'_>) -> Result<SignedIn<'_>> {
+    /// 401 if there is no valid session; 503 if the session cannot be verified.
+    pub(super) async fn signed_in(&self, head: &Head<'_>) -> Result<ConsoleUser<'_>> {
         if let Some(cookie) = cookie(head)?
             && let Some(session) = Session::parse(cookie)
-            && session.left_ms(self.shared.clock.wall()) > 0
+            && session.remaining_ms(self.shared.clock.wall()) > 0
             && !self.signed_out.contains(&session)
-            && let Some(identity) = self.holder(&session.access_key).await?
-            && session.is_proved_by(cookie, identity.secret())
+            && let Some(identity) = self.key_owner(&session.access_key).await?
+            && session.is_authentic(cookie, identity.secret())
         {
-            return Ok(SignedIn { session, identity });
+            return Ok(ConsoleUser { session, identity });
         }
         Err(AdminError::new(
             StatusCode::UNAUTHORIZED,
             "NoSession",
-            "there is no session, or it has ended: sign in",
+            "not signed in, or the session has expired: sign in again",
         ))
     }
 
-    /// # Errors
-    /// 403, the same for an unknown key and for a wrong secret.
+    /// Starts a session. An unknown access key and a wrong secret key fail with the same 403 error.
     pub(super) async fn sign_in(
         &self,
         head: &Head<'_>,
         keys: &Keys,
         peer: Peer,
-    ) -> Result<Response<AnswerBody>> {
-        // Keys are pasted, often with a blank or a line's end; a secret may also have blanks of its own there.
+    ) -> Result<Response<ResponseBody>> {
+        // Pasted keys often have surrounding spaces or a newline. However, a secret key may really begin or
+        // end with a space.
         let (access_key, secret) = (keys.access_key.trim(), keys.secret_key.as_str());
-        let holder = self.holder(access_key).await?;
-        let Some(identity) =
-            holder.filter(|it| same(it.secret(), secret) || same(it.secret(), secret.trim()))
-        else {
-            self.metrics.refused(&ErrorCode::SignatureDoesNotMatch.into());
+        let owner = self.key_owner(access_key).await?;
+        let Some(identity) = owner.filter(|it| {
+            constant_time_eq(it.secret(), secret) || constant_time_eq(it.secret(), secret.trim())
+        }) else {
+            self.metrics
+                .record_rejection(&ErrorCode::SignatureDoesNotMatch.into());
             return Err(AdminError::new(
                 StatusCode::FORBIDDEN,
                 "WrongKeys",
-                "the access key or the secret key is wrong",
+                "the access key or the secret key is incorrect",
             ));
         };
         let session = Session::begin(access_key, self.shared.random.number(), self.shared.clock.wall());
-        let user = SignedIn { session, identity };
+        let user = ConsoleUser { session, identity };
         user.audit(peer, "signed in to the console");
         self.renew(head, user, peer)
     }
@@ -118,9 +119,9 @@ impl Console {
     pub(super) fn renew(
         &self,
         head: &Head<'_>,
-        mut user: SignedIn<'_>,
+        mut user: ConsoleUser<'_>,
         peer: Peer,
-    ) -> Result<Response<AnswerBody>> {
+    ) -> Result<Response<ResponseBody>> {
         user.session.renew(self.shared.clock.wall());
         with_cookie(
             self.show(head, &user)?,
@@ -130,13 +131,13 @@ impl Console {
         )
     }
 
-    pub(super) fn show(&self, head: &Head<'_>, user: &SignedIn<'_>) -> Result<Response<AnswerBody>> {
+    pub(super) fn show(&self, head: &Head<'_>, user: &ConsoleUser<'_>) -> Result<Response<ResponseBody>> {
         let view = SessionView {
             user: user.identity.name(),
             access_key: &user.session.access_key,
             root: user.identity.caller().is_root(),
             token: user.session.token(user.identity.secret()),
-            expires_in_seconds: user.session.left_ms(self.shared.clock.wall()).div_ceil(1000),
+            expires_in_seconds: user.session.remaining_ms(self.shared.clock.wall()).div_ceil(1000),
             region: &self.shared.config.region,
             s3_url: self.shared.s3.url(head.host()),
             version: env!("CARGO_PKG_VERSION"),
@@ -147,16 +148,21 @@ impl Console {
     pub(super) fn sign_out(
         &self,
         head: &Head<'_>,
-        user: &SignedIn<'_>,
+        user: &ConsoleUser<'_>,
         peer: Peer,
-    ) -> Result<Response<AnswerBody>> {
+    ) -> Result<Response<ResponseBody>> {
         self.signed_out.add(&user.session);
         user.audit(peer, "signed out of the console");
-        with_cookie(whole(StatusCode::OK, JSON, "{}".into()), head, peer, None)
+        with_cookie(
+            buffered_response(StatusCode::OK, JSON, "{}".into()),
+            head,
+            peer,
+            None,
+        )
     }
 
-    /// Signs for `service` with the user's keys.
-    pub(super) fn signer(&self, user: &SignedIn<'_>, service: &str) -> Signer {
+    /// Returns a signer for `service` that uses the user's keys.
+    pub(super) fn signer(&self, user: &ConsoleUser<'_>, service: &str) -> Signer {
         let now = UnixMs(self.shared.clock.wall().0);
         Signer::new(
             &user.session.access_key,
@@ -167,7 +173,7 @@ impl Console {
         .with_clock(move || now)
     }
 
-    async fn holder(&self, access_key: &str) -> Result<Option<Identity<'_>>> {
+    async fn key_owner(&self, access_key: &str) -> Result<Option<Identity<'_>>> {
         if !(1..=ACCESS_KEY_BYTES_MAX).contains(&access_key.len()) {
             return Ok(None);
         }
@@ -179,7 +185,7 @@ impl Console {
     }
 }
 
-/// With the port in it: browsers keep cookies by host, and one host may have several stores.
+/// The name includes the port, because browsers scope cookies by host and one host may run several stores.
 fn cookie_name(head: &Head<'_>) -> String {
     match head
         .host()
@@ -192,10 +198,12 @@ fn cookie_name(head: &Head<'_>) -> String {
     }
 }
 
-/// Cookies of other programs on the host come along, and need not be text.
+/// Returns the session cookie. The browser also sends the cookies of other applications on the host, which
+/// may not be valid UTF-8.
 ///
 /// # Errors
-/// 400 for two: another page of the host has set one, perhaps to make the user work in its author's session.
+/// 400 if there are two session cookies: another page on the host has set one, possibly to make the user work
+/// in an attacker's session.
 fn cookie<'a>(head: &Head<'a>) -> Result<Option<&'a str>> {
     let name = cookie_name(head);
     let lines = head.headers().get_all(header::COOKIE).iter();
@@ -211,18 +219,19 @@ fn cookie<'a>(head: &Head<'a>) -> Result<Option<&'a str>> {
     match (found.next(), found.next()) {
         (first, None) => Ok(first),
         _ => Err(AdminError::invalid(
-            "another page has set a cookie with the console's name: delete this host's cookies in the browser",
+            "another page has set a cookie with the same name as the console's: delete this host's cookies in the browser",
         )),
     }
 }
 
-/// Sets the cookie, or removes it. Without `Path` it is for the folder of this request, wherever a proxy has put that.
+/// Sets or removes the cookie. It has no `Path`, so it applies to the directory of this request, whatever
+/// prefix a proxy has added.
 fn with_cookie(
-    mut response: Response<AnswerBody>,
+    mut response: Response<ResponseBody>,
     head: &Head<'_>,
     peer: Peer,
     value: Option<&str>,
-) -> Result<Response<AnswerBody>> {
+) -> Result<Response<ResponseBody>> {
     let mut line = format!(
         "{}={}; HttpOnly; SameSite=Strict",
         cookie_name(head),

@@ -78,7 +78,7 @@ async fn create(call: &Call, request: CreateAccount) -> Result<Account> {
     check_keys(call, &access_key, &secret)?;
     if !call.store.has_identities().await? {
         return Err(AdminError::conflict(
-            "accounts can be made when the upgrade has been finalized: `ullage admin upgrade finalize`",
+            "accounts cannot be created until the cluster upgrade is finalized: run `ullage admin upgrade finalize`",
         ));
     }
     let key = call.store.new_access_key(&access_key, &secret);
@@ -120,18 +120,20 @@ async fn delete(call: &Call, request: DeleteAccount) -> Result<Deleted> {
     })
 }
 
-/// The account of this number or name.
-pub(super) async fn find(call: &Call, named: &str) -> Result<AccountRow> {
-    let name = AccountId::parse(named).map_or_else(|| AccountName::Name(named.to_owned()), AccountName::Id);
+/// Looks up an account by number or name.
+pub(super) async fn find(call: &Call, name_or_id: &str) -> Result<AccountRow> {
+    let name = AccountId::parse(name_or_id)
+        .map_or_else(|| AccountName::Name(name_or_id.to_owned()), AccountName::Id);
     let found = call.store.account(name).await?;
     found.ok_or_else(|| {
         AdminError::not_found(format!(
-            "there is no account {named:?}: see `ullage admin account list`"
+            "account {name_or_id:?} does not exist: see `ullage admin account list`"
         ))
     })
 }
 
-/// Submits a command until all of it is done, with a line for what the line of the request cannot say.
+/// Submits a command repeatedly until it has completed, and writes an audit record with the details that the
+/// generic request record lacks.
 async fn audited(
     call: &Call,
     account: &str,
@@ -139,7 +141,7 @@ async fn audited(
     command: IdentityCommand,
 ) -> Result<()> {
     let line = AuditLine::new(|outcome| {
-        info!(target: AUDIT, user = call.name, account, access_key, outcome, "a change of an account");
+        info!(target: AUDIT, user = call.name, account, access_key, outcome, "account change");
     });
     let change = async {
         while call.store.change_identities(command.clone()).await? == IdentityReply::More {}
@@ -153,13 +155,13 @@ fn check_names(name: &str, email: Option<&str>) -> Result<()> {
         |text: &str| (1..=NAME_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control);
     if !is_text(name) || AccountId::parse(name).is_some() {
         return Err(AdminError::invalid(format!(
-            "an account's name has 1 to {NAME_BYTES_MAX} bytes and no control characters, and is not 12 digits"
+            "an account name must be 1 to {NAME_BYTES_MAX} bytes long, must not contain control characters, and must not be a 12-digit number"
         )));
     }
     match email {
-        Some(email) if !is_text(email) || !email.contains('@') || email.contains(' ') => {
-            Err(AdminError::invalid(format!("{email:?} is no mail address")))
-        }
+        Some(email) if !is_text(email) || !email.contains('@') || email.contains(' ') => Err(
+            AdminError::invalid(format!("{email:?} is not a valid email address")),
+        ),
         _ => Ok(()),
     }
 }

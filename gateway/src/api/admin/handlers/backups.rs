@@ -1,11 +1,11 @@
-//! Backups of the metadata, and what vendors keep that no backup knew.
+//! Metadata backups, and the quarantined copies that vendors hold but a restored backup does not list.
 
 use crate::api::admin::call::{Call, Handler, PendingResponse, handler};
 use crate::api::admin::error::Result;
-use crate::api::io::answer_body::AnswerBody;
+use crate::api::io::response_body::ResponseBody;
 use http::{HeaderValue, Response, header};
 use ullage_admin_api::backups::{EndQuarantine, EndedQuarantine, GetBackup, RecordBackup, RecordedBackup};
-use ullage_admin_api::{Received, Request as _};
+use ullage_admin_api::{ReceivedRequest, Request as _};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::epoch::BACKUP_LEVEL;
 use ullage_protocol::members::MembersRequest;
@@ -19,9 +19,9 @@ pub(super) const HANDLERS: &[Handler] = &[
     handler!(EndQuarantine => end_quarantine),
 ];
 
-fn stream<'a>(call: &'a Call, _: Received<'a>) -> PendingResponse<'a> {
+fn stream<'a>(call: &'a Call, _: ReceivedRequest<'a>) -> PendingResponse<'a> {
     Box::pin(async move {
-        let mut response = Response::new(AnswerBody::Streamed(call.store.backup().await?));
+        let mut response = Response::new(ResponseBody::Streamed(call.store.backup().await?));
         let kind = HeaderValue::from_static("application/octet-stream");
         response.headers_mut().insert(header::CONTENT_TYPE, kind);
         Ok(response)

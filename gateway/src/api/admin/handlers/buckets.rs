@@ -1,4 +1,4 @@
-//! Buckets for operators: what they hold, exactly, and what they may hold.
+//! Bucket administration: exact usage, settings and quotas.
 
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
@@ -14,8 +14,8 @@ use std::future::Future;
 use std::sync::Arc;
 use tracing::info;
 use ullage_admin_api::buckets::{
-    Bucket, BucketDetails, BucketPage, BucketQuota, GetBucket, ListBuckets, SetBucket, SetBucketQuota,
-    WantedBucket,
+    Bucket, BucketDetails, BucketPage, BucketQuota, BucketSettingsUpdate, GetBucket, ListBuckets, SetBucket,
+    SetBucketQuota,
 };
 use ullage_model::ids::AccountId;
 use ullage_model::namespace::rows::{BucketAccess, BucketDocumentKind, BucketRow, Quota};
@@ -37,9 +37,9 @@ async fn list(call: &Call, ListBuckets { after }: ListBuckets) -> Result<BucketP
         .await?;
     let next = rows.last().map(|row| row.name.clone()).filter(|_| more);
     let usage = call.store.usage_of(rows.iter().map(|row| row.bucket).collect());
-    let shown = rows.into_iter().zip(usage.await?);
+    let with_usage = rows.into_iter().zip(usage.await?);
     Ok(BucketPage {
-        buckets: shown.map(|(row, usage)| Bucket::new(row, usage)).collect(),
+        buckets: with_usage.map(|(row, usage)| Bucket::new(row, usage)).collect(),
         next,
     })
 }
@@ -48,7 +48,7 @@ async fn get(call: &Call, request: GetBucket) -> Result<BucketDetails> {
     show(call, &request.bucket).await
 }
 
-/// One bucket as it is now.
+/// Returns the current details of a bucket.
 async fn show(call: &Call, name: &str) -> Result<BucketDetails> {
     let row = find(call, name).await?;
     let usage = call.store.usage(row.bucket).await?;
@@ -66,11 +66,11 @@ async fn show(call: &Call, name: &str) -> Result<BucketDetails> {
 }
 
 async fn set(call: &Call, request: SetBucket) -> Result<BucketDetails> {
-    let (name, WantedBucket { versioning, policy }) = (request.bucket.as_str(), request.body);
+    let (name, BucketSettingsUpdate { versioning, policy }) = (request.bucket.as_str(), request.body);
     check_bucket_name(name)?;
     let policy = match &policy {
         Some(document) => {
-            let account = match call.store.directory().bucket(name).await {
+            let account = match call.store.settings_cache().bucket(name).await {
                 Err(Error::Rejected(Rejection::NoSuchBucket)) => AccountId::FIRST,
                 found => found?.account(),
             };
@@ -78,13 +78,13 @@ async fn set(call: &Call, request: SetBucket) -> Result<BucketDetails> {
         }
         None => None,
     };
-    // What the line of the request cannot say, because it stands in the document.
+    // The generic audit record for the request lacks these values, because they are in the body.
     let line = AuditLine::new(|outcome| {
         let policy = policy.is_some();
-        info!(target: AUDIT, user = call.name, bucket = name, ?versioning, policy, outcome, "a bucket");
+        info!(target: AUDIT, user = call.name, bucket = name, ?versioning, policy, outcome, "bucket settings change");
     });
     let set = async {
-        make(call, name).await?;
+        create_if_missing(call, name).await?;
         let (store, actor) = (&call.store, call.caller.actor);
         if let Some(versioning) = versioning {
             let set = |bucket: Arc<Settings>| async move {
@@ -92,11 +92,11 @@ async fn set(call: &Call, request: SetBucket) -> Result<BucketDetails> {
                     .set_versioning(actor, bucket_ref(&bucket), versioning.into())
                     .await?)
             };
-            under_settings(call, name, set).await?;
+            with_current_settings(call, name, set).await?;
         }
         if let Some(policy) = &policy {
             let set = |bucket: Arc<Settings>| async move { policy.set(store, actor, &bucket).await };
-            under_settings(call, name, set).await?;
+            with_current_settings(call, name, set).await?;
         }
         Ok(())
     };
@@ -104,32 +104,33 @@ async fn set(call: &Call, request: SetBucket) -> Result<BucketDetails> {
     show(call, name).await
 }
 
-/// Makes a bucket, if there is none of this name.
-async fn make(call: &Call, name: &str) -> Result<()> {
-    match call.store.directory().bucket(name).await {
+/// Creates the bucket unless it already exists.
+async fn create_if_missing(call: &Call, name: &str) -> Result<()> {
+    match call.store.settings_cache().bucket(name).await {
         Err(Error::Rejected(Rejection::NoSuchBucket)) => {}
         found => return Ok(found.map(drop)?),
     }
     check_new_bucket_name(name)?;
     let access = BucketAccess::default();
-    let made = call
+    let created = call
         .store
         .create_bucket(call.caller.actor, name, &call.shared.config.region, access);
-    match made.await {
-        // Somebody else was first.
+    match created.await {
+        // A concurrent request created it first.
         Err(Error::Rejected(Rejection::BucketExists { .. })) => Ok(()),
-        made => Ok(made.map(drop)?),
+        created => Ok(created.map(drop)?),
     }
 }
 
-/// Lets `change` have the bucket's present settings, and again when they changed under it, within bounds.
-async fn under_settings<F>(call: &Call, name: &str, change: impl Fn(Arc<Settings>) -> F) -> Result<()>
+/// Calls `change` with the bucket's current settings, and retries a limited number of times if they change
+/// concurrently.
+async fn with_current_settings<F>(call: &Call, name: &str, change: impl Fn(Arc<Settings>) -> F) -> Result<()>
 where
     F: Future<Output = std::result::Result<(), PutError<S3Error>>>,
 {
     let mut tries = 0;
     loop {
-        let bucket = call.store.directory().bucket(name).await?;
+        let bucket = call.store.settings_cache().bucket(name).await?;
         match change(bucket).await {
             Ok(()) => return Ok(()),
             Err(PutError::Failed(Error::StaleSettings)) if tries < STALE_SETTINGS_RETRIES => tries += 1,
@@ -142,19 +143,19 @@ where
 async fn set_quota(call: &Call, request: SetBucketQuota) -> Result<BucketDetails> {
     let (name, BucketQuota { bytes, objects }) = (request.bucket.as_str(), request.body);
     let row = find(call, name).await?;
-    // What the line of the request cannot say, because it stands in the document.
+    // The generic audit record for the request lacks these values, because they are in the body.
     let line = AuditLine::new(|outcome| {
-        info!(target: AUDIT, user = call.name, bucket = name, ?bytes, ?objects, outcome, "a bucket's quota");
+        info!(target: AUDIT, user = call.name, bucket = name, ?bytes, ?objects, outcome, "bucket quota change");
     });
     let set = async { Ok(call.store.set_quota(&row, Quota { bytes, objects }).await?) };
     line.during(set, |error: &AdminError| error.code).await?;
     show(call, name).await
 }
 
-/// The bucket of this name, whatever is cached.
+/// Looks up a bucket by name, bypassing the cache.
 async fn find(call: &Call, name: &str) -> Result<BucketRow> {
-    // Of all names that begin with it, it is the first.
+    // The name itself sorts first among all names that have it as a prefix.
     let (rows, _) = call.store.buckets(name.to_owned(), None, 1).await?;
     let row = rows.into_iter().find(|row| row.name == name);
-    row.ok_or_else(|| AdminError::not_found(format!("there is no bucket {name:?}")))
+    row.ok_or_else(|| AdminError::not_found(format!("bucket {name:?} does not exist")))
 }

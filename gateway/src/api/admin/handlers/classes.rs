@@ -1,4 +1,4 @@
-//! Classes: the rules by which chunks are placed.
+//! Storage classes, which are the placement rules for chunks.
 
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
@@ -25,17 +25,17 @@ async fn set(call: &Call, SetClass { name, body: rule }: SetClass) -> Result<Cla
     let valid = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-');
     if name.is_empty() || name.len() > STORAGE_CLASS_BYTES_MAX || !name.bytes().all(valid) {
         return Err(AdminError::invalid(format!(
-            "a class's name is 1 to {STORAGE_CLASS_BYTES_MAX} letters, digits, _ and -"
+            "a class name must be 1 to {STORAGE_CLASS_BYTES_MAX} characters long and contain only letters, digits, _ and -"
         )));
     }
-    let (says_least, has_owner_limit) = (rule.least.is_some(), rule.max_copies_per_owner.is_some());
+    let (sets_write_quorum, has_owner_limit) = (rule.least.is_some(), rule.max_copies_per_owner.is_some());
     let row = rule.into_row(name);
     let can_have_limit = call.store.view().format_level >= TRUST_LEVEL;
     if row.bounds.max_copies_per_owner.is_some() || (has_owner_limit && can_have_limit) {
         let command = AdminCommand::SetClass(Box::new(row.clone()));
         call.store.administer(command).await?;
     } else {
-        call.store.set_class(row.clone(), says_least).await?;
+        call.store.set_class(row.clone(), sets_write_quorum).await?;
     }
     let rows = call.store.classes().await?;
     let set = rows.into_iter().find(|known| known.name == row.name);
@@ -55,7 +55,7 @@ async fn update(call: &Call, UpdateClass { name, body }: UpdateClass) -> Result<
     row.map(Class::from).ok_or_else(deleted)
 }
 
-/// Deletes an unused class, or works towards that in a large store.
+/// Deletes an unused class. In a large store, one request may only make progress towards that.
 async fn delete(call: &Call, DeleteClass { name }: DeleteClass) -> Result<DeletedClass> {
     let deleted = call.store.delete_class(&name).await?;
     if deleted {

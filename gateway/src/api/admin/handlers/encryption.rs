@@ -1,4 +1,4 @@
-//! The ring of KMS keys, and the rotation of the key-encryption key.
+//! KMS key management, and rotation of the key-encryption key (KEK).
 
 use super::accounts;
 use crate::api::admin::call::{Call, Handler, handler};
@@ -19,10 +19,11 @@ use ullage_model::namespace::encryption::rewrap::RewrapProgress;
 use ullage_model::rejection::EncryptionProblem;
 use ullage_s3_protocol::sse::kms::{arn, parse_name};
 
-/// With `alias/` before it, 256 as at Amazon (AWS KMS API reference, "CreateAlias").
+/// Together with the `alias/` prefix, this gives Amazon's limit of 256 (AWS KMS API reference,
+/// "CreateAlias").
 const ALIAS_BYTES_MAX: usize = 250;
-/// For so long one request begins further pages of a rotation.
-const REWRAP_FOR: Duration = Duration::from_secs(1);
+/// How long one request keeps starting new pages of a rotation.
+const REWRAP_TIME_BUDGET: Duration = Duration::from_secs(1);
 
 pub(super) const HANDLERS: &[Handler] = &[
     handler!(ListKmsKeys => keys),
@@ -38,20 +39,20 @@ async fn keys(call: &Call, _: ListKmsKeys) -> Result<Vec<KeyView>> {
     Ok(keys.iter().map(|key| key_view(call, key)).collect())
 }
 
-async fn change_key(call: &Call, ChangeKmsKey { body: asked }: ChangeKmsKey) -> Result<KeyView> {
+async fn change_key(call: &Call, ChangeKmsKey { body: request }: ChangeKmsKey) -> Result<KeyView> {
     require_level(call).await?;
-    let account = match &asked.account {
-        Some(named) => accounts::find(call, named).await?.account,
+    let account = match &request.account {
+        Some(name_or_id) => accounts::find(call, name_or_id).await?.account,
         None => AccountId::FIRST,
     };
     let line = AuditLine::new(|outcome| {
-        info!(target: AUDIT, user = call.name, key = asked.key, %account, action = ?asked.action, outcome, "a KMS key");
+        info!(target: AUDIT, user = call.name, key = request.key, %account, action = ?request.action, outcome, "KMS key change");
     });
     let changed = async {
-        let (store, name) = (&call.store, parse_name(&asked.key, account));
-        let key = || find(call, &name, &asked.key);
-        match asked.action {
-            KeyAction::Create => return Ok(store.create_kms_key(account, new_alias(&asked.key)?).await?),
+        let (store, name) = (&call.store, parse_name(&request.key, account));
+        let key = || find(call, &name, &request.key);
+        match request.action {
+            KeyAction::Create => return Ok(store.create_kms_key(account, new_alias(&request.key)?).await?),
             KeyAction::Rotate => store.rotate_kms_key(key().await?.id).await?,
             KeyAction::Enable => store.set_kms_key_enabled(key().await?.id, true).await?,
             KeyAction::Disable => store.set_kms_key_enabled(key().await?.id, false).await?,
@@ -82,7 +83,7 @@ fn new_alias(given: &str) -> Result<&str> {
         && !alias.starts_with("aws/")
         && KmsKeyId::parse(alias).is_none();
     is_valid.then_some(alias).ok_or_else(|| {
-        AdminError::invalid(format!("a key's name has 1 to {ALIAS_BYTES_MAX} letters, digits, /, _ and -, does not begin with aws/, and is no UUID"))
+        AdminError::invalid(format!("a key name must be 1 to {ALIAS_BYTES_MAX} characters long, contain only letters, digits, /, _ and -, and must not start with aws/ or be a UUID"))
     })
 }
 
@@ -91,21 +92,22 @@ async fn kek(call: &Call, _: GetKek) -> Result<Kek> {
     Ok(kek_view(call, call.store.kek_status().await?))
 }
 
-/// Takes a rotation some steps further, or begins one if none is under way.
+/// Advances the current rotation by a few steps, or starts one if none is in progress.
 async fn rotate_kek(call: &Call, _: RotateKek) -> Result<Kek> {
     require_level(call).await?;
     let store = &call.store;
     if unfinished(&store.kek_status().await?).is_none() && !Box::pin(store.switch_kek()).await? {
         return Err(AdminError::conflict(
-            "no rotation is under way, and this gateway holds no new key: add one from `ullage keygen` as another line to \
-             the kek_file of every gateway (DIR/kek of a standalone store), and restart them",
+            "no rotation is in progress and this gateway has no new key: generate one with `ullage \
+             keygen`, add it as another line to every gateway's kek_file (DIR/kek for a standalone \
+             store), and restart the gateways",
         ));
     }
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
         let status = store.kek_status().await?;
         match unfinished(&status) {
-            Some(progress) if !is_waiting(&status) && began.elapsed() < REWRAP_FOR => {
+            Some(progress) if !is_waiting(&status) && started.elapsed() < REWRAP_TIME_BUDGET => {
                 Box::pin(store.rewrap_page(progress.clone())).await?
             }
             _ => return Ok(kek_view(call, status)),
@@ -120,7 +122,7 @@ fn unfinished(status: &KekStatus) -> Option<&RewrapProgress> {
         .filter(|progress| progress.cursor.is_some())
 }
 
-/// Whether a gateway still wraps with the KEK before.
+/// Returns whether any gateway still wraps keys with the previous KEK.
 fn is_waiting(status: &KekStatus) -> bool {
     unfinished(status).is_some_and(|progress| {
         status
@@ -160,7 +162,7 @@ async fn require_level(call: &Call) -> Result<()> {
     }
     if is_below() {
         return Err(AdminError::conflict(
-            "keys can be managed when the upgrade of this store has been finalized: `ullage admin upgrade finalize`",
+            "keys cannot be managed until the cluster upgrade is finalized: run `ullage admin upgrade finalize`",
         ));
     }
     Ok(())

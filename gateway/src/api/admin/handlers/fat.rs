@@ -1,7 +1,9 @@
-//! What the FAT says of a vendor, an object or a user, and what a vendor's local FAT says.
+//! Queries of the FAT by vendor, object or user, and of a vendor's local FAT.
 
-use super::objects::{SpanPages, invalid_position, object_named, object_position, parse_position, too_many};
-use super::{own_objects, past, users};
+use super::objects::{
+    SpanPages, find_object, invalid_position, object_position, parse_position, too_many_chunks,
+};
+use super::{own_objects, point_in_time, users};
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::Result;
 use crate::api::limits::{ADMIN_PAGE_COPIES, ADMIN_PAGE_OBJECTS, FAT_CHUNKS_SHOWN_MAX};
@@ -10,7 +12,7 @@ use ullage_admin_api::fat::{
     ListLostObjects, ListUserObjects, ListedObject, LocalCopy, LocalCopyPage, ObjectPage,
 };
 use ullage_model::ids::CopyId;
-use ullage_model::namespace::lookup::UserObjectsAfter;
+use ullage_model::namespace::lookup::UserObjectsCursor;
 
 pub(super) const HANDLERS: &[Handler] = &[
     handler!(GetFatObject => object),
@@ -23,18 +25,20 @@ pub(super) const HANDLERS: &[Handler] = &[
 
 async fn object(call: &Call, request: GetFatObject) -> Result<FatObject> {
     if let Some(at) = &request.at {
-        return past::object_at(call, &request, at).await;
+        return point_in_time::object_at(call, &request, at).await;
     }
-    let version = object_named(call, &request.bucket, &request.key, request.version.as_deref()).await?;
-    let mut shown = FatObject::new(request.bucket, request.key, &version);
+    let version = find_object(call, &request.bucket, &request.key, request.version.as_deref()).await?;
+    let mut fat_object = FatObject::new(request.bucket, request.key, &version);
     let mut pages = SpanPages::of(&call.store, &version);
     while let Some(spans) = pages.next().await? {
-        shown.chunks.extend(spans.into_iter().filter_map(FatChunk::of));
-        if shown.chunks.len() > FAT_CHUNKS_SHOWN_MAX {
-            return Err(too_many());
+        fat_object
+            .chunks
+            .extend(spans.into_iter().filter_map(FatChunk::of));
+        if fat_object.chunks.len() > FAT_CHUNKS_SHOWN_MAX {
+            return Err(too_many_chunks());
         }
     }
-    Ok(shown)
+    Ok(fat_object)
 }
 
 async fn user_objects(call: &Call, request: ListUserObjects) -> Result<ObjectPage> {
@@ -103,19 +107,19 @@ async fn leases(call: &Call, _: ListLeases) -> Result<Vec<Lease>> {
     Ok(rows.map(|(row, of)| Lease::new(row, of, now)).collect())
 }
 
-/// Where a listing of objects is to go on.
-fn after_object(after: Option<String>) -> Result<Option<UserObjectsAfter>> {
+/// Parses the pagination cursor of an object listing.
+fn after_object(after: Option<String>) -> Result<Option<UserObjectsCursor>> {
     after
         .map(|text| parse_position(&text).ok_or_else(invalid_position))
         .transpose()
 }
 
-/// Where a listing of copies goes on, as text.
+/// Encodes the pagination cursor of a copy listing.
 fn copy_position(copy: CopyId) -> String {
     hex::encode(copy.to_bytes())
 }
 
-/// Where a listing of copies is to go on: the inverse of [`copy_position`].
+/// Parses the pagination cursor of a copy listing. The inverse of [`copy_position`].
 fn after_copy(after: Option<String>) -> Result<Option<CopyId>> {
     let Some(text) = after else {
         return Ok(None);

@@ -2,11 +2,11 @@
 
 use crate::api::admin::call::{Call, Handler, PendingResponse, handler};
 use crate::api::admin::error::Result;
-use crate::api::admin::response::{JSON, whole};
+use crate::api::admin::response::{JSON, buffered_response};
 use crate::cluster::paths::PathView;
 use http::StatusCode;
 use ullage_admin_api::gateway::{GetOpenApi, GetRates, ListPaths, RequestTotals, VendorPath};
-use ullage_admin_api::{Received, Request as _};
+use ullage_admin_api::{ReceivedRequest, Request as _};
 
 const OPENAPI: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/openapi.json"));
 
@@ -27,8 +27,8 @@ async fn rates(call: &Call, _: GetRates) -> Result<RequestTotals> {
     Ok(call.counters.totals(&call.shared))
 }
 
-fn openapi<'a>(_: &'a Call, _: Received<'a>) -> PendingResponse<'a> {
-    Box::pin(async { Ok(whole(StatusCode::OK, JSON, OPENAPI.into())) })
+fn openapi<'a>(_: &'a Call, _: ReceivedRequest<'a>) -> PendingResponse<'a> {
+    Box::pin(async { Ok(buffered_response(StatusCode::OK, JSON, OPENAPI.into())) })
 }
 
 fn path(view: PathView) -> VendorPath {
@@ -45,6 +45,6 @@ fn path(view: PathView) -> VendorPath {
         failure_rate: view.failures,
         in_flight: view.in_flight,
         direct: view.direct,
-        discarded: view.discarded.map(|why| why.to_string()),
+        discarded: view.avoided.map(|reason| reason.to_string()),
     }
 }

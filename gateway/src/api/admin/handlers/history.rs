@@ -1,46 +1,46 @@
-//! What happened to an object's copies since it was stored: moves, losses, what became of their vendors.
+//! The history of an object's copies since it was stored: moves, losses, and state changes of their vendors.
 
-use super::objects::{SpanPages, object_named, vendor_names};
-use super::past::{load_vendors, place};
+use super::objects::{SpanPages, find_object, vendor_names};
+use super::point_in_time::{load_vendors, place};
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::limits::FAT_CHUNKS_SHOWN_MAX;
 use std::collections::BTreeMap;
 use ullage_admin_api::history::{GetHistory, HistoryBuilder, HistoryEntry};
 use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::rows::PastOf;
+use ullage_model::fat::rows::HistorySubject;
 use ullage_model::ids::ChunkId;
-use ullage_model::limits::PAST_ASKED_MAX;
-use ullage_model::namespace::lookup::SpanPlace;
+use ullage_model::limits::HISTORY_SUBJECTS_PER_QUERY;
+use ullage_model::namespace::lookup::SpanLocation;
 
 pub(super) const HANDLERS: &[Handler] = &[handler!(GetHistory => history)];
 
 async fn history(call: &Call, request: GetHistory) -> Result<Vec<HistoryEntry>> {
-    let version = object_named(call, &request.bucket, &request.key, request.version.as_deref()).await?;
+    let version = find_object(call, &request.bucket, &request.key, request.version.as_deref()).await?;
     let names = vendor_names(call).await?;
     let now = (call.store.status().await?.cluster_time, WallTime(call.now.0));
     let mut history = HistoryBuilder::new(version.modified, now);
     let (mut pages, mut vendors) = (SpanPages::of(&call.store, &version), BTreeMap::new());
     while let Some(spans) = pages.next().await? {
-        let chunks: Vec<(ChunkId, PastOf)> = spans
+        let chunks: Vec<(ChunkId, HistorySubject)> = spans
             .iter()
             .filter_map(|span| match &span.place {
-                SpanPlace::Chunk { row, .. } => Some((row.chunk, PastOf::Chunk(place(span)?))),
-                SpanPlace::Inline(_) => None,
+                SpanLocation::Chunk { row, .. } => Some((row.chunk, HistorySubject::Chunk(place(span)?))),
+                SpanLocation::Inline(_) => None,
             })
             .collect();
-        for page in chunks.chunks(PAST_ASKED_MAX) {
-            let of: Vec<PastOf> = page.iter().map(|(_, of)| *of).collect();
-            let pasts = call.store.past(&of, WallTime(0)).await?;
-            let met = history.vendors_of(&pasts);
-            load_vendors(call, &mut vendors, met, version.modified).await?;
-            for ((chunk, _), past) in page.iter().zip(&pasts) {
-                history.add(*chunk, past, &vendors);
+        for page in chunks.chunks(HISTORY_SUBJECTS_PER_QUERY) {
+            let subjects: Vec<HistorySubject> = page.iter().map(|(_, subjects)| *subjects).collect();
+            let histories = call.store.past(&subjects, WallTime(0)).await?;
+            let involved_vendors = history.vendors_of(&histories);
+            load_vendors(call, &mut vendors, involved_vendors, version.modified).await?;
+            for ((chunk, _), chunk_history) in page.iter().zip(&histories) {
+                history.add(*chunk, chunk_history, &vendors);
             }
         }
         if history.event_count() > FAT_CHUNKS_SHOWN_MAX {
             return Err(AdminError::invalid(format!(
-                "more than {FAT_CHUNKS_SHOWN_MAX} things happened to the object's chunks, too many to show at once"
+                "the object's history has more than {FAT_CHUNKS_SHOWN_MAX} events, which is too many to return in one response"
             )));
         }
     }

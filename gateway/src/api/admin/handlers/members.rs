@@ -1,4 +1,4 @@
-//! The membership of the metadata service.
+//! Membership of the metadata service.
 
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
@@ -23,7 +23,7 @@ async fn add(call: &Call, AddMember { body: new }: AddMember) -> Result<Members>
     let port = new.address.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
     if !matches!(port, Some(Ok(_))) || new.address.len() > NAME_BYTES_MAX {
         return Err(AdminError::invalid(format!(
-            "{:?} is not HOST:PORT, as a node advertises it",
+            "invalid address {:?}: expected HOST:PORT, as advertised by the node",
             new.address
         )));
     }
@@ -33,7 +33,7 @@ async fn add(call: &Call, AddMember { body: new }: AddMember) -> Result<Members>
         replaces,
     };
     let line = AuditLine::new(|outcome| {
-        info!(target: AUDIT, user = call.name, address = new.address, ?replaces, outcome, "a metadata node is to be a member");
+        info!(target: AUDIT, user = call.name, address = new.address, ?replaces, outcome, "metadata node addition");
     });
     let added = async { Ok(call.store.members(request).await?.into()) };
     line.during(added, |error: &AdminError| error.code).await

@@ -1,10 +1,11 @@
-//! The handlers of the admin API, in one file for each family of routes in `ullage_admin_api`.
+//! The handlers of the admin API, with one file for each family of routes in `ullage_admin_api`.
 
 mod accounts;
 mod backups;
 mod buckets;
 mod classes;
 mod encryption;
+mod explain;
 mod fat;
 mod gateway;
 mod history;
@@ -12,9 +13,10 @@ mod members;
 mod moves;
 mod objects;
 mod own_objects;
-mod past;
+mod point_in_time;
 mod prices;
 mod proof;
+mod repair;
 mod reservations;
 mod scrubs;
 mod settlement;
@@ -22,17 +24,15 @@ mod status;
 mod targets;
 mod trust;
 mod upgrade;
-mod upkeep;
 mod users;
 mod vendors;
 mod what_if;
-mod why;
 
 use super::call::{Call, Handler};
 use super::error::{AdminError, Result};
-use crate::api::io::answer_body::AnswerBody;
+use crate::api::io::response_body::ResponseBody;
 use http::Response;
-use ullage_admin_api::{Access, Received, Route, RouteError};
+use ullage_admin_api::{Access, ReceivedRequest, Route, RouteError};
 use ullage_transport::vendor_names::VendorNames;
 
 const FAMILIES: &[&[Handler]] = &[
@@ -55,19 +55,19 @@ const FAMILIES: &[&[Handler]] = &[
     targets::HANDLERS,
     trust::HANDLERS,
     upgrade::HANDLERS,
-    upkeep::HANDLERS,
+    repair::HANDLERS,
     users::HANDLERS,
     vendors::HANDLERS,
     what_if::HANDLERS,
-    why::HANDLERS,
+    explain::HANDLERS,
 ];
 
 /// Authorizes a request and runs its handler. A denied request is not parsed, so its response reveals nothing.
 pub(super) async fn handle(
     route: &Route,
     call: &Call,
-    received: Received<'_>,
-) -> Result<Response<AnswerBody>> {
+    received: ReceivedRequest<'_>,
+) -> Result<Response<ResponseBody>> {
     match route.access {
         Access::Root => call.require_root()?,
         Access::User => {}

@@ -1,4 +1,4 @@
-//! The state, the pause and the rate limit of repair and of rebalancing.
+//! Status, pausing and rate limits of repair and rebalancing.
 
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};

@@ -1,4 +1,5 @@
-//! What the handlers about objects share: looking an object up, reading its spans, and positions in listings.
+//! Helpers shared by the object handlers: looking up an object, reading its spans, and encoding listing
+//! positions.
 
 use crate::api::admin::call::Call;
 use crate::api::admin::error::{AdminError, Result};
@@ -9,32 +10,32 @@ use crate::data::store::Store;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use ullage_model::ids::{VendorId, VersionId, VersionName};
-use ullage_model::namespace::lookup::{LocatedSpan, UserObjectsAfter};
+use ullage_model::namespace::lookup::{LocatedSpan, UserObjectsCursor};
 use ullage_model::namespace::rows::VersionRow;
 
-/// The version that `bucket`, `key` and `version` name.
-pub(super) async fn object_named(
+/// Looks up the object version that `bucket`, `key` and `version` identify.
+pub(super) async fn find_object(
     call: &Call,
     bucket: &str,
     key: &str,
     version: Option<&str>,
 ) -> Result<VersionRow> {
-    let (bucket, name) = name_of_object(call, bucket, key, version).await?;
+    let (bucket, name) = resolve_object_name(call, bucket, key, version).await?;
     let found = call.store.head(&bucket, &name).await?.found();
-    Ok(found.ok_or_else(|| no_such(&bucket, &name))?.version)
+    Ok(found.ok_or_else(|| no_such_object(&bucket, &name))?.version)
 }
 
-/// What `bucket`, `key` and `version` name, in a bucket that there is.
-pub(super) async fn name_of_object(
+/// Looks up the bucket and builds the object's name. Does not check that the object exists.
+pub(super) async fn resolve_object_name(
     call: &Call,
     bucket: &str,
     key: &str,
     version: Option<&str>,
 ) -> Result<(Arc<Bucket>, ObjectName)> {
     let version = version.map(|text| {
-        VersionName::parse(text).ok_or_else(|| AdminError::invalid("version does not name a version"))
+        VersionName::parse(text).ok_or_else(|| AdminError::invalid("`version` is not a valid version ID"))
     });
-    let bucket = call.store.directory().bucket(bucket).await?;
+    let bucket = call.store.settings_cache().bucket(bucket).await?;
     let name = ObjectName {
         bucket: bucket.bucket,
         key: key.to_owned(),
@@ -44,17 +45,16 @@ pub(super) async fn name_of_object(
     Ok((bucket, name))
 }
 
-pub(super) fn no_such(bucket: &Bucket, name: &ObjectName) -> AdminError {
+pub(super) fn no_such_object(bucket: &Bucket, name: &ObjectName) -> AdminError {
     AdminError::not_found(format!(
-        "there is no object {:?} in bucket {}",
+        "object {:?} does not exist in bucket {}",
         name.key, bucket.name
     ))
 }
 
-/// There are more chunks than the API shows.
-pub(super) fn too_many() -> AdminError {
+pub(super) fn too_many_chunks() -> AdminError {
     AdminError::invalid(format!(
-        "the object has more than {FAT_CHUNKS_SHOWN_MAX} chunks, too many to show at once"
+        "the object has more than {FAT_CHUNKS_SHOWN_MAX} chunks, which is too many to return in one response"
     ))
 }
 
@@ -63,7 +63,7 @@ pub(super) async fn vendor_names(call: &Call) -> Result<BTreeMap<VendorId, Strin
     Ok(vendors.map(|(row, _)| (row.vendor, row.name)).collect())
 }
 
-/// The way over an object's spans, a page of the table at a time.
+/// Iterates over an object's spans, one page of the FAT at a time.
 pub(super) struct SpanPages<'a> {
     store: &'a Store,
     version: &'a VersionRow,
@@ -72,7 +72,7 @@ pub(super) struct SpanPages<'a> {
 
 impl<'a> SpanPages<'a> {
     pub(super) fn of(store: &'a Store, version: &'a VersionRow) -> Self {
-        // What is inlined has no chunks.
+        // Inline objects have no chunks.
         let offset = match version.content.is_inlined() {
             true => version.bytes,
             false => 0,
@@ -84,7 +84,7 @@ impl<'a> SpanPages<'a> {
         }
     }
 
-    /// The next page; `None` behind the last.
+    /// Returns the next page, or `None` after the last one.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<LocatedSpan>>> {
         if self.offset >= self.version.bytes {
             return Ok(None);
@@ -95,7 +95,7 @@ impl<'a> SpanPages<'a> {
             .map_or(self.offset, |span| span.offset.saturating_add(span.bytes));
         if end <= self.offset {
             return Err(AdminError::conflict(
-                "the object was replaced while it was looked at; try again",
+                "the object was replaced while it was being inspected; try again",
             ));
         }
         self.offset = end;
@@ -103,8 +103,8 @@ impl<'a> SpanPages<'a> {
     }
 }
 
-/// Where a listing of objects goes on, as text: `bucket/`, or `bucket/version/key`.
-pub(super) fn object_position((bucket, within): UserObjectsAfter) -> String {
+/// Encodes a position in an object listing as `bucket/` or `bucket/version/key`.
+pub(super) fn object_position((bucket, within): UserObjectsCursor) -> String {
     match within {
         Some((key, version)) => format!("{bucket}/{version}/{key}"),
         None => format!("{bucket}/"),
@@ -112,7 +112,7 @@ pub(super) fn object_position((bucket, within): UserObjectsAfter) -> String {
 }
 
 /// The inverse of [`object_position`].
-pub(super) fn parse_position(text: &str) -> Option<UserObjectsAfter> {
+pub(super) fn parse_position(text: &str) -> Option<UserObjectsCursor> {
     let (bucket, within) = text.split_once('/')?;
     let within = match within {
         "" => None,
@@ -125,5 +125,5 @@ pub(super) fn parse_position(text: &str) -> Option<UserObjectsAfter> {
 }
 
 pub(super) fn invalid_position() -> AdminError {
-    AdminError::invalid("after is not a position of this listing")
+    AdminError::invalid("`after` is not a valid cursor for this listing")
 }

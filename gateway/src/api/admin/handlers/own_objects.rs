@@ -21,7 +21,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use std::cmp::Reverse;
 use ullage_admin_api::fat::{ListedObject, ObjectPage};
 use ullage_model::limits::{BUCKET_NAME_BYTES_MAX, KEY_BYTES_MAX};
-use ullage_model::namespace::lookup::UserObjectsAfter;
+use ullage_model::namespace::lookup::UserObjectsCursor;
 use ullage_model::namespace::rows::VersionRow;
 use ullage_model::rejection::Rejection;
 
@@ -29,14 +29,14 @@ use ullage_model::rejection::Rejection;
 const POSITION_BYTES_MAX: usize = BUCKET_NAME_BYTES_MAX + 32 + KEY_BYTES_MAX + 3;
 
 /// The bucket, key and version of an object.
-type Found = (String, String, VersionRow);
+type ObjectEntry = (String, String, VersionRow);
 
 #[derive(Default)]
 struct Cursor {
     /// Where the scan continues; `None` is the first bucket.
-    resume: Option<UserObjectsAfter>,
+    resume: Option<UserObjectsCursor>,
     /// Objects up to and including this position are omitted.
-    skip: Option<UserObjectsAfter>,
+    skip: Option<UserObjectsCursor>,
 }
 
 /// Returns one page of the objects that the caller stored.
@@ -65,7 +65,11 @@ pub(super) async fn page(call: &Call, after: Option<&str>) -> Result<ObjectPage>
     })
 }
 
-async fn scan(call: &Call, cursor: Cursor, random: &dyn Randomness) -> Result<(Vec<Found>, Option<Cursor>)> {
+async fn scan(
+    call: &Call,
+    cursor: Cursor,
+    random: &dyn Randomness,
+) -> Result<(Vec<ObjectEntry>, Option<Cursor>)> {
     let Cursor { mut resume, skip } = cursor;
     let extra_rows = usize::try_from(random.number() % ADMIN_SCAN_ROWS as u64).unwrap_or_default();
     let mut rows_left = ADMIN_SCAN_ROWS + extra_rows;
@@ -74,7 +78,7 @@ async fn scan(call: &Call, cursor: Cursor, random: &dyn Randomness) -> Result<(V
         let limit = rows_left.min(ADMIN_PAGE_OBJECTS);
         rows_left -= limit;
         let (objects, next) = visible_objects(call, resume, limit).await?;
-        let is_wanted = |object: &Found| skip.as_ref().is_none_or(|skip| is_after(object, skip));
+        let is_wanted = |object: &ObjectEntry| skip.as_ref().is_none_or(|skip| is_after(object, skip));
         found.extend(objects.into_iter().filter(is_wanted));
         if found.len() >= ADMIN_PAGE_OBJECTS {
             found.truncate(ADMIN_PAGE_OBJECTS);
@@ -89,7 +93,10 @@ async fn scan(call: &Call, cursor: Cursor, random: &dyn Randomness) -> Result<(V
     Ok((found, Some(Cursor { resume, skip })))
 }
 
-async fn versions_of_key(call: &Call, position: UserObjectsAfter) -> Result<(Vec<Found>, Option<Cursor>)> {
+async fn versions_of_key(
+    call: &Call,
+    position: UserObjectsCursor,
+) -> Result<(Vec<ObjectEntry>, Option<Cursor>)> {
     let mut found = Vec::new();
     if let (bucket, Some((key, _))) = &position {
         (found, _) = visible_objects(call, Some(position.clone()), ADMIN_PAGE_OBJECTS).await?;
@@ -103,9 +110,9 @@ async fn versions_of_key(call: &Call, position: UserObjectsAfter) -> Result<(Vec
 /// account's bucket: its new key may be that account's choice.
 async fn visible_objects(
     call: &Call,
-    after: Option<UserObjectsAfter>,
+    after: Option<UserObjectsCursor>,
     limit: usize,
-) -> Result<(Vec<Found>, Option<UserObjectsAfter>)> {
+) -> Result<(Vec<ObjectEntry>, Option<UserObjectsCursor>)> {
     let (objects, next) = call
         .store
         .user_objects(call.caller.actor.user, after, limit)
@@ -113,7 +120,7 @@ async fn visible_objects(
     let mut visible = Vec::with_capacity(objects.len());
     for object in objects {
         if object.2.metadata.extras().renamed_by.is_some() {
-            match call.store.directory().bucket(&object.0).await {
+            match call.store.settings_cache().bucket(&object.0).await {
                 Ok(bucket) if Some(bucket.account()) == call.caller.account() => {}
                 Ok(_) | Err(Error::Rejected(Rejection::NoSuchBucket)) => continue,
                 Err(error) => return Err(error.into()),
@@ -124,12 +131,12 @@ async fn visible_objects(
     Ok((visible, next))
 }
 
-fn position_of((bucket, key, version): &Found) -> UserObjectsAfter {
+fn position_of((bucket, key, version): &ObjectEntry) -> UserObjectsCursor {
     (bucket.clone(), Some((key.clone(), version.version)))
 }
 
 /// The listing is ordered by bucket, then by key, then from the newest version to the oldest.
-fn is_after((bucket, key, version): &Found, position: &UserObjectsAfter) -> bool {
+fn is_after((bucket, key, version): &ObjectEntry, position: &UserObjectsCursor) -> bool {
     let within = position.1.as_ref().map(|(key, id)| (key, Reverse(id.order)));
     (bucket, Some((key, Reverse(version.version.order)))) > (&position.0, within)
 }

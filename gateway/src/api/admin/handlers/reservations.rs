@@ -20,10 +20,10 @@ use ullage_s3_protocol::owners::ROOT_NAME;
 
 pub(super) const HANDLERS: &[Handler] = &[
     handler!(ListReservations => list),
-    handler!(CreateReservation => make),
+    handler!(CreateReservation => create),
     handler!(GetReservation => show),
     handler!(ExtendReservation => extend),
-    handler!(ReturnReservation => give_back),
+    handler!(ReturnReservation => return_reservation),
     handler!(ListReservationLimits => limits),
     handler!(SetReservationLimit => set_limit),
 ];
@@ -34,15 +34,15 @@ async fn list(call: &Call, _: ListReservations) -> Result<Vec<Reservation>> {
     let names = names(call).await?;
     Ok(listed
         .into_iter()
-        .map(|reservation| owned(reservation, &names))
+        .map(|reservation| with_owner_name(reservation, &names))
         .collect())
 }
 
 async fn show(call: &Call, request: GetReservation) -> Result<Reservation> {
-    shown(call, id(&request.reservation)?).await
+    details(call, id(&request.reservation)?).await
 }
 
-async fn make(call: &Call, CreateReservation { body: new }: CreateReservation) -> Result<Reservation> {
+async fn create(call: &Call, CreateReservation { body: new }: CreateReservation) -> Result<Reservation> {
     let owner = match new.user.as_deref() {
         None | Some(ROOT_NAME) => call.caller.actor.user,
         Some(name) => users::find(call, name).await?.user,
@@ -55,38 +55,38 @@ async fn make(call: &Call, CreateReservation { body: new }: CreateReservation) -
         life_ms: new.seconds.saturating_mul(1000),
         by_operator: call.caller.is_root(),
     };
-    let made = reservations::make(&call.store, reserve).await?;
-    Ok(owned(made, &names(call).await?))
+    let created = reservations::make(&call.store, reserve).await?;
+    Ok(with_owner_name(created, &names(call).await?))
 }
 
 async fn extend(call: &Call, request: ExtendReservation) -> Result<Reservation> {
     let id = id(&request.reservation)?;
-    let life_ms = request.body.seconds.saturating_mul(1000);
+    let ttl_ms = request.body.seconds.saturating_mul(1000);
     let user = call.caller.actor.user;
-    call.store.extend_reservation(user, id, life_ms).await?;
-    shown(call, id).await
+    call.store.extend_reservation(user, id, ttl_ms).await?;
+    details(call, id).await
 }
 
-async fn give_back(call: &Call, request: ReturnReservation) -> Result<Reservation> {
+async fn return_reservation(call: &Call, request: ReturnReservation) -> Result<Reservation> {
     let id = id(&request.reservation)?;
     call.store.return_reservation(call.caller.actor.user, id).await?;
-    shown(call, id).await
+    details(call, id).await
 }
 
-async fn shown(call: &Call, id: ReservationId) -> Result<Reservation> {
-    let shown = reservations::show(&call.store, call.caller.actor.user, id).await?;
-    Ok(owned(shown, &names(call).await?))
+async fn details(call: &Call, id: ReservationId) -> Result<Reservation> {
+    let details = reservations::show(&call.store, call.caller.actor.user, id).await?;
+    Ok(with_owner_name(details, &names(call).await?))
 }
 
 /// Converts a reservation, which the S3 API also returns, and adds the name of its user.
-fn owned(it: ProvisionalFat, names: &BTreeMap<UserId, String>) -> Reservation {
+fn with_owner_name(it: ProvisionalFat, names: &BTreeMap<UserId, String>) -> Reservation {
     let owner = names.get(&UserId(it.user)).map_or(ROOT_NAME, String::as_str);
-    let vendors = it.vendors.into_iter().map(|kept| ReservedSpace {
-        vendor: kept.vendor,
-        name: kept.name,
-        device_class: kept.device_class,
-        reserved: kept.reserved,
-        leased: kept.leased,
+    let vendors = it.vendors.into_iter().map(|space| ReservedSpace {
+        vendor: space.vendor,
+        name: space.name,
+        device_class: space.device_class,
+        reserved: space.reserved,
+        leased: space.leased,
     });
     Reservation {
         owner: owner.to_owned(),
@@ -105,7 +105,7 @@ fn owned(it: ProvisionalFat, names: &BTreeMap<UserId, String>) -> Reservation {
     }
 }
 
-/// The names of users, as far as the caller may see them.
+/// Returns the names of the users that the caller may see.
 async fn names(call: &Call) -> Result<BTreeMap<UserId, String>> {
     if !call.caller.is_root() {
         return Ok(BTreeMap::from([(call.caller.actor.user, call.name.clone())]));
@@ -115,8 +115,11 @@ async fn names(call: &Call) -> Result<BTreeMap<UserId, String>> {
 }
 
 fn id(name: &str) -> Result<ReservationId> {
-    parse_name(name)
-        .ok_or_else(|| AdminError::invalid(format!("{name:?} is no reservation, as reservation-12 is")))
+    parse_name(name).ok_or_else(|| {
+        AdminError::invalid(format!(
+            "{name:?} is not a valid reservation name: expected a name such as reservation-12"
+        ))
+    })
 }
 
 async fn limits(call: &Call, _: ListReservationLimits) -> Result<Vec<Limit>> {
@@ -153,12 +156,16 @@ async fn set_limit(
         (None, None) => LimitScope::Default,
         (Some(account), None) => LimitScope::Account(accounts::find(call, account).await?.account),
         (None, Some(user)) => LimitScope::User(users::find(call, user).await?.user),
-        (Some(_), Some(_)) => return Err(AdminError::invalid("give either an account or a user, not both")),
+        (Some(_), Some(_)) => {
+            return Err(AdminError::invalid(
+                "specify either an account or a user, not both",
+            ));
+        }
     };
     let limit = match (new.limit.as_str(), scope) {
         ("inherit", LimitScope::Default) => {
             return Err(AdminError::invalid(
-                "the default limit has nothing to inherit from: name an account or a user, or set it to none",
+                "the default limit has nothing to inherit from: specify an account or a user, or set the limit to none",
             ));
         }
         ("inherit", _) => None,

@@ -14,7 +14,7 @@ pub(super) const HANDLERS: &[Handler] = &[handler!(GetScrub => show), handler!(S
 
 async fn start(call: &Call, StartScrub { vendor }: StartScrub) -> Result<StartedScrub> {
     let line = AuditLine::new(|outcome| {
-        info!(target: AUDIT, user = call.name, vendor = vendor.0, outcome, "scrub a vendor");
+        info!(target: AUDIT, user = call.name, vendor = vendor.0, outcome, "vendor scrub request");
     });
     let started = async {
         let (VendorRow { name, .. }, _) = last_report(call, vendor).await?;
@@ -50,7 +50,8 @@ async fn show(call: &Call, GetScrub { vendor }: GetScrub) -> Result<Scrub> {
     Ok(Scrub::new(row, &report))
 }
 
-/// The vendor and its last report. Fails if it was removed, or the leader's release has no urgent scrubs.
+/// Returns the vendor and its last report. Fails if the vendor was removed, or if the leader's release does
+/// not support urgent scrubs.
 async fn last_report(call: &Call, vendor: VendorId) -> Result<(VendorRow, Option<ScrubReport>)> {
     let mut rows = call.store.vendors().await?.into_iter().map(|(row, _)| row);
     let row = rows.find(|row| row.vendor == vendor && row.state != VendorState::Revoked);

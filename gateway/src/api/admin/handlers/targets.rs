@@ -1,4 +1,4 @@
-//! Targets of notifications and replication, and resyncs. No answer has a secret.
+//! Notification and replication targets, and resyncs. Responses never contain secrets.
 
 use super::accounts;
 use crate::api::admin::call::{Call, Handler, handler};
@@ -15,7 +15,7 @@ use ullage_model::ids::AccountId;
 use ullage_model::namespace::outbox::{ConfigurationKind, OutboxCommand, Target, TargetRow};
 use ullage_model::rejection::OutboxProblem;
 
-/// Nearly three hours of 100 changes a second.
+/// Enough for almost three hours at 100 changes per second.
 const QUEUE_LIMIT_DEFAULT: u64 = 1_000_000;
 
 pub(super) const HANDLERS: &[Handler] = &[
@@ -33,12 +33,13 @@ async fn list(call: &Call, _: ListTargets) -> Result<Vec<TargetView>> {
 }
 
 async fn add(call: &Call, AddTarget { name, body: new }: AddTarget) -> Result<TargetView> {
-    // Refuses below the format level, where not every metadata node could read the command.
+    // This fails below the required format level, where some metadata nodes might not be able to decode the
+    // command.
     call.store.outbox().await?;
     let mut row = TargetRow {
         name: name.clone(),
         account: match &new.account {
-            Some(named) => accounts::find(call, named).await?.account,
+            Some(name_or_id) => accounts::find(call, name_or_id).await?.account,
             None => AccountId::FIRST,
         },
         endpoint: new.endpoint()?,
@@ -51,13 +52,11 @@ async fn add(call: &Call, AddTarget { name, body: new }: AddTarget) -> Result<Ta
     if let Some(pem) = &row.authorities
         && !Certificate::from_pem_bundle(pem.as_bytes()).is_ok_and(|found| !found.is_empty())
     {
-        return Err(AdminError::invalid("ca has no certificate in PEM"));
+        return Err(AdminError::invalid("`ca` does not contain a PEM certificate"));
     }
     if let Some(secret) = &new.secret {
         if secret.is_empty() || secret.contains(char::is_control) {
-            return Err(AdminError::invalid(
-                "the secret must be one line that is not empty",
-            ));
+            return Err(AdminError::invalid("the secret must be a single non-empty line"));
         }
         row.secret = Some(call.store.seal_target_secret(&row, secret));
     }
@@ -67,11 +66,11 @@ async fn add(call: &Call, AddTarget { name, body: new }: AddTarget) -> Result<Ta
             replace: new.replace,
         })
         .await?;
-    Ok(view(call, &named(call, &name).await?))
+    Ok(view(call, &find_target(call, &name).await?))
 }
 
 async fn remove(call: &Call, RemoveTarget { name, force }: RemoveTarget) -> Result<TargetView> {
-    let mut target = named(call, &name).await?;
+    let mut target = find_target(call, &name).await?;
     call.store
         .change_outbox(OutboxCommand::RemoveTarget { name, force })
         .await?;
@@ -80,7 +79,7 @@ async fn remove(call: &Call, RemoveTarget { name, force }: RemoveTarget) -> Resu
 }
 
 async fn send_test(call: &Call, TestTarget { name }: TestTarget) -> Result<TestedTarget> {
-    let target = named(call, &name).await?;
+    let target = find_target(call, &name).await?;
     let failed = |failure| {
         AdminError::new(
             StatusCode::BAD_GATEWAY,
@@ -103,19 +102,19 @@ async fn send_test(call: &Call, TestTarget { name }: TestTarget) -> Result<Teste
 }
 
 async fn replication(call: &Call, GetReplication { bucket: name }: GetReplication) -> Result<Replication> {
-    call.store.directory().forget_bucket(&name);
-    let bucket = call.store.directory().bucket(&name).await?.bucket;
+    call.store.settings_cache().invalidate_bucket(&name);
+    let bucket = call.store.settings_cache().bucket(&name).await?.bucket;
     let configuration = call
         .store
         .outbox_configuration(bucket, ConfigurationKind::Replication)
         .await?;
-    let named = configuration
+    let find_target = configuration
         .ok_or_else(|| AdminError::not_found(OutboxProblem::NotReplicated.to_string()))?
         .rules
         .targets();
     let overview = call.store.outbox().await?;
     let resync = overview.resyncs.iter().find(|it| it.bucket == bucket);
-    let targets = overview.targets.iter().filter(|it| named.contains(&it.id));
+    let targets = overview.targets.iter().filter(|it| find_target.contains(&it.id));
     Ok(Replication {
         bucket: name,
         resync: resync.map(|it| Resync {
@@ -130,19 +129,19 @@ async fn replication(call: &Call, GetReplication { bucket: name }: GetReplicatio
 async fn resync(call: &Call, request: StartResync) -> Result<Replication> {
     let (name, all) = (request.bucket, request.body.all);
     call.store.outbox().await?;
-    call.store.directory().forget_bucket(&name);
-    let bucket = call.store.directory().bucket(&name).await?.bucket;
+    call.store.settings_cache().invalidate_bucket(&name);
+    let bucket = call.store.settings_cache().bucket(&name).await?.bucket;
     call.store
         .change_outbox(OutboxCommand::StartResync { bucket, all })
         .await?;
     replication(call, GetReplication { bucket: name }).await
 }
 
-async fn named(call: &Call, name: &str) -> Result<Target> {
+async fn find_target(call: &Call, name: &str) -> Result<Target> {
     let mut targets = call.store.outbox().await?.targets.into_iter();
     targets
         .find(|it| it.row.name == name && !it.queue.is_removed)
-        .ok_or_else(|| AdminError::not_found(format!("there is no target {name:?}")))
+        .ok_or_else(|| AdminError::not_found(format!("target {name:?} does not exist")))
 }
 
 fn view(call: &Call, target: &Target) -> TargetView {

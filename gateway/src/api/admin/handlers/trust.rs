@@ -18,7 +18,8 @@ pub(super) const HANDLERS: &[Handler] = &[
 ];
 
 async fn audits(call: &Call, _: ListAudits) -> Result<Vec<VendorAudits>> {
-    let standings: BTreeMap<VendorId, StandingRow> = call.store.standings().await?.into_iter().collect();
+    let standings: BTreeMap<VendorId, StandingRow> =
+        call.store.audit_standings().await?.into_iter().collect();
     let vendors = call.store.vendors().await?.into_iter();
     let now = call.store.status().await?.cluster_time;
     let admitted = vendors.filter(|(row, _)| row.state != VendorState::Revoked);

@@ -1,4 +1,5 @@
-//! How far an upgrade is: which format level the cluster is at, and which one every metadata node knows.
+//! Upgrade progress: the cluster's current format level, and the highest level that all metadata nodes
+//! support.
 
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
@@ -8,8 +9,9 @@ use tracing::info;
 use ullage_admin_api::upgrade::{FinalizeUpgrade, GetUpgrade, Upgrade};
 use ullage_protocol::members::MembersRequest;
 
-/// Silence, in ms, after which it is not known which release a metadata node runs.
-const SILENT_MS: u64 = 10_000;
+/// If a metadata node has been unresponsive for longer than this, the release that it runs is treated as
+/// unknown.
+const UNRESPONSIVE_AFTER_MS: u64 = 10_000;
 
 pub(super) const HANDLERS: &[Handler] = &[
     handler!(GetUpgrade => status),
@@ -22,25 +24,29 @@ async fn status(call: &Call, _: GetUpgrade) -> Result<Upgrade> {
 
 async fn finalize(call: &Call, _: FinalizeUpgrade) -> Result<Upgrade> {
     let members = call.store.members(MembersRequest::List).await?;
-    let silent = members.members.iter();
-    let silent = silent.filter(|member| member.silent_ms.is_none_or(|silent| silent > SILENT_MS));
-    let silent: Vec<String> = silent.map(|member| member.address.clone()).collect();
+    let unresponsive = members.members.iter();
+    let unresponsive = unresponsive.filter(|member| {
+        member
+            .silent_ms
+            .is_none_or(|unresponsive| unresponsive > UNRESPONSIVE_AFTER_MS)
+    });
+    let unresponsive: Vec<String> = unresponsive.map(|member| member.address.clone()).collect();
     let before = Upgrade::from(members);
     if before.known_by_all == before.format_level {
         return Ok(before);
     }
-    // It may be down to go back to the release before, which could not serve at the raised level.
-    if !silent.is_empty() {
+    // An unresponsive node may be down for a rollback to the previous release, which could not run at the
+    // higher format level.
+    if !unresponsive.is_empty() {
         let message = format!(
-            "not heard of: {}. Start every metadata node with the new release, or remove it from the cluster, and \
-             finalize then",
-            silent.join(", ")
+            "unresponsive metadata nodes: {}. Start each one with the new release or remove it from the cluster, then finalize again",
+            unresponsive.join(", ")
         );
         return Err(AdminError::new(StatusCode::CONFLICT, "NodeSilent", message));
     }
     let to = before.known_by_all;
     let line = AuditLine::new(|outcome| {
-        info!(target: AUDIT, user = call.name, format_level = to, outcome, "the upgrade is to be finalized");
+        info!(target: AUDIT, user = call.name, format_level = to, outcome, "upgrade finalization");
     });
     let raised = async {
         call.store.raise_format(to).await?;

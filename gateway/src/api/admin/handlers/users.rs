@@ -19,9 +19,7 @@ use ullage_s3_policy::{Policy, PolicyKind, quote_inexact_numbers};
 use ullage_s3_protocol::limits::ACCESS_KEY_BYTES_MAX;
 use ullage_s3_protocol::owners::{ANONYMOUS_NAME, ROOT_NAME};
 
-/// Shortest secret key.
 const SECRET_BYTES_MIN: usize = 8;
-/// Shortest access key.
 const ACCESS_KEY_BYTES_MIN: usize = 3;
 
 pub(super) const HANDLERS: &[Handler] = &[
@@ -45,10 +43,10 @@ async fn create(call: &Call, CreateUser { body: new }: CreateUser) -> Result<Cre
     check_keys(call, &new.access_key, &secret)?;
     let policy = parse_policy(call, new.policy.get()).await?;
     if matches!(new.name.as_str(), ROOT_NAME | ANONYMOUS_NAME) {
-        return Err(taken());
+        return Err(reserved_by_system());
     }
     let account = match &new.account {
-        Some(named) => accounts::find(call, named).await?.account,
+        Some(name_or_id) => accounts::find(call, name_or_id).await?.account,
         None => AccountId::FIRST,
     };
     if new
@@ -57,10 +55,11 @@ async fn create(call: &Call, CreateUser { body: new }: CreateUser) -> Result<Cre
         .is_some_and(|(first, _)| account != AccountId::FIRST || AccountId::parse(first).is_some())
     {
         return Err(AdminError::invalid(
-            "give the user's name without a slash, and its account by --account",
+            "the user name must not contain a slash: specify the account with --account",
         ));
     }
-    // What the line of the request cannot say, because it stands in the document. Never the secret.
+    // The generic audit record for the request lacks these values, because they are in the body. Never log
+    // the secret.
     let line = AuditLine::new(|outcome| {
         info!(
             target: AUDIT,
@@ -69,7 +68,7 @@ async fn create(call: &Call, CreateUser { body: new }: CreateUser) -> Result<Cre
             %account,
             access_key = new.access_key,
             outcome,
-            "a user and its access key"
+            "user and access key creation"
         );
     });
     let made = async {
@@ -77,7 +76,7 @@ async fn create(call: &Call, CreateUser { body: new }: CreateUser) -> Result<Cre
         if account != AccountId::FIRST {
             let (name, key) = (new.name.clone(), store.new_access_key(&new.access_key, &secret));
             return Ok(store
-                .make_identity(IdentityCommand::CreateUser {
+                .create_identity(IdentityCommand::CreateUser {
                     account,
                     name,
                     policy,
@@ -100,13 +99,13 @@ async fn policy(call: &Call, request: GetUserPolicy) -> Result<UserPolicyView> {
     Ok(with_policy(find(call, &request.user).await?))
 }
 
-/// The user of this name.
+/// Looks up a user by name.
 pub(super) async fn find(call: &Call, name: &str) -> Result<UserRow> {
     let users = call.store.users().await?;
     users.into_iter().find(|row| row.name == name).ok_or_else(|| {
         let hint = match name.split_once('/') {
             Some((account, _)) if AccountId::parse(account).is_none() => {
-                ": a user of another account is called NUMBER/NAME, as `ullage admin user list` shows"
+                ": users in another account are named NUMBER/NAME, as shown by `ullage admin user list`"
             }
             _ => "",
         };
@@ -118,7 +117,7 @@ async fn set_policy(call: &Call, SetUserPolicy { body: new }: SetUserPolicy) -> 
     let policy = parse_policy(call, new.policy.get()).await?;
     let row = find(call, &new.user).await?;
     let line = AuditLine::new(|outcome| {
-        info!(target: AUDIT, user = call.name, of = row.name, outcome, "a user's policy");
+        info!(target: AUDIT, user = call.name, of = row.name, outcome, "user policy change");
     });
     let set = async { Ok(call.store.set_user_policy(row.user, policy.clone()).await?) };
     line.during(set, |error: &AdminError| error.code).await?;
@@ -128,7 +127,8 @@ async fn set_policy(call: &Call, SetUserPolicy { body: new }: SetUserPolicy) -> 
 /// Parses JSON that holds the name of a built-in policy or a policy document.
 ///
 /// # Errors
-/// 400 for another name, and for a document that is not understood whole; 501 for one that is newer than the format level.
+/// 400 for an unknown name or a document that is not fully understood; 501 for a document that needs a higher
+/// format level.
 async fn parse_policy(call: &Call, text: &str) -> Result<UserPolicy> {
     match text {
         r#""readwrite""# => return Ok(UserPolicy::ReadWrite),
@@ -136,13 +136,13 @@ async fn parse_policy(call: &Call, text: &str) -> Result<UserPolicy> {
         r#""none""# => return Ok(UserPolicy::None),
         _ if text.starts_with('"') => {
             return Err(AdminError::invalid(format!(
-                "{text} is no policy: readwrite, readonly, none, or a document"
+                "{text} is not a valid policy: expected readwrite, readonly, none, or a policy document"
             )));
         }
         _ => {}
     }
     let policy = Policy::parse(text, PolicyKind::User)
-        .map_err(|error| AdminError::invalid(format!("the policy cannot be taken: {error}")))?;
+        .map_err(|error| AdminError::invalid(format!("invalid policy: {error}")))?;
     check_policy_level(&call.store, &policy).await?;
     Ok(UserPolicy::Document(text.to_owned()))
 }
@@ -194,35 +194,35 @@ async fn delete_key(call: &Call, DeleteAccessKey { access_key }: DeleteAccessKey
 fn check_name(name: &str) -> Result<()> {
     if name.is_empty() || name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) {
         return Err(AdminError::invalid(format!(
-            "a user's name has 1 to {NAME_BYTES_MAX} bytes and no control characters"
+            "a user name must be 1 to {NAME_BYTES_MAX} bytes long and must not contain control characters"
         )));
     }
     Ok(())
 }
 
-/// A key pair for somebody else than the cluster's root.
+/// Validates a new key pair. Its access key must differ from that of the cluster's root.
 pub(super) fn check_keys(call: &Call, access_key: &str, secret: &str) -> Result<()> {
     check_access_key(access_key)?;
     if secret.len() < SECRET_BYTES_MIN || secret.len() > NAME_BYTES_MAX {
         return Err(AdminError::invalid(format!(
-            "a secret key has {SECRET_BYTES_MIN} to {NAME_BYTES_MAX} bytes"
+            "a secret key must be {SECRET_BYTES_MIN} to {NAME_BYTES_MAX} bytes long"
         )));
     }
     if access_key == call.shared.root.get().access_key {
-        return Err(taken());
+        return Err(reserved_by_system());
     }
     Ok(())
 }
 
-fn taken() -> AdminError {
+fn reserved_by_system() -> AdminError {
     AdminError::new(
         StatusCode::CONFLICT,
         "Refused",
-        "the name or the access key is taken by the system",
+        "the name or the access key is reserved by the system",
     )
 }
 
-/// Access keys stand in headers, between slashes and commas.
+/// Access keys appear in headers, delimited by slashes and commas, so only a few characters are allowed.
 fn check_access_key(access_key: &str) -> Result<()> {
     let valid = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.');
     let length = (ACCESS_KEY_BYTES_MIN..=ACCESS_KEY_BYTES_MAX).contains(&access_key.len());
@@ -230,7 +230,7 @@ fn check_access_key(access_key: &str) -> Result<()> {
         return Ok(());
     }
     Err(AdminError::invalid(format!(
-        "an access key has {ACCESS_KEY_BYTES_MIN} to {ACCESS_KEY_BYTES_MAX} letters, digits, _, - and ."
+        "an access key must be {ACCESS_KEY_BYTES_MIN} to {ACCESS_KEY_BYTES_MAX} characters long and contain only letters, digits, _, - and ."
     )))
 }
 
@@ -239,7 +239,7 @@ mod tests {
     use super::check_access_key;
 
     #[test]
-    fn access_keys_can_stand_in_headers() {
+    fn accepts_only_access_keys_that_are_safe_in_headers() {
         for good in ["abc", "AKIA0123", "a.b-c_d"] {
             assert!(check_access_key(good).is_ok(), "{good}");
         }

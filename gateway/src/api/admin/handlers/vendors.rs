@@ -10,8 +10,8 @@ use ullage_model::fat::rows::Terms;
 use ullage_model::limits::INVITE_MS_MAX;
 use ullage_protocol::enrol::INVITE_MS_DEFAULT;
 
-/// Vendors asked at once for the places of their devices.
-const VENDORS_ASKED: usize = 32;
+/// Maximum number of vendors that are queried concurrently for their device paths.
+const CONCURRENT_VENDOR_QUERIES: usize = 32;
 
 pub(super) const HANDLERS: &[Handler] = &[
     handler!(ListVendors => list),
@@ -22,21 +22,21 @@ pub(super) const HANDLERS: &[Handler] = &[
 async fn list(call: &Call, request: ListVendors) -> Result<Vec<Vendor>> {
     let rows = call.store.vendors().await?.into_iter();
     let reports = &VendorReports {
-        upkeep: call.store.upkeep().await.ok(),
+        repair: call.store.upkeep().await.ok(),
         now: call.store.status().await?.cluster_time,
         increases: call.store.prices().await?.increases,
         trust: call.store.vendors_trust().await?,
     };
     let with_paths = request.device_paths.unwrap_or(true);
-    let vendors = rows.map(|(row, rooms)| async move {
+    let vendors = rows.map(|(row, spaces)| async move {
         let paths = match with_paths {
             true => call.local_fats.device_paths(row.vendor).await,
             false => Vec::new(),
         };
-        Vendor::new(row, rooms, &paths, reports)
+        Vendor::new(row, spaces, &paths, reports)
     });
     Ok(futures::stream::iter(vendors)
-        .buffered(VENDORS_ASKED)
+        .buffered(CONCURRENT_VENDOR_QUERIES)
         .collect()
         .await)
 }
@@ -47,21 +47,21 @@ async fn revoke(call: &Call, RevokeVendor { vendor }: RevokeVendor) -> Result<Re
 }
 
 async fn invite(call: &Call, InviteVendor { body: new }: InviteVendor) -> Result<Invitation> {
-    let life_ms = new.life_ms.unwrap_or(INVITE_MS_DEFAULT);
-    if !(1..=INVITE_MS_MAX).contains(&life_ms) {
+    let ttl_ms = new.life_ms.unwrap_or(INVITE_MS_DEFAULT);
+    if !(1..=INVITE_MS_MAX).contains(&ttl_ms) {
         let days = INVITE_MS_MAX / (24 * 3_600_000);
         return Err(AdminError::invalid(format!(
-            "an invitation lives for up to {days} days"
+            "an invitation's lifetime must be greater than zero and at most {days} days"
         )));
     }
     let terms = Terms {
         owner: new.owner,
         probation_audits: new.probation_audits,
     };
-    let token = Box::pin(call.store.invite_with(life_ms, terms.clone())).await?;
+    let token = Box::pin(call.store.invite_with(ttl_ms, terms.clone())).await?;
     Ok(Invitation {
         token: token.to_text(),
-        life_ms,
+        life_ms: ttl_ms,
         owner: terms.owner,
         probation_audits: terms.probation_audits,
     })

@@ -1,14 +1,15 @@
-//! What would come of more bytes, of a class with other bounds, of vendors that leave. Nothing is stored.
+//! What-if estimates: the effect of storing more data, changing a class's constraints, or removing vendors.
+//! Nothing is stored.
 
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
 use ullage_admin_api::what_if::{Estimate, GetWhatIf};
-use ullage_model::fat::names::{self, Named};
+use ullage_model::fat::names::{self, VendorIdentifiers};
 use ullage_model::fat::rows::{ClassRow, VendorRow, VendorState};
 use ullage_model::fat::what_if::WhatIf;
 use ullage_model::ids::VendorId;
 
-/// The class that is meant if none is named.
+/// The class that is used if the request does not name one.
 const STANDARD: &str = "STANDARD";
 
 pub(super) const HANDLERS: &[Handler] = &[handler!(GetWhatIf => estimate)];
@@ -26,17 +27,17 @@ async fn estimate(call: &Call, request: GetWhatIf) -> Result<Estimate> {
         .collect::<Result<_>>()?;
     let rate = match rate {
         Some(rate) => Some(rate),
-        None => known_rate(call, &without).await?,
+        None => measured_rate(call, &without).await?,
     };
     let query = WhatIf {
         class,
         bytes,
         without,
     };
-    let would_be = call.store.what_if(query.clone()).await?;
+    let outcome = call.store.what_if(query.clone()).await?;
     Ok(Estimate::new(
         &query,
-        would_be,
+        outcome,
         &rows,
         rate.filter(|rate| *rate > 0),
     ))
@@ -52,14 +53,14 @@ async fn base_class(call: &Call, request: &GetWhatIf) -> Result<ClassRow> {
     }
     call.store.class(name).await?.ok_or_else(|| {
         AdminError::not_found(format!(
-            "there is no class {name}; to suppose one, say its copies"
+            "class {name} does not exist; to simulate it, specify its number of copies"
         ))
     })
 }
 
-/// The vendor that is meant by this name or number.
+/// Looks up a vendor by name or number.
 fn find(rows: &[VendorRow], name: &str) -> Result<VendorId> {
-    let vendors = rows.iter().map(|row| Named {
+    let vendors = rows.iter().map(|row| VendorIdentifiers {
         vendor: row.vendor,
         name: &row.name,
         is_removed: row.state == VendorState::Revoked,
@@ -67,24 +68,25 @@ fn find(rows: &[VendorRow], name: &str) -> Result<VendorId> {
     names::find(vendors, name).ok_or_else(|| AdminError::not_found(format!("there is no vendor {name}")))
 }
 
-/// Bytes per second that the vendors send, together: as moves go now, else as this gateway reads from them.
-async fn known_rate(call: &Call, without: &[VendorId]) -> Result<Option<u64>> {
+/// Returns the combined send rate of the vendors in bytes per second. Uses the rate of their current moves if
+/// there are any, and otherwise this gateway's read throughput from them.
+async fn measured_rate(call: &Call, without: &[VendorId]) -> Result<Option<u64>> {
     if without.is_empty() {
         return Ok(None);
     }
-    let upkeep = call.store.upkeep().await?;
-    let of = upkeep.vendors.iter().filter(|it| without.contains(&it.vendor));
-    let moving: u64 = of.map(|it| it.bytes_per_second).sum();
+    let repair = call.store.upkeep().await?;
+    let selected = repair.vendors.iter().filter(|it| without.contains(&it.vendor));
+    let moving: u64 = selected.map(|it| it.bytes_per_second).sum();
     if moving > 0 {
         return Ok(Some(moving));
     }
     let paths = call.store.paths();
-    let of = paths.iter().filter(|path| without.contains(&path.vendor));
-    let read: f64 = of.map(|path| path.read_bytes_per_s).sum();
+    let selected = paths.iter().filter(|path| without.contains(&path.vendor));
+    let read: f64 = selected.map(|path| path.read_bytes_per_s).sum();
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
-        reason = "a speed for people, which is not negative"
+        reason = "the rate is an approximation for display and is never negative"
     )]
     Ok(Some(read as u64))
 }

@@ -1,4 +1,4 @@
-//! S3's errors for failed writes, whose preconditions decide how a rejection is reported.
+//! Converts failed writes to S3 errors. A write's precondition determines how a rejection is reported.
 
 use crate::data::put::PutError;
 use crate::error::Error;
@@ -7,18 +7,18 @@ use ullage_model::rejection::Rejection;
 use ullage_s3_protocol::S3Error;
 use ullage_s3_protocol::conditions::WriteCondition;
 
-/// As [`s3_error`], for writes with a condition: names the header that did not hold.
+/// Like [`s3_error`], for conditional writes. The error names the header whose condition failed.
 fn conditional_error(error: Error, condition: &WriteCondition) -> S3Error {
     match error {
         error if *condition == WriteCondition::Always => s3_error(error),
-        Error::Rejected(Rejection::PreconditionFailed) => condition.refusal(true),
-        Error::Rejected(Rejection::NoSuchKey) => condition.refusal(false),
+        Error::Rejected(Rejection::PreconditionFailed) => condition.failure_error(true),
+        Error::Rejected(Rejection::NoSuchKey) => condition.failure_error(false),
         other => s3_error(other),
     }
 }
 
-/// The answer to a call that was refused here or failed behind; for calls without a condition,
-/// [`WriteCondition::Always`].
+/// Converts the error of a write that was rejected by the S3 API or failed in the data path. Pass
+/// [`WriteCondition::Always`] for an unconditional write.
 pub(crate) fn write_error(error: PutError<S3Error>, condition: &WriteCondition) -> S3Error {
     match error {
         PutError::Refused(refusal) => refusal,
@@ -33,7 +33,7 @@ mod tests {
     use ullage_s3_protocol::etag::ETagCondition;
 
     #[test]
-    fn what_may_have_been_done_is_never_a_failed_precondition() {
+    fn unknown_outcome_is_never_reported_as_failed_precondition() {
         let condition = WriteCondition::if_absent();
         for error in [Error::SessionLost, Error::OutcomeUnknown(String::new())] {
             assert_eq!(conditional_error(error, &condition).status().as_u16(), 500);
@@ -41,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn conditions_are_named() {
+    fn error_names_the_failed_condition() {
         let refused =
             |rejection, condition: &WriteCondition| conditional_error(Error::Rejected(rejection), condition);
         let matching = WriteCondition::if_match(ETagCondition::Any);

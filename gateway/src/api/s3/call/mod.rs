@@ -1,4 +1,5 @@
-//! One authenticated request: who asks, whether it may, and what all operations need for their answers.
+//! The context of one authenticated S3 request: its caller, its authorization, and the helpers that all
+//! operations use to build their responses.
 
 pub(crate) mod authorize;
 pub(crate) mod errors;
@@ -11,122 +12,120 @@ pub(super) mod trail;
 
 use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::context::ApiContext;
-use crate::api::io::answer_body::ObjectBytes;
 use crate::api::io::request_body::RequestBody;
+use crate::api::io::response_body::ObjectBytes;
 use crate::data::store::Store;
 use crate::memory::{Budget, Reservation};
 use authorize::{Admission, Caller, RequestFacts};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use level::KnownLevel;
+use level::CachedFormatLevel;
 use progress::Progress;
 use std::sync::OnceLock;
 use tracing::info;
-use ullage_s3_protocol::requests::needs::Needs;
+use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::{BodyPlan, ErrorCode, Reply, Result, S3Error};
 
-/// One authenticated request, but for its typed part and its body.
+/// One authenticated request, without its typed parameters and its body.
 #[derive(Debug)]
 pub(crate) struct Call<'a> {
-    /// What it asks for, by its name in the API reference.
+    /// The operation's name in the S3 API reference.
     pub(crate) operation: &'static str,
-    /// The gateway.
     pub(crate) shared: &'a ApiContext,
     /// The data path.
     pub(crate) store: &'a Store,
-    /// What the cluster can do.
-    pub(crate) level: &'a KnownLevel,
-    /// Who asks.
+    /// The cluster's format level, which determines the available features.
+    pub(crate) level: &'a CachedFormatLevel,
     pub(crate) caller: Caller,
-    /// With which key; none of an anonymous caller.
+    /// `None` for an anonymous caller.
     pub(crate) access_key: Option<&'a str>,
-    /// What the operation needs its caller to be allowed.
-    pub(crate) needs: Needs,
-    /// How that was found allowed before the body was read.
+    /// The permissions that the operation requires.
+    pub(crate) needs: RequiredPermissions,
+    /// The result of the authorization check that ran before the body was read.
     pub(crate) admitted: OnceLock<Admission>,
-    /// What policies may ask of the request.
+    /// The parts of the request that policy conditions can test.
     pub(crate) request: RequestFacts<'a>,
-    /// Names the request in what happens behind it.
+    /// Identifies the request in calls to the other services.
     pub(crate) request_id: u64,
     /// This gateway's region.
     pub(crate) region: &'a str,
-    /// The client's scheme, the Host that the request names, with its port, and its path as it came: for answers only.
+    /// The client's scheme, the Host header including its port, and the path as received. Used only to build
+    /// responses.
     pub(crate) url: (&'a str, &'a str, &'a str),
-    /// How far it has come.
+    /// The request's progress, shared with the code that sends the response.
     pub(crate) progress: &'a Progress,
-    /// `x-amz-expected-bucket-owner`
+    /// The value of `x-amz-expected-bucket-owner`.
     pub(crate) expected_owner: Option<String>,
 }
 
-/// A request's body that nobody has looked at yet.
+/// A request body that has not been read yet.
 #[derive(Debug)]
 pub(crate) struct Body<'a> {
-    /// What comes behind the head. Reading it gives the client leave to send.
+    /// The raw body. Reading it sends `100 Continue` if the client is waiting for it.
     pub(crate) wire: &'a mut RequestBody,
-    /// What the head says of it.
+    /// What the headers declare about the body.
     pub(crate) plan: BodyPlan,
-    /// Where it is held if it is a document.
+    /// The memory budget that the body counts against if it is read as a document.
     pub(crate) memory: &'a Budget,
 }
 
 impl Body<'_> {
-    /// Reads it whole, verified.
+    /// Reads and verifies the whole body.
     pub(crate) async fn document(self) -> Result<Bytes> {
         self.wire.document(self.plan, self.memory).await
     }
 
-    /// Reads it whole, verified, with memory for an answer of up to `answer_bytes` of its length.
-    pub(crate) async fn document_and_answer(
+    /// Reads and verifies the whole body, and reserves memory for the response. `response_bytes` computes the
+    /// maximum response size from the body's length.
+    pub(crate) async fn document_with_response_memory(
         self,
-        answer_bytes: impl Fn(u64) -> u64,
+        response_bytes: impl Fn(u64) -> u64,
     ) -> Result<(Bytes, Reservation)> {
         self.wire
-            .document_and_answer(self.plan, self.memory, answer_bytes)
+            .document_with_response_memory(self.plan, self.memory, response_bytes)
             .await
     }
 
-    /// Requires that there is none, as the head said.
+    /// Requires that the body is empty, as the headers declared.
     pub(crate) async fn none(self) -> Result<()> {
         self.document().await.map(drop)
     }
 }
 
-impl From<Reply> for Answer {
+impl From<Reply> for OperationResponse {
     fn from(reply: Reply) -> Self {
         Self::Whole(reply)
     }
 }
 
-/// What a request comes to.
-pub(crate) enum Answer {
-    /// A complete answer.
+/// The result of an S3 operation.
+pub(crate) enum OperationResponse {
+    /// A complete response.
     Whole(Reply),
-    /// A head, and the messages of an event stream behind it.
+    /// Headers followed by the messages of an event stream.
     Events(Reply, BoxStream<'static, Bytes>),
-    /// A head, and an object's bytes behind it.
+    /// Headers followed by an object's bytes.
     Object {
-        /// The head.
         reply: Reply,
-        /// The first bytes, read and verified already.
+        /// The first bytes, which have already been read and verified.
         first: Bytes,
-        /// The rest.
         rest: ObjectBytes,
-        /// All bytes together.
+        /// The total length of the body.
         bytes: u64,
     },
 }
 
-impl Answer {
-    /// Its head, with the body if that is whole.
+impl OperationResponse {
+    /// Returns the status and headers, including the body if the response is complete.
     pub(crate) fn reply_mut(&mut self) -> &mut Reply {
         let (Self::Whole(reply) | Self::Events(reply, _) | Self::Object { reply, .. }) = self;
         reply
     }
 }
 
-/// Changes a bucket, with a line of the audit log: who changed which, and what became of it. The change is on the heap,
-/// as few requests are one.
+/// Runs a change to a bucket and writes an audit record with the caller, the bucket and the outcome. The
+/// future is boxed because few requests change a bucket.
 pub(crate) async fn audited<T>(call: &Call<'_>, bucket: &str, change: BoxFuture<'_, Result<T>>) -> Result<T> {
     let line = AuditLine::new(|outcome| {
         info!(
@@ -136,7 +135,7 @@ pub(crate) async fn audited<T>(call: &Call<'_>, bucket: &str, change: BoxFuture<
             operation = call.operation,
             bucket,
             outcome,
-            "a change of a bucket"
+            "bucket change"
         );
     });
     line.during(change, |error| error.code().as_str()).await

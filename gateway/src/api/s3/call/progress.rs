@@ -10,27 +10,26 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio::time::{Sleep, sleep};
 
-/// How far a request has come, as whoever answers it sees.
+/// The progress of a request, as seen by the code that sends its response.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    /// What access logs are to say of it.
+    /// The details for the request's access log records.
     pub(crate) trail: Trail,
-    asked: OnceLock<&'static str>,
-    takes_long: AtomicBool,
+    operation: OnceLock<&'static str>,
+    early_response_allowed: AtomicBool,
     names_region: AtomicBool,
     encryption: OnceLock<Vec<(&'static str, String)>>,
 }
 
 impl Progress {
-    /// What was asked for, once that is known.
-    pub(crate) fn asked(&self) -> Option<&'static str> {
-        self.asked.get().copied()
+    /// Returns the operation's name, once the request has been routed.
+    pub(crate) fn operation(&self) -> Option<&'static str> {
+        self.operation.get().copied()
     }
 
-    /// Says what was asked for.
-    pub(crate) fn asks(&self, operation: &'static str) {
-        // A request asks for one thing, and is routed once.
-        let _ = self.asked.set(operation);
+    pub(crate) fn set_operation(&self, operation: &'static str) {
+        // A request has one operation and is routed only once.
+        let _ = self.operation.set(operation);
     }
 
     /// Requests `x-amz-bucket-region` in the response, whatever the outcome.
@@ -38,45 +37,47 @@ impl Progress {
         self.names_region.store(true, Ordering::Relaxed);
     }
 
-    /// Whether [`Progress::name_region`] was called.
+    /// Returns whether [`Progress::name_region`] was called.
     pub(crate) fn names_region(&self) -> bool {
         self.names_region.load(Ordering::Relaxed)
     }
 
-    /// Says what an early head is to tell of the object's encryption.
-    pub(crate) fn encrypts(&self, headers: &[(&'static str, String)]) {
+    /// Sets the encryption headers to send if the response starts early.
+    pub(crate) fn set_encryption_headers(&self, headers: &[(&'static str, String)]) {
         self.encryption.get_or_init(|| headers.to_vec());
     }
 
-    /// What [`Progress::encrypts`] said first.
+    /// Returns the headers from the first call to [`Progress::set_encryption_headers`].
     pub(crate) fn encryption(&self) -> Vec<(&'static str, String)> {
         self.encryption.get().cloned().unwrap_or_default()
     }
 
-    /// Says that from now on a head with 200 may be sent before the outcome: what is refused at once was not, the body
-    /// was read, and the answer is a document and no header that only the outcome tells.
-    pub(crate) fn takes_long(&self) {
-        self.takes_long.store(true, Ordering::Relaxed);
+    /// Allows a 200 status to be sent before the outcome is known. Call this only after the checks that fail
+    /// immediately have passed and the body has been read, and only if the outcome is reported in a document
+    /// and not in headers.
+    pub(crate) fn allow_early_response(&self) {
+        self.early_response_allowed.store(true, Ordering::Relaxed);
     }
 }
 
-/// What `work` comes to; nothing if that takes longer than `patience` after it said that it may take long. Then `work`
-/// is not over and goes on when it is polled.
-pub(crate) async fn in_time<T>(
+/// Returns the result of `work`, or `None` if it is still running `timeout` after it called
+/// [`Progress::allow_early_response`]. In that case `work` is not cancelled, and continues when it is polled
+/// again.
+pub(crate) async fn wait_or_respond_early<T>(
     work: &mut BoxFuture<'static, T>,
     progress: &Progress,
-    patience: Duration,
+    timeout: Duration,
 ) -> Option<T> {
     let mut timer: Option<Pin<Box<Sleep>>> = None;
-    // It is said while the work is polled, that is right here: nobody has to wake this up.
+    // The flag is set while `work` is being polled in this closure, so no separate wakeup is needed.
     poll_fn(|cx| {
-        if let Poll::Ready(done) = work.as_mut().poll(cx) {
-            return Poll::Ready(Some(done));
+        if let Poll::Ready(result) = work.as_mut().poll(cx) {
+            return Poll::Ready(Some(result));
         }
-        if !progress.takes_long.load(Ordering::Relaxed) {
+        if !progress.early_response_allowed.load(Ordering::Relaxed) {
             return Poll::Pending;
         }
-        let timer = timer.get_or_insert_with(|| Box::pin(sleep(patience)));
+        let timer = timer.get_or_insert_with(|| Box::pin(sleep(timeout)));
         timer.as_mut().poll(cx).map(|()| None)
     })
     .await

@@ -22,7 +22,7 @@ impl Quotas {
     async fn of(call: &Call<'_>, bucket: &Bucket, bytes: Option<u64>) -> Result<Self> {
         let shortage = call
             .store
-            .directory()
+            .settings_cache()
             .account_shortage(bucket.account(), bytes.unwrap_or(0));
         Ok(Self {
             bucket: bucket.quota,
@@ -34,7 +34,7 @@ impl Quotas {
         if self.bucket.is_exceeded(before, after) {
             return Err(ErrorCode::QuotaExceeded.into());
         }
-        let added = after.held_bytes().saturating_sub(before.held_bytes());
+        let added = after.total_bytes().saturating_sub(before.total_bytes());
         if self.account_left.is_some_and(|left| added > left) {
             return Err(S3Error::from(&LimitProblem::AccountQuota));
         }
@@ -42,8 +42,8 @@ impl Quotas {
     }
 }
 
-/// Refuses an object of `bytes` under `key` if it is plainly too much; of a body whose length is not known, the least
-/// it can be is enough. The bucket's usage is only queried if a quota might be exceeded.
+/// Rejects an object of `bytes` under `key` if it would clearly exceed a quota. A body of unknown length is
+/// counted as empty. The bucket's usage is only queried if a quota might be exceeded.
 ///
 /// # Errors
 /// QuotaExceeded.
@@ -60,7 +60,7 @@ pub(crate) async fn check(call: &Call<'_>, bucket: &Bucket, key: &str, bytes: Op
         return Ok(());
     }
     if bucket.versioning.writes_null() {
-        // It may take the place of as much.
+        // The write may replace the null version, which frees that version's usage.
         let name = ObjectName {
             bucket: bucket.bucket,
             key: key.to_owned(),
@@ -76,7 +76,7 @@ pub(crate) async fn check(call: &Call<'_>, bucket: &Bucket, key: &str, bytes: Op
     quotas.check(&before, &after)
 }
 
-/// The same for a part of `bytes`.
+/// Like [`check`], for a part of `bytes`.
 ///
 /// # Errors
 /// QuotaExceeded.

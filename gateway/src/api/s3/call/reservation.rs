@@ -1,4 +1,4 @@
-//! The reservation that a write names.
+//! Resolves the space reservation that a write request names.
 
 use super::Call;
 use crate::api::reservations::{RESERVATION_HEADER, parse_name, show};
@@ -10,24 +10,23 @@ use ullage_model::namespace::rows::{ROOT_USER, UploadRow};
 use ullage_s3_protocol::{ErrorCode, Result, S3Error};
 
 impl Call<'_> {
-    /// The user who asks, who must have a name: what is kept for nobody would be everybody's.
-    ///
-    /// # Errors
-    /// AccessDenied for anonymous callers.
-    pub(crate) fn account(&self) -> Result<UserId> {
+    /// Returns the calling user. Anonymous callers get AccessDenied, because a reservation of theirs would be
+    /// usable by every client.
+    pub(crate) fn authenticated_user(&self) -> Result<UserId> {
         match self.access_key {
             Some(_) => Ok(self.caller.actor.user),
             None => Err(ErrorCode::AccessDenied.into()),
         }
     }
 
-    /// The user who asks, for a command about `reservation`.
+    /// Returns the calling user, for a command on `reservation`.
     ///
     /// # Errors
-    /// As [`Call::account`]; AccessDenied where a session of the root keys names another user's.
+    /// AccessDenied for an anonymous caller, or if a temporary session of the root keys names another user's
+    /// reservation.
     pub(crate) async fn user_for(&self, reservation: ReservationId) -> Result<UserId> {
-        let user = self.account()?;
-        if self.is_session_of_root() {
+        let user = self.authenticated_user()?;
+        if self.is_root_session() {
             let found = Box::pin(show(self.store, user, reservation)).await;
             if found.map_err(s3_error)?.user != user.0 {
                 return Err(ErrorCode::AccessDenied.into());
@@ -36,16 +35,18 @@ impl Call<'_> {
         Ok(user)
     }
 
-    /// Commands know such a session by the root's id, with which they reach everybody's reservations.
-    fn is_session_of_root(&self) -> bool {
+    /// Commands identify such a session by the root user's id, which would give it access to every user's
+    /// reservations.
+    fn is_root_session(&self) -> bool {
         self.caller.actor.user == ROOT_USER && !self.caller.is_root()
     }
 
-    /// The reservation whose room the request names, for the user who asks. Whether it is his is found out where room is taken.
+    /// Returns the reservation that the request names, paired with the calling user. Ownership is checked
+    /// later, when space is allocated.
     ///
     /// # Errors
-    /// InvalidArgument for what is no reservation's name; NotImplemented before the upgrade of the store is finalized.
-    pub(crate) async fn reserved(&self) -> Result<Option<Under>> {
+    /// InvalidArgument for a malformed reservation ID; NotImplemented until the cluster upgrade is finalized.
+    pub(crate) async fn requested_reservation(&self) -> Result<Option<Under>> {
         let Some(text) = self.request.head.header(RESERVATION_HEADER)? else {
             return Ok(None);
         };
@@ -53,7 +54,7 @@ impl Call<'_> {
             S3Error::argument(
                 RESERVATION_HEADER,
                 text,
-                "That is no reservation's id, as reservation-12 is: GET /?ullage-reservation lists yours.",
+                "Invalid reservation ID: expected an ID such as reservation-12. List your reservations with GET /?ullage-reservation.",
             )
         })?;
         let user = self.user_for(reservation).await?;
@@ -64,18 +65,18 @@ impl Call<'_> {
         }))
     }
 
-    /// The same for a part, which is stored where its `upload` was begun unless it says otherwise: many clients send headers of their
-    /// users with the first request only.
-    ///
-    /// # Errors
-    /// As [`Call::reserved`].
-    pub(crate) async fn reserved_for_part(&self, upload: &UploadRow) -> Result<Option<Under>> {
-        let may_use = !self.is_session_of_root() || upload.creator == ROOT_USER;
-        let of_upload = upload.reservation.filter(|_| may_use).zip(self.account().ok());
-        let of_upload = of_upload.map(|reserved| Under {
+    /// Like [`Call::requested_reservation`], but falls back to the reservation that `upload` was created
+    /// with. Many clients send custom headers only with the first request of a multipart upload.
+    pub(crate) async fn reservation_for_part(&self, upload: &UploadRow) -> Result<Option<Under>> {
+        let may_use = !self.is_root_session() || upload.creator == ROOT_USER;
+        let upload_reservation = upload
+            .reservation
+            .filter(|_| may_use)
+            .zip(self.authenticated_user().ok());
+        let upload_reservation = upload_reservation.map(|reserved| Under {
             reserved,
             is_named: false,
         });
-        Ok(self.reserved().await?.or(of_upload))
+        Ok(self.requested_reservation().await?.or(upload_reservation))
     }
 }

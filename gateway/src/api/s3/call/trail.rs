@@ -1,8 +1,8 @@
-//! From a request to its records. Buckets are taken as the request saw them, and never looked up for this: where nothing is logged
-//! it costs no round trip.
+//! Builds the access log records of a request. It only uses buckets that the request has already loaded or
+//! that are cached, so a request that is not logged costs no extra round trip.
 
 use super::progress::Progress;
-use super::{Answer, Call};
+use super::{Call, OperationResponse};
 use crate::api::context::ApiContext;
 use crate::data::settings::Bucket;
 use crate::proxies::Peer;
@@ -14,49 +14,49 @@ use http::{HeaderMap, HeaderValue, Method};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use ullage_model::namespace::rows::BucketDocumentKind;
-use ullage_s3_protocol::answer::DeleteOutcome;
+use ullage_s3_protocol::responses::DeleteOutcome;
 use ullage_s3_protocol::time::UnixMs;
 use ullage_s3_protocol::website::ERROR_CODE;
 use ullage_s3_protocol::{ErrorCode, Head, Reply, RequestIds};
 
-/// What a request leaves behind while it is performed.
+/// Access log and requester-pays data, collected while a request runs.
 #[derive(Debug, Default)]
-pub(crate) struct Trail(Mutex<Noted>);
+pub(crate) struct Trail(Mutex<TrailState>);
 
 #[derive(Debug, Default)]
-struct Noted {
-    /// It got as far as to be a [`Call`].
-    was_called: bool,
-    /// Its caller pays for it.
+struct TrailState {
+    /// Whether the request got far enough to become a [`Call`].
+    has_call: bool,
+    /// Whether the requester pays for the request.
     is_charged: bool,
     signer: Signer,
     subjects: Vec<Subject>,
 }
 
 impl Trail {
-    fn noted(&self) -> MutexGuard<'_, Noted> {
+    fn state(&self) -> MutexGuard<'_, TrailState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Notes a call that was performed, whatever came of it.
-pub(crate) fn note_call(call: &Call<'_>) {
-    let mut noted = call.progress.trail.noted();
-    noted.was_called = true;
-    let head = call.request.acting;
-    if let Some(bucket) = head.bucket().and_then(|name| seen(call, name)) {
-        noted.is_charged = is_charged(call, &bucket);
+/// Records a call, whether it succeeded or failed.
+pub(crate) fn record_call(call: &Call<'_>) {
+    let mut state = call.progress.trail.state();
+    state.has_call = true;
+    let head = call.request.effective_head;
+    if let Some(bucket) = head.bucket().and_then(|name| cached_bucket(call, name)) {
+        state.is_charged = is_charged(call, &bucket);
         if is_logged(&bucket) {
             let operation = record::operation(call.request.head.method(), call.operation);
-            noted.subjects.push(subject_of(head, bucket, operation));
+            state.subjects.push(subject_of(head, bucket, operation));
         }
     }
     if matches!(call.operation, "CopyObject" | "UploadPartCopy")
         && let Some(source) = call.needs().iter().find(|need| need.of_existing)
-        && let Some(bucket) = seen(call, &source.bucket)
+        && let Some(bucket) = cached_bucket(call, &source.bucket)
     {
-        noted.is_charged |= is_charged(call, &bucket);
-        noted.subjects.extend(is_logged(&bucket).then(|| Subject {
+        state.is_charged |= is_charged(call, &bucket);
+        state.subjects.extend(is_logged(&bucket).then(|| Subject {
             bucket,
             operation: record::operation(&Method::PUT, call.operation) + "_GET",
             key: source.key.clone(),
@@ -64,8 +64,8 @@ pub(crate) fn note_call(call: &Call<'_>) {
             outcome: None,
         }));
     }
-    if !noted.subjects.is_empty() {
-        noted.signer = Signer {
+    if !state.subjects.is_empty() {
+        state.signer = Signer {
             name: call.caller.principal().arn(),
             scheme: call.request.scheme,
             version: call.request.signature,
@@ -73,9 +73,9 @@ pub(crate) fn note_call(call: &Call<'_>) {
     }
 }
 
-/// Notes what became of each key of a DeleteObjects.
-pub(crate) fn note_deletes(call: &Call<'_>, bucket: &str, deletes: &[DeleteOutcome]) {
-    let Some(bucket) = seen(call, bucket).filter(is_logged) else {
+/// Records the outcome for each key of a DeleteObjects request.
+pub(crate) fn record_deletes(call: &Call<'_>, bucket: &str, deletes: &[DeleteOutcome]) {
+    let Some(bucket) = cached_bucket(call, bucket).filter(is_logged) else {
         return;
     };
     let subjects = deletes.iter().map(|delete| Subject {
@@ -88,10 +88,10 @@ pub(crate) fn note_deletes(call: &Call<'_>, bucket: &str, deletes: &[DeleteOutco
             Err(error) => (error.status().as_u16(), Some(error.code().as_str().to_owned())),
         }),
     });
-    call.progress.trail.noted().subjects.extend(subjects);
+    call.progress.trail.state().subjects.extend(subjects);
 }
 
-fn seen(call: &Call<'_>, name: &str) -> Option<Arc<Bucket>> {
+fn cached_bucket(call: &Call<'_>, name: &str) -> Option<Arc<Bucket>> {
     let admitted = call
         .admitted
         .get()
@@ -99,7 +99,7 @@ fn seen(call: &Call<'_>, name: &str) -> Option<Arc<Bucket>> {
         .filter(|bucket| bucket.name == name);
     admitted
         .cloned()
-        .or_else(|| call.store.directory().bucket_last_seen(name))
+        .or_else(|| call.store.settings_cache().bucket_last_seen(name))
 }
 
 fn is_logged(bucket: &Arc<Bucket>) -> bool {
@@ -116,56 +116,58 @@ fn subject_of(head: &Head<'_>, bucket: Arc<Bucket>, operation: String) -> Subjec
     }
 }
 
-/// A request whose answer is ready to be sent.
-pub(crate) struct Answered<'a> {
+/// A request whose response is ready to be sent.
+pub(crate) struct CompletedRequest<'a> {
     pub(crate) shared: &'a Arc<ApiContext>,
     pub(crate) parts: &'a Parts,
     pub(crate) peer: Peer,
     pub(crate) ids: &'a RequestIds,
     pub(crate) progress: &'a Progress,
-    /// When it came, by the monotonic clock.
+    /// When the request arrived, on the monotonic clock.
     pub(crate) started: Duration,
     pub(crate) error: Option<ErrorCode>,
 }
 
-impl Answered<'_> {
-    /// Says in the answer who pays, and logs the request: at once, or when a streamed body has ended or was given up.
-    pub(crate) fn close(&self, answer: &mut Answer) {
-        let mut noted = std::mem::take(&mut *self.progress.trail.noted());
-        if noted.is_charged && self.error.is_none() {
+impl CompletedRequest<'_> {
+    /// Adds `x-amz-request-charged` if the requester pays, and logs the request. A streamed response is
+    /// logged when its body ends or is dropped.
+    pub(crate) fn finish(&self, response: &mut OperationResponse) {
+        let mut state = std::mem::take(&mut *self.progress.trail.state());
+        if state.is_charged && self.error.is_none() {
             let requester = HeaderValue::from_static("requester");
-            answer
+            response
                 .reply_mut()
                 .headers
                 .insert("x-amz-request-charged", requester);
         }
-        if !noted.was_called {
-            noted.subjects.extend(self.subject());
+        if !state.has_call {
+            state.subjects.extend(self.subject());
         }
-        if noted.subjects.is_empty() {
+        if state.subjects.is_empty() {
             return;
         }
-        let mut pending = Pending {
+        let mut pending = PendingLogRecords {
             shared: Arc::clone(self.shared),
             started: self.started,
-            record: self.record(noted.signer, answer.reply_mut()),
-            subjects: noted.subjects,
+            record: self.record(state.signer, response.reply_mut()),
+            subjects: state.subjects,
         };
-        match answer {
-            Answer::Whole(_) => drop(pending),
-            Answer::Object { first, rest, .. } => {
-                pending.sent(first);
+        match response {
+            OperationResponse::Whole(_) => drop(pending),
+            OperationResponse::Object { first, rest, .. } => {
+                pending.count_sent(first);
                 let bytes = std::mem::replace(rest, futures::stream::empty().boxed());
-                *rest = bytes.inspect_ok(move |bytes| pending.sent(bytes)).boxed();
+                *rest = bytes.inspect_ok(move |bytes| pending.count_sent(bytes)).boxed();
             }
-            Answer::Events(_, events) => {
+            OperationResponse::Events(_, events) => {
                 let all = std::mem::replace(events, futures::stream::empty().boxed());
-                *events = all.inspect(move |event| pending.sent(event)).boxed();
+                *events = all.inspect(move |event| pending.count_sent(event)).boxed();
             }
         }
     }
 
-    /// Of a visit to a website, a preflight, or what was refused before its operation began.
+    /// Returns the log subject of a request that never became a [`Call`]: a website request, a preflight, or
+    /// a request that was rejected before its operation started.
     fn subject(&self) -> Option<Subject> {
         let (shared, method) = (self.shared, &self.parts.method);
         let is_website = shared.websites.is_host_of(self.parts);
@@ -176,13 +178,13 @@ impl Answered<'_> {
         };
         let bucket = shared
             .store()?
-            .directory()
+            .settings_cache()
             .bucket_last_seen(head.bucket()?)
             .filter(is_logged)?;
         let operation = if is_website {
             format!("WEBSITE.{method}.OBJECT")
         } else {
-            record::operation(method, self.progress.asked().unwrap_or("Unknown"))
+            record::operation(method, self.progress.operation().unwrap_or("Unknown"))
         };
         Some(subject_of(&head, bucket, operation))
     }
@@ -208,7 +210,7 @@ impl Answered<'_> {
             request_line: format!("{method} {target} {version:?}"),
             outcome: (
                 reply.status.as_u16(),
-                error.or_else(|| text(&reply.headers, ERROR_CODE)),
+                error.or_else(|| header_text(&reply.headers, ERROR_CODE)),
             ),
             bytes_sent: if method == Method::HEAD {
                 0
@@ -217,44 +219,44 @@ impl Answered<'_> {
             },
             object_bytes: self.object_bytes(reply).filter(|_| reply.status.is_success()),
             turn_around,
-            referer: text(headers, "referer").map(|url| record::without_secrets(&url)),
-            user_agent: text(headers, "user-agent"),
-            host: text(headers, "host"),
+            referer: header_text(headers, "referer").map(|url| record::without_secrets(&url)),
+            user_agent: header_text(headers, "user-agent"),
+            host: header_text(headers, "host"),
         }
     }
 
     fn object_bytes(&self, reply: &Reply) -> Option<u64> {
-        let (headers, first) = match self.progress.asked()? {
+        let (headers, first) = match self.progress.operation()? {
             "GetObject" | "HeadObject" => (&reply.headers, "content-range"),
             "PutObject" | "UploadPart" => (&self.parts.headers, "x-amz-decoded-content-length"),
             _ => return None,
         };
-        let told = text(headers, first).or_else(|| text(headers, "content-length"))?;
-        told.rsplit('/').next()?.parse().ok()
+        let size_header = header_text(headers, first).or_else(|| header_text(headers, "content-length"))?;
+        size_header.rsplit('/').next()?.parse().ok()
     }
 }
 
-fn text(headers: &HeaderMap, name: &str) -> Option<String> {
+fn header_text(headers: &HeaderMap, name: &str) -> Option<String> {
     headers
         .get(name)
         .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
 }
 
-/// Records that are written when this is dropped.
-struct Pending {
+/// Access log records that are written on drop.
+struct PendingLogRecords {
     shared: Arc<ApiContext>,
     started: Duration,
     record: Record,
     subjects: Vec<Subject>,
 }
 
-impl Pending {
-    fn sent(&mut self, bytes: &[u8]) {
+impl PendingLogRecords {
+    fn count_sent(&mut self, bytes: &[u8]) {
         self.record.bytes_sent += bytes.len() as u64;
     }
 }
 
-impl Drop for Pending {
+impl Drop for PendingLogRecords {
     fn drop(&mut self) {
         let total = self.shared.clock.monotonic().saturating_sub(self.started);
         for subject in &self.subjects {
@@ -267,7 +269,7 @@ impl Drop for Pending {
     }
 }
 
-/// Whether the caller is the one who pays for what it does in this bucket.
+/// Returns whether the caller pays for its requests to this bucket (Requester Pays).
 pub(crate) fn is_charged(call: &Call<'_>, bucket: &Bucket) -> bool {
     bucket.document(BucketDocumentKind::RequestPayment).is_some()
         && call.caller.account() != Some(bucket.account())

@@ -1,12 +1,12 @@
-//! Access control lists of buckets and objects, and whether they count in a bucket. What they come to is in
-//! [`crate::api::s3::call::authorize`].
+//! Operations on bucket and object ACLs, and on the ownership controls that enable or disable ACLs for a
+//! bucket. ACLs are evaluated in [`crate::api::s3::call::authorize`].
 
-use super::asked_acl::{self, Owners};
-use super::bucket_documents::fresh;
-use super::operation::Here::Yes;
-use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
-use super::read::look_at;
-use super::versioning::change_undone;
+use super::bucket_documents::fresh_bucket;
+use super::operation::Support::Yes;
+use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::read::lookup_version;
+use super::requested_acl::{self, Owners};
+use super::versioning::update_error;
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Delete, Get, Put};
@@ -21,83 +21,92 @@ use ullage_model::namespace::rows::{BucketAccess, CannedAcl, ObjectOwnership, Ve
 use ullage_model::namespace::rows::{Grant, Grantee, OWNER_GRANT};
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::acl::{ACL_HEADER, GROUPS, RequestAcl, name_of, parse_ownership_controls};
-use ullage_s3_protocol::answer::{ShownGrantee, access_control_policy, deleted, ownership_controls};
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::limits::ACL_BODY_MAX;
 use ullage_s3_protocol::requests::acl::{PutBucketAcl, PutObjectAcl};
-use ullage_s3_protocol::requests::needs::Needs;
+use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::requests::{BucketRequest, ObjectRequest};
-use ullage_s3_protocol::versioning::{shown as version_shown, version_name};
+use ullage_s3_protocol::responses::{ResponseGrantee, access_control_policy, deleted, ownership_controls};
+use ullage_s3_protocol::versioning::{format_version_id as version_shown, version_name};
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error, owners};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Yes(""),
-        work: Work::Handler(&Handler {
+        support: Yes(""),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::GetBucketAcl, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, get_bucket_acl(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketAcl, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, get_bucket_acl(call, it)),
         }),
         ..Operation::new("GetBucketAcl", Get.bucket(&["acl"]))
     },
     Operation {
-        here: Yes("canned lists, `x-amz-grant-*` or a document; grantees by id, email address or group"),
+        support: Yes(
+            "canned ACLs, `x-amz-grant-*` headers or an XML body; grantees by ID, email address or group",
+        ),
         body: document(ACL_BODY_MAX),
         headers: &[ACL_HEADER],
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: PutBucketAcl::read,
-            needs: |it| Needs::of_bucket(Action::PutBucketAcl, &it.bucket),
-            perform: |call, body, it| answer(put_bucket_acl(call, body, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketAcl, &it.bucket),
+            perform: |call, body, it| respond(put_bucket_acl(call, body, it)),
         }),
         ..Operation::new("PutBucketAcl", Put.bucket(&["acl"]))
     },
     Operation {
-        here: Yes("`versionId`"),
+        support: Yes("`versionId`"),
         parameters: &["versionId"],
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: ObjectRequest::read,
-            needs: |it| Needs::of_version((Action::GetObjectAcl, Action::GetObjectVersionAcl), it),
-            perform: |call, body, it| answer_bodiless(body, get_object_acl(call, it)),
+            needs: |it| {
+                RequiredPermissions::of_version((Action::GetObjectAcl, Action::GetObjectVersionAcl), it)
+            },
+            perform: |call, body, it| respond_without_body(body, get_object_acl(call, it)),
         }),
         ..Operation::new("GetObjectAcl", Get.object(&["acl"]))
     },
     Operation {
-        here: Yes("as PutBucketAcl; `versionId`"),
+        support: Yes("same as PutBucketAcl; `versionId`"),
         parameters: &["versionId"],
         body: document(ACL_BODY_MAX),
         headers: &[ACL_HEADER],
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: PutObjectAcl::read,
-            needs: |it| Needs::of_version((Action::PutObjectAcl, Action::PutObjectVersionAcl), &it.object),
-            perform: |call, body, it| answer(put_object_acl(call, body, it)),
+            needs: |it| {
+                RequiredPermissions::of_version(
+                    (Action::PutObjectAcl, Action::PutObjectVersionAcl),
+                    &it.object,
+                )
+            },
+            perform: |call, body, it| respond(put_object_acl(call, body, it)),
         }),
         ..Operation::new("PutObjectAcl", Put.object(&["acl"]))
     },
     Operation {
-        here: Yes(""),
-        work: Work::Handler(&Handler {
+        support: Yes(""),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::GetBucketOwnershipControls, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, get_ownership(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketOwnershipControls, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, get_ownership(call, it)),
         }),
         ..Operation::new("GetBucketOwnershipControls", Get.bucket(&["ownershipControls"]))
     },
     Operation {
-        here: Yes("all three"),
+        support: Yes("all three Object Ownership settings"),
         body: document(ACL_BODY_MAX),
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::PutBucketOwnershipControls, &it.bucket),
-            perform: |call, body, it| answer(put_ownership(call, body, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketOwnershipControls, &it.bucket),
+            perform: |call, body, it| respond(put_ownership(call, body, it)),
         }),
         ..Operation::new("PutBucketOwnershipControls", Put.bucket(&["ownershipControls"]))
     },
     Operation {
-        here: Yes("lists count again"),
-        work: Work::Handler(&Handler {
+        support: Yes("re-enables ACLs"),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::PutBucketOwnershipControls, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, delete_ownership(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketOwnershipControls, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, delete_ownership(call, it)),
         }),
         ..Operation::new(
             "DeleteBucketOwnershipControls",
@@ -106,14 +115,14 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
 ];
 
-/// Changes who may reach a bucket, under its present settings.
+/// Applies `change` to the bucket's current access settings and grants.
 pub(super) async fn set_access(
     call: &Call<'_>,
     name: &str,
     change: impl Fn(&Bucket, &mut BucketAccess, &mut BucketGrantsRow) -> Result<()> + Send + Sync,
 ) -> Result<()> {
     let change = &change;
-    let done = call.decided(name, |actor, bucket| async move {
+    let result = call.run_authorized(name, |actor, bucket| async move {
         let (mut access, mut grants) = (bucket.access, bucket.grants_row().clone());
         change(&bucket, &mut access, &mut grants).map_err(PutError::Refused)?;
         Ok(call
@@ -121,34 +130,40 @@ pub(super) async fn set_access(
             .set_bucket_grants(actor, &bucket, access, grants)
             .await?)
     });
-    let done = done.map_err(|error| write_error(error, &WriteCondition::Always));
-    audited(call, name, done.boxed()).await
+    let result = result.map_err(|error| write_error(error, &WriteCondition::Always));
+    audited(call, name, result.boxed()).await
 }
 
-/// GetBucketAcl.
 async fn get_bucket_acl(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let bucket = fresh(call, &request.bucket).await?;
-    show(call, &bucket, Owners::of_bucket(bucket.creator), bucket.grants()).await
+    let bucket = fresh_bucket(call, &request.bucket).await?;
+    acl_reply(
+        call,
+        &bucket,
+        Owners::bucket_owner(bucket.creator),
+        bucket.grants(),
+    )
+    .await
 }
 
-/// A list as it is answered: where none counts, the owner alone has everything.
-async fn show(call: &Call<'_>, bucket: &Bucket, owners: Owners, grants: &[Grant]) -> Result<Reply> {
+/// Builds the response for an ACL. If the bucket has ACLs disabled, it shows only the owner, with full
+/// control.
+async fn acl_reply(call: &Call<'_>, bucket: &Bucket, owners: Owners, grants: &[Grant]) -> Result<Reply> {
     let grants = if bucket.has_acls() { grants } else { &[OWNER_GRANT] };
-    let owner = call.named_owner(owners.own).await?;
-    let mut shown = Vec::new();
+    let owner = call.named_owner(owners.owner).await?;
+    let mut entries = Vec::new();
     for &(grantee, permission) in grants {
         let grantee = match grantee {
-            Grantee::Owner => ShownGrantee::User(owner.clone()),
-            Grantee::BucketOwner => ShownGrantee::User(call.named_owner(bucket.creator).await?),
-            Grantee::Id(user) => ShownGrantee::User(call.named_owner(user).await?),
-            group => ShownGrantee::Group(name_of(&GROUPS, &group)),
+            Grantee::Owner => ResponseGrantee::User(owner.clone()),
+            Grantee::BucketOwner => ResponseGrantee::User(call.named_owner(bucket.creator).await?),
+            Grantee::Id(user) => ResponseGrantee::User(call.named_owner(user).await?),
+            group => ResponseGrantee::Group(name_of(&GROUPS, &group)),
         };
-        shown.push((grantee, permission));
+        entries.push((grantee, permission));
     }
-    Ok(access_control_policy(&owner, &shown))
+    Ok(access_control_policy(&owner, &entries))
 }
 
-/// The list that a request says by its headers or its document.
+/// Reads the ACL from the request's headers or from its body.
 async fn read_acl(body: Body<'_>, headers: Option<&RequestAcl>) -> Result<RequestAcl> {
     let document = body.document().await?;
     match headers {
@@ -162,31 +177,30 @@ async fn read_acl(body: Body<'_>, headers: Option<&RequestAcl>) -> Result<Reques
     }
 }
 
-/// As [`asked_acl::check`]. Where lists do not count Amazon replaces none; the first account has always taken a private one.
+/// Like [`requested_acl::check`]. Amazon rejects every ACL update when ACLs are disabled, but the first
+/// account may still set a private ACL, for backward compatibility.
 fn check_replacement(bucket: &Bucket, grants: &[Grant]) -> Result<()> {
     if !bucket.has_acls() && bucket.account() != AccountId::FIRST {
         return Err(ErrorCode::AccessControlListNotSupported.into());
     }
-    asked_acl::check(bucket, grants)
+    requested_acl::check(bucket, grants)
 }
 
-/// PutBucketAcl.
 async fn put_bucket_acl(call: &Call<'_>, body: Body<'_>, request: &PutBucketAcl) -> Result<Reply> {
-    let owners = Owners::of_bucket(call.bucket(&request.bucket).await?.creator);
-    let asked = read_acl(body, request.acl.as_ref()).await?;
-    let grants = owners.resolve(call, &asked).await?;
-    let kept = asked_acl::of_bucket(call, grants.clone()).await?;
+    let owners = Owners::bucket_owner(call.bucket(&request.bucket).await?.creator);
+    let requested = read_acl(body, request.acl.as_ref()).await?;
+    let grants = owners.resolve(call, &requested).await?;
+    let stored_acl = requested_acl::to_stored_bucket_acl(call, grants.clone()).await?;
     set_access(call, &request.bucket, |bucket, access, row| {
-        (access.acl, row.list) = kept.clone();
+        (access.acl, row.list) = stored_acl.clone();
         check_replacement(bucket, &grants)
     })
     .await?;
     Ok(Reply::empty(StatusCode::OK))
 }
 
-/// GetBucketOwnershipControls.
 async fn get_ownership(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let bucket = fresh(call, &request.bucket).await?;
+    let bucket = fresh_bucket(call, &request.bucket).await?;
     if bucket.grants_row().without_ownership_controls {
         return Err(
             S3Error::from(ErrorCode::OwnershipControlsNotFoundError).with("BucketName", &request.bucket)
@@ -195,15 +209,14 @@ async fn get_ownership(call: &Call<'_>, request: &BucketRequest) -> Result<Reply
     Ok(ownership_controls(bucket.access.ownership))
 }
 
-/// A bucket whose list grants something cannot be one without lists.
+/// ACLs cannot be disabled while the bucket's ACL grants access to anyone but the owner.
 pub(super) fn check_ownership(ownership: ObjectOwnership, grants: &[Grant]) -> Result<()> {
-    if ownership == ObjectOwnership::BucketOwnerEnforced && !asked_acl::is_owners_alone(grants) {
+    if ownership == ObjectOwnership::BucketOwnerEnforced && !requested_acl::is_owner_only(grants) {
         return Err(ErrorCode::InvalidBucketAclWithObjectOwnership.into());
     }
     Ok(())
 }
 
-/// PutBucketOwnershipControls.
 async fn put_ownership(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
     let ownership = parse_ownership_controls(&body.document().await?)?;
     set_access(call, &request.bucket, |bucket, access, row| {
@@ -215,12 +228,12 @@ async fn put_ownership(call: &Call<'_>, body: Body<'_>, request: &BucketRequest)
     Ok(Reply::empty(StatusCode::OK))
 }
 
-/// DeleteBucketOwnershipControls: lists count again.
+/// Deleting the ownership controls re-enables ACLs.
 async fn delete_ownership(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let can_be_without = call.has_level(FEATURES_LEVEL).await?;
+    let supports_no_controls = call.has_level(FEATURES_LEVEL).await?;
     set_access(call, &request.bucket, |_, access, row| {
         access.ownership = ObjectOwnership::ObjectWriter;
-        row.without_ownership_controls = can_be_without;
+        row.without_ownership_controls = supports_no_controls;
         Ok(())
     })
     .await?;
@@ -235,10 +248,9 @@ fn owners_of(bucket: &Bucket, version: &VersionRow) -> Owners {
     )
 }
 
-/// GetObjectAcl.
 async fn get_object_acl(call: &Call<'_>, request: &ObjectRequest) -> Result<Reply> {
-    let (found, bucket) = look_at(call, "GET", request.named(), None).await?;
-    let reply = show(
+    let (found, bucket) = lookup_version(call, "GET", request.as_parts(), None).await?;
+    let reply = acl_reply(
         call,
         &bucket,
         owners_of(&bucket, &found.version),
@@ -248,20 +260,19 @@ async fn get_object_acl(call: &Call<'_>, request: &ObjectRequest) -> Result<Repl
     Ok(reply.with_version(version_shown(found.name)))
 }
 
-/// PutObjectAcl.
 async fn put_object_acl(call: &Call<'_>, body: Body<'_>, request: &PutObjectAcl) -> Result<Reply> {
-    let (bucket, key, version_id) = request.object.named();
+    let (bucket, key, version_id) = request.object.as_parts();
     let version = version_name(version_id)?;
-    let asked = &read_acl(body, request.acl.as_ref()).await?;
-    let has_lists = call.has_level(FEATURES_LEVEL).await?;
-    let set = call.decided_by_owner(bucket, (key, version), |actor, bucket, found, seen| async move {
+    let requested = &read_acl(body, request.acl.as_ref()).await?;
+    let supports_grant_lists = call.has_level(FEATURES_LEVEL).await?;
+    let set = call.run_authorized_by_owner(bucket, (key, version), |actor, bucket, found, seen| async move {
         let grants = owners_of(&bucket, &found)
-            .resolve(call, asked)
+            .resolve(call, requested)
             .await
             .map_err(PutError::Refused)?;
         check_replacement(&bucket, &grants).map_err(PutError::Refused)?;
         let (bucket, key) = (bucket_ref(&bucket), key.to_owned());
-        if let Some(canned) = CannedAcl::of(&grants).filter(|_| !has_lists) {
+        if let Some(canned) = CannedAcl::of(&grants).filter(|_| !supports_grant_lists) {
             return Ok(call
                 .store
                 .set_object_acl((actor, bucket), (key, version), seen, canned)
@@ -280,6 +291,6 @@ async fn put_object_acl(call: &Call<'_>, body: Body<'_>, request: &PutObjectAcl)
     });
     let changed = set
         .await
-        .map_err(|error| change_undone(error, "PUT", key, version_id))?;
+        .map_err(|error| update_error(error, "PUT", key, version_id))?;
     Ok(Reply::empty(StatusCode::OK).with_version(version_shown(changed)))
 }

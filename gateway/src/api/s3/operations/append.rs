@@ -1,7 +1,7 @@
-//! PutObject with `x-amz-write-offset-bytes`: bytes are added at the end of an object, if that is where the client says.
+//! PutObject with `x-amz-write-offset-bytes`: appends to an object if the offset equals its current size.
 
 use super::encryption;
-use super::read::{WHOLE, object_name};
+use super::read::{WHOLE_OBJECT, object_name};
 use super::rename::{needs_to_store, require_editable};
 use super::write::{DEFAULT_CHECKSUM, md5_of, put_whole};
 use crate::api::io::request_body::{DecodedBody, RequestBody};
@@ -22,13 +22,13 @@ use ullage_model::checksum::Etag;
 use ullage_model::namespace::edit::Append;
 use ullage_model::namespace::request::{Actor, BucketRef, Conditions};
 use ullage_model::namespace::rows::{Metadata, VersionRow};
-use ullage_s3_protocol::answer::StoredAnswer;
 use ullage_s3_protocol::checksum::{Checksum, ChecksumType, ObjectChecksum};
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::{etag, object_checksum, row_checksum, row_object_checksum};
 use ullage_s3_protocol::md5::md5;
 use ullage_s3_protocol::requests::write::{OFFSET, PutObject};
-use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error, WantedDigests, sse};
+use ullage_s3_protocol::responses::PutObjectResponse;
+use ullage_s3_protocol::{ErrorCode, Reply, RequiredDigests, Result, S3Error, sse};
 
 const SIZE: &str = "x-amz-object-size";
 
@@ -47,7 +47,7 @@ pub(super) async fn append(
     let name = object_name(call, &bucket, &request.key, None);
     let found = call
         .store
-        .open(&bucket, name, WHOLE)
+        .open(&bucket, name, WHOLE_OBJECT)
         .await
         .map_err(s3_error)?
         .found();
@@ -55,7 +55,7 @@ pub(super) async fn append(
         .condition
         .holds(found.as_ref().map(|it| etag(&it.version.etag)).as_ref())
     {
-        return Err(request.condition.refusal(found.is_some()));
+        return Err(request.condition.failure_error(found.is_some()));
     }
     let size = offset.saturating_add(added);
     let reply = match found {
@@ -63,7 +63,7 @@ pub(super) async fn append(
         None => return Err(ErrorCode::NoSuchKey.into()),
         Some(object) if object.version.bytes != offset => return Err(ErrorCode::InvalidWriteOffset.into()),
         Some(object) => {
-            allow(
+            authorize(
                 call,
                 &call.caller,
                 &bucket,
@@ -80,7 +80,8 @@ pub(super) async fn append(
     Ok(reply.with_headers([(SIZE, size.to_string())]))
 }
 
-/// The first bytes make the object, unless another request is faster.
+/// Creates the object for an append at offset 0. Fails with InvalidWriteOffset if another request creates it
+/// first.
 async fn create(call: &Call<'_>, body: Body<'_>, request: &PutObject) -> Result<Reply> {
     let first = PutObject {
         condition: WriteCondition::if_absent(),
@@ -95,8 +96,9 @@ async fn create(call: &Call<'_>, body: Body<'_>, request: &PutObject) -> Result<
         })
 }
 
-/// The new bytes get the object's owner, tags, grants and KMS key, so the caller must be allowed to store an object with those.
-async fn allow(
+/// The appended data inherits the object's owner, tags, grants and KMS key, so the caller must be allowed to
+/// store an object with them.
+async fn authorize(
     call: &Call<'_>,
     caller: &Caller,
     bucket: &Bucket,
@@ -110,7 +112,7 @@ async fn allow(
     {
         return Err(S3Error::new(
             ErrorCode::AccessDenied,
-            "Access Denied: the object belongs to another account, which could read what is appended. Replace it instead.",
+            "Access Denied: the object belongs to another account, which could read the appended data. Overwrite the object instead.",
         ));
     }
     let needs = needs_to_store(&bucket.name, key, object, None);
@@ -121,7 +123,8 @@ async fn allow(
         .await
 }
 
-/// Refuses what the object would not get. Content-Type and its like are ignored: clients send them unasked.
+/// Rejects options that an append cannot apply. Content-Type and similar headers are ignored, because clients
+/// send them by default.
 fn check_request(request: &PutObject, object: &VersionRow, added: u64) -> Result<()> {
     let options = &request.options;
     let changes = !request.headers.metadata.is_empty()
@@ -136,7 +139,7 @@ fn check_request(request: &PutObject, object: &VersionRow, added: u64) -> Result
     if changes {
         return Err(S3Error::new(
             ErrorCode::InvalidRequest,
-            "An append cannot set metadata, tags, grants, a lock, a redirect or another storage class: the object keeps its own.",
+            "An append cannot set metadata, tags, grants, object lock, a redirect or a different storage class. The object keeps its existing values.",
         ));
     }
     if added == 0 {
@@ -157,26 +160,29 @@ async fn extend(
 ) -> Result<Reply> {
     let old = object.version.clone();
     let customer = request.options.encryption.customer_key();
-    let sealing = encryption::like(call, &old.metadata, customer).await?;
-    let again = sent_again(object, &sealing).await?;
+    let sealing = encryption::sealing_of_existing(call, &old.metadata, customer).await?;
+    let prefix = data_to_rewrite(object, &sealing).await?;
     let put = PutRequest {
         class: old.class.clone(),
-        bytes: body.plan.decoded_length().map(|added| added + again.len() as u64),
-        reserved: call.reserved().await?,
+        bytes: body
+            .plan
+            .decoded_length()
+            .map(|added| added + prefix.len() as u64),
+        reserved: call.requested_reservation().await?,
         request_id: call.request_id,
     };
-    let known = old.checksum.as_ref().and_then(object_checksum);
-    let wanted = WantedDigests {
+    let old_checksum = old.checksum.as_ref().and_then(object_checksum);
+    let wanted = RequiredDigests {
         md5: true,
-        checksum: Some(known.map_or(DEFAULT_CHECKSUM, |it| it.checksum.algorithm())),
+        checksum: Some(old_checksum.map_or(DEFAULT_CHECKSUM, |it| it.checksum.algorithm())),
     };
-    let mut upload = Appending {
+    let mut upload = AppendUpload {
         call,
         request,
         settings: (call.caller.actor, bucket),
         old: &old,
         sealing,
-        again,
+        prefix,
         body: DecodedBody::new(body.wire, body.plan, wanted),
         added: 0,
     };
@@ -185,57 +191,59 @@ async fn extend(
         .put(&put, &mut upload)
         .await
         .map_err(|error| write_error(error, &WriteCondition::Always))?;
-    // Clients compare the checksum with that of what they sent.
-    let answer = StoredAnswer {
+    // Clients compare this checksum with the checksum of the data that they sent.
+    let response = PutObjectResponse {
         headers: sse::describe(&old.metadata, customer),
         etag: etag(&stored.etag),
         checksum: upload.body.digests()?.checksum,
     };
-    Ok(answer.into_reply())
+    Ok(response.into_reply())
 }
 
-/// The bytes of an object that is so small that it is stored again whole; none of any other.
-async fn sent_again(mut object: Object, sealing: &Sealing) -> Result<Bytes> {
+/// Returns the object's existing data if it is small enough to be rewritten whole, and an empty buffer
+/// otherwise.
+async fn data_to_rewrite(mut object: Object, sealing: &Sealing) -> Result<Bytes> {
     let (mut all, bytes) = (Vec::new(), object.version.bytes);
     if bytes > 0 && Append::rewrites(&object.version) {
         if let Some(key) = sealing.key() {
             object.unlock(key.clone());
         }
         let mut stream = object.read(0, bytes);
-        while let Some(some) = stream.next().await.map_err(s3_error)? {
-            all.extend_from_slice(&some);
+        while let Some(bytes_read) = stream.next().await.map_err(s3_error)? {
+            all.extend_from_slice(&bytes_read);
         }
     }
     Ok(all.into())
 }
 
-/// A body on its way to the end of an object.
-struct Appending<'a> {
+/// An upload that appends the request body to an existing object.
+struct AppendUpload<'a> {
     call: &'a Call<'a>,
     request: &'a PutObject,
     settings: (Actor, BucketRef),
     old: &'a VersionRow,
     sealing: Sealing,
-    /// What goes before the body.
-    again: Bytes,
+    /// Existing data that is rewritten in front of the body.
+    prefix: Bytes,
     body: DecodedBody<'a, RequestBody>,
-    /// Bytes of the body so far.
+    /// Bytes of the body read so far.
     added: u64,
 }
 
-impl Appending<'_> {
-    /// The checksum of the whole, where it follows from those of its two parts: of CRCs of one kind.
+impl AppendUpload<'_> {
+    /// Returns the checksum of the whole object if it can be combined from the old and the appended checksum,
+    /// which requires CRCs of the same algorithm.
     fn whole_checksum(&self, added: &Checksum) -> Option<ObjectChecksum> {
         let before = object_checksum(self.old.checksum.as_ref()?)
             .filter(|it| it.kind() == ChecksumType::FullObject)?;
-        ObjectChecksum::of_parts(
+        ObjectChecksum::from_parts(
             ChecksumType::FullObject,
             &[(before.checksum, self.old.bytes), (*added, self.added)],
         )
     }
 }
 
-impl Upload for Appending<'_> {
+impl Upload for AppendUpload<'_> {
     type Finish = AppendFinish;
     type Refusal = S3Error;
 
@@ -244,8 +252,8 @@ impl Upload for Appending<'_> {
     }
 
     async fn next(&mut self) -> Result<Option<Bytes>> {
-        if !self.again.is_empty() {
-            return Ok(Some(std::mem::take(&mut self.again)));
+        if !self.prefix.is_empty() {
+            return Ok(Some(std::mem::take(&mut self.prefix)));
         }
         let next = self.body.next().await?;
         self.added += next.as_ref().map_or(0, Bytes::len) as u64;
@@ -255,8 +263,8 @@ impl Upload for Appending<'_> {
     async fn finish(&mut self, stale: bool) -> Result<AppendFinish> {
         let digests = self.body.digests()?;
         if stale {
-            let (caller, bucket) = self.call.decide_anew(&self.request.bucket).await?;
-            allow(self.call, &caller, &bucket, &self.request.key, &self.old.metadata).await?;
+            let (caller, bucket) = self.call.reauthorize(&self.request.bucket).await?;
+            authorize(self.call, &caller, &bucket, &self.request.key, &self.old.metadata).await?;
             self.settings = (caller.actor, bucket_ref(&bucket));
         }
         let checksum = digests.checksum.as_ref();
@@ -280,7 +288,7 @@ impl Upload for Appending<'_> {
     }
 }
 
-/// In the form of an object of parts, by which clients know that it is no MD5 of the bytes.
+/// Returns an ETag in multipart form, which indicates to clients that it is not the MD5 of the data.
 fn next_etag(old: &VersionRow, added: Etag) -> Etag {
     let digest = |(Etag::Md5(digest) | Etag::Multipart(digest, _))| digest;
     let parts = match old.etag {

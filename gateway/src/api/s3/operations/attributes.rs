@@ -1,9 +1,9 @@
 //! GetObjectAttributes.
 
 use super::encryption;
-use super::operation::Here::Yes;
-use super::operation::{Handler, Operation, Work, answer_bodiless};
-use super::read::look_at;
+use super::operation::Support::Yes;
+use super::operation::{Dispatch, Handler, Operation, respond_without_body};
+use super::read::lookup_version;
 use crate::api::s3::call::Call;
 use crate::api::s3::route::Verb::Get;
 use crate::data::get::FoundVersion;
@@ -11,28 +11,28 @@ use crate::limits::SOURCE_CHANGED_RETRIES;
 use crate::s3_errors::s3_error;
 use ullage_model::checksum::Etag;
 use ullage_model::namespace::rows::{Content, ObjectPart, VersionRow};
-use ullage_s3_protocol::answer::{AttributesAnswer, AttributesPart, PartsPage};
 use ullage_s3_protocol::convert::{checksum, etag, object_checksum, time};
 use ullage_s3_protocol::requests::attributes::GetObjectAttributes;
-use ullage_s3_protocol::versioning::shown;
+use ullage_s3_protocol::responses::{AttributesPart, ObjectAttributesResponse, PartsPage};
+use ullage_s3_protocol::versioning::format_version_id;
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[Operation {
-    here: Yes(
-        "all five attributes; parts by pages of up to 1000, with their checksums also where the upload \
-         named no algorithm (CRC64NVME then) and where its checksum is of the `FULL_OBJECT`; of an object \
-         without a checksum only `PartsCount`; `versionId`, SSE-C",
+    support: Yes(
+        "all five attributes; `versionId`; SSE-C. Parts are listed in pages of up to 1000. Part \
+         checksums are included even if the upload named no algorithm (they are then CRC64NVME) or its \
+         checksum type is `FULL_OBJECT`. For an object without a checksum, only `PartsCount` is \
+         returned",
     ),
     parameters: &["versionId"],
-    work: Work::Handler(&Handler {
+    dispatch: Dispatch::Handler(&Handler {
         read: GetObjectAttributes::read,
         needs: GetObjectAttributes::needs,
-        perform: |call, body, it| answer_bodiless(body, get(call, it)),
+        perform: |call, body, it| respond_without_body(body, get(call, it)),
     }),
     ..Operation::new("GetObjectAttributes", Get.object(&["attributes"]))
 }];
 
-/// GetObjectAttributes.
 async fn get(call: &Call<'_>, request: &GetObjectAttributes) -> Result<Reply> {
     let named = (
         request.bucket.as_str(),
@@ -40,13 +40,13 @@ async fn get(call: &Call<'_>, request: &GetObjectAttributes) -> Result<Reply> {
         request.version_id.as_deref(),
     );
     for _ in 0..=SOURCE_CHANGED_RETRIES {
-        let (FoundVersion { version, name, .. }, _) = look_at(call, "GET", named, None).await?;
+        let (FoundVersion { version, name, .. }, _) = lookup_version(call, "GET", named, None).await?;
         encryption::check_read(call, &version.metadata, request.customer_key.as_ref())?;
         let Some(parts) = parts(call, request, &version).await? else {
-            // The version was replaced before its parts were asked for.
+            // The version was replaced before its parts were queried.
             continue;
         };
-        let answer = AttributesAnswer {
+        let response = ObjectAttributesResponse {
             etag: etag(&version.etag),
             last_modified: time(version.modified),
             checksum: version.checksum.as_ref().and_then(object_checksum),
@@ -54,7 +54,7 @@ async fn get(call: &Call<'_>, request: &GetObjectAttributes) -> Result<Reply> {
             storage_class: version.class,
             bytes: version.bytes,
         };
-        return Ok(answer.into_reply(request).with_version(shown(name)));
+        return Ok(response.into_reply(request).with_version(format_version_id(name)));
     }
     Err(S3Error::new(
         ErrorCode::OperationAborted,
@@ -62,16 +62,17 @@ async fn get(call: &Call<'_>, request: &GetObjectAttributes) -> Result<Reply> {
     ))
 }
 
-/// The page of parts that is asked for: none of an object that was not made of parts. `None` if the version is gone.
+/// Returns the requested page of parts: `Some(None)` if parts were not requested or the object is not
+/// multipart, and `None` if the version has been deleted.
 async fn parts(
     call: &Call<'_>,
     request: &GetObjectAttributes,
     version: &VersionRow,
 ) -> Result<Option<Option<PartsPage>>> {
-    if !request.wanted.parts {
+    if !request.requested.parts {
         return Ok(Some(None));
     }
-    let (found, of) = match (&version.content, version.etag) {
+    let (found, part_count) = match (&version.content, version.etag) {
         (Content::Manifest(manifest), _) => {
             let limit = request.max_parts as usize;
             let parts = call
@@ -79,7 +80,7 @@ async fn parts(
                 .object_parts(*manifest, request.part_number_marker, limit);
             parts.await.map_err(s3_error)?
         }
-        // One part without bytes.
+        // A single empty part.
         (Content::Empty, Etag::Multipart(..)) => {
             let part = ObjectPart {
                 offset: 0,
@@ -91,19 +92,22 @@ async fn parts(
         }
         _ => return Ok(Some(None)),
     };
-    if of == 0 {
+    if part_count == 0 {
         return Ok(None);
     }
-    // A copy may have another checksum than what it is a copy of, whose parts it shares.
-    let of_object = version.checksum.as_ref().map(|known| known.algorithm);
+    // A copy shares the parts of its source, but may use a different checksum algorithm.
+    let object_algorithm = version.checksum.as_ref().map(|known| known.algorithm);
     let part = |part: &ObjectPart| {
         let known = part.checksum.as_ref();
-        let known = known.filter(|known| Some(known.algorithm) == of_object);
+        let known = known.filter(|known| Some(known.algorithm) == object_algorithm);
         AttributesPart {
             bytes: part.bytes,
             checksum: known.and_then(checksum),
         }
     };
-    let parts = of_object.map(|_| found.iter().map(part).collect());
-    Ok(Some(Some(PartsPage { parts, of })))
+    let parts = object_algorithm.map(|_| found.iter().map(part).collect());
+    Ok(Some(Some(PartsPage {
+        parts,
+        total_parts: part_count,
+    })))
 }

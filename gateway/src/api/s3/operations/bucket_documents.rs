@@ -1,4 +1,5 @@
-//! Operations on the documents of a bucket's settings: what was set is what is answered, as it was written then.
+//! Shared code for bucket settings that are stored as documents. A document is returned exactly as it was
+//! stored.
 
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Call, audited};
@@ -11,10 +12,7 @@ use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::requests::BucketRequest;
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
-/// Answers a document as it was set.
-///
-/// # Errors
-/// `absent` if there is none.
+/// Responds with the stored document, or with the error `absent` if there is none.
 pub(super) async fn get(
     call: &Call<'_>,
     request: &BucketRequest,
@@ -24,10 +22,7 @@ pub(super) async fn get(
     document(call, request, kind, absent).await.map(Reply::xml)
 }
 
-/// A document as it was set.
-///
-/// # Errors
-/// `absent` if there is none.
+/// Returns the stored document, or the error `absent` if there is none.
 pub(super) async fn document(
     call: &Call<'_>,
     request: &BucketRequest,
@@ -35,7 +30,7 @@ pub(super) async fn document(
     absent: ErrorCode,
 ) -> Result<String> {
     let name = &request.bucket;
-    let found = call.decided(name, |_, bucket| async move {
+    let found = call.run_authorized(name, |_, bucket| async move {
         if !call.has_level(kind.level()).await.map_err(PutError::Refused)? {
             return Ok(None);
         }
@@ -47,10 +42,11 @@ pub(super) async fn document(
     found.ok_or_else(|| S3Error::from(absent).with("BucketName", name))
 }
 
-/// The bucket as it is now, for settings that are answered from it: what is cached may be older than what another gateway has set.
-pub(super) async fn fresh(call: &Call<'_>, name: &str) -> Result<Arc<Bucket>> {
-    let confirmed = call.decided(name, |_, bucket| async move {
-        Ok(call.store.directory().confirm_bucket(&bucket).await?)
+/// Returns the bucket's current settings, for responses that report them. The cached copy may predate a
+/// change made through another gateway.
+pub(super) async fn fresh_bucket(call: &Call<'_>, name: &str) -> Result<Arc<Bucket>> {
+    let confirmed = call.run_authorized(name, |_, bucket| async move {
+        Ok(call.store.settings_cache().confirm_bucket(&bucket).await?)
     });
     confirmed
         .await
@@ -58,7 +54,7 @@ pub(super) async fn fresh(call: &Call<'_>, name: &str) -> Result<Arc<Bucket>> {
     call.bucket(name).await
 }
 
-/// Sets or deletes a document that was verified.
+/// Stores a validated document, or deletes it if `document` is `None`.
 pub(super) async fn set(
     call: &Call<'_>,
     request: &BucketRequest,
@@ -68,7 +64,7 @@ pub(super) async fn set(
     set_checked(call, request, kind, document, |_| Ok(())).await
 }
 
-/// As [`set`], if `check` finds nothing against it under the bucket's settings.
+/// Like [`set`], but only if `check` passes against the bucket's current settings.
 pub(super) async fn set_checked(
     call: &Call<'_>,
     request: &BucketRequest,
@@ -78,7 +74,7 @@ pub(super) async fn set_checked(
 ) -> Result<()> {
     let name = &request.bucket;
     let (document, check) = (&document, &check);
-    let done = call.decided(name, |actor, bucket| async move {
+    let result = call.run_authorized(name, |actor, bucket| async move {
         check(&bucket).map_err(PutError::Refused)?;
         if document.is_none() && !call.has_level(kind.level()).await.map_err(PutError::Refused)? {
             return Ok(());
@@ -91,6 +87,6 @@ pub(super) async fn set_checked(
             .set_bucket_document(actor, bucket_ref(&bucket), kind, document.clone());
         Ok(set.await?)
     });
-    let done = done.map_err(|error| write_error(error, &WriteCondition::Always));
-    audited(call, name, done.boxed()).await
+    let result = result.map_err(|error| write_error(error, &WriteCondition::Always));
+    audited(call, name, result.boxed()).await
 }

@@ -1,8 +1,7 @@
-//! Bucket policies: what others may do with a bucket and its objects. What they come to is in
-//! [`crate::api::s3::call::authorize`].
+//! Operations on bucket policies. Policies are evaluated in [`crate::api::s3::call::authorize`].
 
-use super::operation::Here::Yes;
-use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
+use super::operation::Support::Yes;
+use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
 use super::{bucket_documents, public_access};
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call, audited};
@@ -21,48 +20,50 @@ use ullage_model::namespace::identity::{AccountName, Kind};
 use ullage_model::namespace::request::Actor;
 use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_s3_policy::{Action, Member, Policy, PolicyKind};
-use ullage_s3_protocol::answer::{bucket_policy, deleted, policy_status};
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::limits::BUCKET_POLICY_BYTES_MAX;
 use ullage_s3_protocol::requests::BucketRequest;
-use ullage_s3_protocol::requests::needs::Needs;
+use ullage_s3_protocol::requests::needs::RequiredPermissions;
+use ullage_s3_protocol::responses::{bucket_policy, deleted, policy_status};
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Yes("NoSuchBucketPolicy when there is none"),
-        work: Work::Handler(&Handler {
+        support: Yes("returns NoSuchBucketPolicy if none is set"),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::GetBucketPolicy, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, get_policy(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketPolicy, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, get_policy(call, it)),
         }),
         ..Operation::new("GetBucketPolicy", Get.bucket(&["policy"]))
     },
     Operation {
-        here: Yes("up to 20 KiB; see [access.md](access.md) for what a policy may say"),
+        support: Yes(
+            "up to 20 KiB; see [access.md](../using-s3/access.md) for the supported policy elements",
+        ),
         body: document(BUCKET_POLICY_BYTES_MAX),
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::PutBucketPolicy, &it.bucket),
-            perform: |call, body, it| answer(put_policy(call, body, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketPolicy, &it.bucket),
+            perform: |call, body, it| respond(put_policy(call, body, it)),
         }),
         ..Operation::new("PutBucketPolicy", Put.bucket(&["policy"]))
     },
     Operation {
-        here: Yes(""),
-        work: Work::Handler(&Handler {
+        support: Yes(""),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::DeleteBucketPolicy, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, delete_policy(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::DeleteBucketPolicy, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, delete_policy(call, it)),
         }),
         ..Operation::new("DeleteBucketPolicy", Delete.bucket(&["policy"]))
     },
     Operation {
-        here: Yes(""),
-        work: Work::Handler(&Handler {
+        support: Yes(""),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::GetBucketPolicyStatus, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, get_policy_status(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketPolicyStatus, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, get_policy_status(call, it)),
         }),
         ..Operation::new("GetBucketPolicyStatus", Get.bucket(&["policyStatus"]))
     },
@@ -73,64 +74,63 @@ const GLOBAL_KEYS_LEVEL: u32 = 7;
 
 const ABSENT: (BucketDocumentKind, ErrorCode) = (BucketDocumentKind::Policy, ErrorCode::NoSuchBucketPolicy);
 
-/// GetBucketPolicy.
 async fn get_policy(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    own_account(call, request).await?;
+    require_bucket_account(call, request).await?;
     let document = bucket_documents::document(call, request, ABSENT.0, ABSENT.1).await?;
     Ok(bucket_policy(document))
 }
 
-/// GetBucketPolicyStatus.
 async fn get_policy_status(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
     let document = bucket_documents::document(call, request, ABSENT.0, ABSENT.1).await?;
     let policy = Policy::parse(&document, PolicyKind::Bucket(&request.bucket));
-    // One that cannot be read any more denies everything, which is not public.
+    // A policy that cannot be parsed denies everything, so it is not public.
     Ok(policy_status(policy.is_ok_and(|policy| policy.is_public())))
 }
 
-/// PutBucketPolicy. Kept as it was written, once it is understood whole.
+/// Validates the whole policy, then stores it as it was written.
 async fn put_policy(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
-    let account = own_account(call, request).await?;
+    let account = require_bucket_account(call, request).await?;
     let document = body.document().await?;
     let policy = &BucketPolicy::read(call.store, (account, &request.bucket), &document).await?;
-    let done = call.decided(&request.bucket, |actor, bucket| async move {
+    let result = call.run_authorized(&request.bucket, |actor, bucket| async move {
         policy.set(call.store, actor, &bucket).await
     });
-    let done = done.map_err(|error| write_error(error, &WriteCondition::Always));
-    audited(call, &request.bucket, done.boxed()).await?;
+    let result = result.map_err(|error| write_error(error, &WriteCondition::Always));
+    audited(call, &request.bucket, result.boxed()).await?;
     Ok(Reply::empty(StatusCode::NO_CONTENT))
 }
 
-/// The bucket's account. Its policy is no other account's to see or change, whatever it says.
-async fn own_account(call: &Call<'_>, request: &BucketRequest) -> Result<AccountId> {
+/// Returns the bucket's account. Other accounts cannot read or change the bucket policy, even if the policy
+/// allows it.
+async fn require_bucket_account(call: &Call<'_>, request: &BucketRequest) -> Result<AccountId> {
     let account = call.bucket(&request.bucket).await?.account();
     match call.caller.account().unwrap_or(AccountId::FIRST) {
-        of_caller if of_caller == account || call.caller.is_root() => Ok(account),
+        caller_account if caller_account == account || call.caller.is_root() => Ok(account),
         _ => Err(ErrorCode::MethodNotAllowed.into()),
     }
 }
 
-/// A bucket's policy that is understood whole.
+/// A fully validated bucket policy.
 #[derive(Debug)]
 pub(crate) struct BucketPolicy {
     text: String,
     policy: Policy,
-    /// The other accounts that it names.
+    /// The other accounts that the policy names.
     accounts: Vec<AccountId>,
 }
 
 impl BucketPolicy {
-    /// Reads a policy for the bucket of this account and name.
+    /// Parses and validates a policy for the given account and bucket.
     ///
     /// # Errors
-    /// MalformedPolicy for what is not understood or names somebody that there is not; NotImplemented for what older gateways of
-    /// the cluster could not read; that the metadata service does not answer.
+    /// MalformedPolicy if the policy is invalid or names an unknown principal; NotImplemented if older
+    /// gateways in the cluster could not parse it. Also fails if the metadata service does not respond.
     pub(crate) async fn read(
         store: &Store,
         (account, bucket): (AccountId, &str),
         document: &[u8],
     ) -> Result<Self> {
-        // What is stored has no byte order mark: gateways of the first release could not read it.
+        // Strip any byte order mark before storing, because gateways of the first release cannot parse it.
         let text = ullage_model::text::decode(document)
             .map_err(|_| malformed("Policies must be valid JSON in UTF-8."))?
             .into_owned();
@@ -144,10 +144,7 @@ impl BucketPolicy {
         })
     }
 
-    /// Makes it the bucket's.
-    ///
-    /// # Errors
-    /// AccessDenied for a public one where none is taken; what the command fails with.
+    /// Stores the policy on the bucket. A public policy fails with AccessDenied if BlockPublicPolicy is set.
     pub(crate) async fn set(
         &self,
         store: &Store,
@@ -161,14 +158,12 @@ impl BucketPolicy {
     }
 }
 
-/// Refuses a policy that gateways of the release before could not read, as long as there may be some.
-///
-/// # Errors
-/// NotImplemented; that the metadata service does not answer.
+/// Rejects with NotImplemented a policy that gateways of the previous release cannot parse, as long as the
+/// cluster may still contain such gateways. Also fails if the metadata service does not respond.
 pub(crate) async fn check_level(store: &Store, policy: &Policy) -> Result<()> {
-    let needed = if policy.is_of_level_7() {
+    let needed = if policy.requires_level_7() {
         GLOBAL_KEYS_LEVEL
-    } else if policy.is_of_level_6() {
+    } else if policy.requires_level_6() {
         FEATURES_LEVEL
     } else {
         return Ok(());
@@ -181,62 +176,74 @@ pub(crate) async fn check_level(store: &Store, policy: &Policy) -> Result<()> {
     }
     Err(S3Error::new(
         ErrorCode::NotImplemented,
-        "The policy has a principal, an action or a condition key that can be used when the upgrade of this \
-         store has been finalized: `ullage admin upgrade finalize`.",
+        "The policy uses a principal, action or condition key that is not available until the cluster \
+         upgrade is finalized. Run `ullage admin upgrade finalize`.",
     ))
 }
 
-/// DeleteBucketPolicy.
 async fn delete_policy(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    own_account(call, request).await?;
+    require_bucket_account(call, request).await?;
     let kind = BucketDocumentKind::Policy;
     bucket_documents::set(call, request, kind, None).await?;
     Ok(deleted())
 }
 
-fn malformed(why: impl ToString) -> S3Error {
-    S3Error::new(ErrorCode::MalformedPolicy, why.to_string())
+fn malformed(reason: impl ToString) -> S3Error {
+    S3Error::new(ErrorCode::MalformedPolicy, reason.to_string())
 }
 
-/// A name that nobody has is a mistake: what it was meant to grant or deny, it would not. Answers the other accounts named.
-async fn check_principals(store: &Store, own: AccountId, policy: &Policy) -> Result<Vec<AccountId>> {
-    let unknown = |what: String| malformed(format!("Invalid principal in policy: there is no {what}."));
-    let named: BTreeSet<_> = policy.members_named().collect();
+/// Rejects unknown principals, because a statement that names one would not grant or deny what its author
+/// intended. Returns the other accounts that the policy names.
+async fn check_principals(
+    store: &Store,
+    own_account_id: AccountId,
+    policy: &Policy,
+) -> Result<Vec<AccountId>> {
+    let unknown = |what: String| malformed(format!("Invalid principal in policy: {what} does not exist."));
+    let named: BTreeSet<_> = policy.named_members().collect();
     let mut others = BTreeSet::new();
     for (number, member) in named {
-        let mut account = number.unwrap_or(own);
-        if account != own && !others.contains(&account) {
+        let mut account = number.unwrap_or(own_account_id);
+        if account != own_account_id && !others.contains(&account) {
             match store.account(AccountName::Id(account)).await.map_err(s3_error)? {
                 Some(_) => others.extend([account]),
-                // So that policies written for Amazon go on working there.
-                None if own == AccountId::FIRST => account = own,
+                // Treat an unknown account as the first account, so that policies written for Amazon keep
+                // working in it.
+                None if own_account_id == AccountId::FIRST => account = own_account_id,
                 None => return Err(unknown(format!("account {account}"))),
             }
         }
-        let (kind, word, name) = match member {
+        let (kind, label, name) = match member {
             Member::User(name) => (Kind::User, "user", name),
             Member::Role(name) => (Kind::Role, "role", name),
             Member::Root | Member::Session(_) | Member::FederatedUser(_) => continue,
         };
-        if !is_there(store, account, kind, name).await.map_err(s3_error)? {
-            return Err(unknown(format!("{word} {name:?} in account {account}")));
+        if !principal_exists(store, account, kind, name)
+            .await
+            .map_err(s3_error)?
+        {
+            return Err(unknown(format!("{label} {name:?} in account {account}")));
         }
     }
     Ok(others.into_iter().collect())
 }
 
-/// Whether an account has a user or a role of just this path and name.
-async fn is_there(
+/// Returns whether the account has a user or role with exactly this path and name.
+async fn principal_exists(
     store: &Store,
     account: AccountId,
     kind: Kind,
-    named: &str,
+    path_and_name: &str,
 ) -> std::result::Result<bool, Error> {
     if !store.has_identities().await? {
-        return store.has_principal(account, kind, named).await;
+        return store.has_principal(account, kind, path_and_name).await;
     }
     let found = store
-        .entity(account, kind, named.rsplit('/').next().unwrap_or(named))
+        .entity(
+            account,
+            kind,
+            path_and_name.rsplit('/').next().unwrap_or(path_and_name),
+        )
         .await?;
-    Ok(found.is_some_and(|it| format!("{}{}", it.row.path, it.row.name) == format!("/{named}")))
+    Ok(found.is_some_and(|it| format!("{}{}", it.row.path, it.row.name) == format!("/{path_and_name}")))
 }

@@ -1,12 +1,12 @@
 //! Operations on buckets.
 
 use super::acl::check_ownership;
-use super::asked_acl::{self, Owners};
-use super::listing::{held, memory};
-use super::operation::Here::{Partly, Yes};
-use super::operation::{Discovery, Handler, Operation, Work, answer, answer_bodiless, document};
+use super::listing::{reserve_listing_memory, with_reservation};
+use super::operation::Support::{Partly, Yes};
+use super::operation::{Discovery, Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::requested_acl::{self, Owners};
 use super::{headers, public_access};
-use crate::api::limits::{BUCKETS_JUDGED_AT_ONCE, LISTED_BYTES};
+use crate::api::limits::{CONCURRENT_BUCKET_CHECKS, LISTED_BYTES};
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb;
@@ -24,101 +24,106 @@ use ullage_model::namespace::rows::{BucketAccess, BucketRow};
 use ullage_model::rejection::Rejection;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::acl::{ACL_HEADER, OWNERSHIP_HEADER};
-use ullage_s3_protocol::answer::{
-    BUCKET_REGION, BucketEntry, ListBucketsAnswer, bucket_created, bucket_location, deleted, head_bucket,
-    tagging_document,
-};
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::time;
 use ullage_s3_protocol::limits::{CREATE_BUCKET_BODY_MAX, LIST_BUCKETS_MAX};
 use ullage_s3_protocol::names::check_new_bucket_name;
-use ullage_s3_protocol::owners::shown_as;
+use ullage_s3_protocol::owners::canonical_user;
 use ullage_s3_protocol::request_xml::CreateBucketBody;
 use ullage_s3_protocol::requests::BucketRequest;
 use ullage_s3_protocol::requests::buckets::{CreateBucket, ListBuckets};
-use ullage_s3_protocol::requests::needs::{Need, Needs, RequestDetails};
+use ullage_s3_protocol::requests::needs::{RequestDetails, RequiredPermission, RequiredPermissions};
+use ullage_s3_protocol::responses::{
+    BUCKET_REGION, BucketEntry, ListBucketsResponse, bucket_created, bucket_location, deleted, head_bucket,
+    tagging_document,
+};
 use ullage_s3_protocol::token::Position;
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Yes(
-            "those of the caller's account; `prefix`, `max-buckets`, `continuation-token`, `bucket-region`. \
-             A user of the first account without `s3:ListAllMyBuckets` sees those that it may list",
+        support: Yes(
+            "lists the buckets of the caller's account; `prefix`, `max-buckets`, `continuation-token`, \
+             `bucket-region`. A user of the first account without `s3:ListAllMyBuckets` sees only the \
+             buckets that it may list",
         ),
         parameters: &["prefix", "max-buckets", "continuation-token", "bucket-region"],
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: ListBuckets::read,
-            // One decision for each bucket shown.
-            needs: |_| Needs::ByHandler,
-            perform: |call, body, it| answer_bodiless(body, list(call, it)),
+            // Each listed bucket is authorized separately.
+            needs: |_| RequiredPermissions::ByHandler,
+            perform: |call, body, it| respond_without_body(body, list(call, it)),
         }),
         discovery: Discovery::Global,
         ..Operation::new("ListBuckets", Get.service(&[]))
     },
     Operation {
-        here: Partly(
-            "names as S3 has them; buckets of 0.1.0 with a dot beside a hyphen stay. `LocationConstraint` \
-             must be the gateway's region; ACLs, object ownership, object lock and tags, all or nothing; \
-             directory buckets are 501. Making one's own bucket again succeeds in `us-east-1` and answers \
-             BucketAlreadyOwnedByYou (409) elsewhere, and everywhere with one of these settings, which it \
-             would not change",
+        support: Partly(
+            "S3 naming rules apply, but buckets created by 0.1.0 with a dot next to a hyphen remain \
+             valid. `LocationConstraint` must be the gateway's region. ACLs, object ownership, object \
+             lock and tags are applied atomically. Directory buckets return 501. Re-creating a bucket \
+             that you own succeeds in `us-east-1`. It returns BucketAlreadyOwnedByYou (409) in other \
+             regions, and in every region if the request includes one of these settings, because they \
+             would not be applied",
         ),
         body: document(CREATE_BUCKET_BODY_MAX),
         headers: &[ACL_HEADER, OWNERSHIP_HEADER],
-        refuses: &[headers::OTHER_BUCKETS],
-        work: Work::Handler(&Handler {
+        rejects: &[headers::UNSUPPORTED_BUCKET_TYPES],
+        dispatch: Dispatch::Handler(&Handler {
             read: CreateBucket::read,
-            // One decision for the region asked for.
-            needs: |_| Needs::ByHandler,
-            perform: |call, body, it| answer(create(call, body, it)),
+            // Authorization depends on the requested region, which is in the body.
+            needs: |_| RequiredPermissions::ByHandler,
+            perform: |call, body, it| respond(create(call, body, it)),
         }),
         discovery: Discovery::Global,
         ..Operation::new("CreateBucket", Put.bucket(&[]))
     },
     Operation {
-        here: Yes("returns [`x-amz-bucket-region`](#regions), also when access is denied"),
-        work: Work::Handler(&Handler {
+        support: Yes("returns [`x-amz-bucket-region`](#regions), even when access is denied"),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::ListBucket, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, head(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::ListBucket, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, head(call, it)),
         }),
         discovery: Discovery::RegionHeader,
         ..Operation::new("HeadBucket", Verb::Head.bucket(&[]))
     },
     Operation {
-        here: Yes("BucketNotEmpty while there are versions or delete markers; unfinished uploads go with it"),
-        work: Work::Handler(&Handler {
+        support: Yes(
+            "returns BucketNotEmpty if the bucket contains versions or delete markers; incomplete multipart uploads are deleted with the bucket",
+        ),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::DeleteBucket, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, delete(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::DeleteBucket, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, delete(call, it)),
         }),
         ..Operation::new("DeleteBucket", Delete.bucket(&[]))
     },
     Operation {
-        here: Yes(""),
-        work: Work::Handler(&Handler {
+        support: Yes(""),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::GetBucketLocation, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, location(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketLocation, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, location(call, it)),
         }),
         discovery: Discovery::Global,
         ..Operation::new("GetBucketLocation", Get.bucket(&["location"]))
     },
 ];
 
-/// The region in which making one's own bucket again succeeds.
+/// The region in which re-creating a bucket that the caller owns succeeds.
 const LENIENT_REGION: &str = "us-east-1";
-/// Buckets that one page looks at for a caller who may not see all: then it ends, however few it has.
-const LOOKED_AT_MAX: usize = 1000;
+/// The number of buckets that one page scans for a caller who may not see all of them. The page then ends,
+/// even if it is not full.
+const SCANNED_BUCKETS_MAX: usize = 1000;
 
-/// ListBuckets: those of the caller's account.
+/// Lists the buckets of the caller's account.
 async fn list(call: &Call<'_>, request: &ListBuckets) -> Result<Reply> {
-    let all = call.may_see_all_buckets()?;
+    let may_see_all = call.may_see_all_buckets()?;
     let account = AccountId::of(call.caller.actor.user);
-    let most = request.max_buckets.unwrap_or(LIST_BUCKETS_MAX);
-    let memory = memory(call, most, LISTED_BYTES.1).await?;
-    let limit = most as usize;
+    let max_buckets = request.max_buckets.unwrap_or(LIST_BUCKETS_MAX);
+    let memory = reserve_listing_memory(call, max_buckets, LISTED_BYTES.1).await?;
+    let limit = max_buckets as usize;
     let prefix = request.prefix.clone().unwrap_or_default();
     let mut after = request.after.as_ref().map(|position| position.text().to_owned());
     let mut buckets = Vec::new();
@@ -126,19 +131,23 @@ async fn list(call: &Call<'_>, request: &ListBuckets) -> Result<Reply> {
     let mut more = request
         .bucket_region
         .as_deref()
-        .is_none_or(|asked| asked == call.region);
-    let mut looked_at = 0;
-    while more && buckets.len() < limit && looked_at < LOOKED_AT_MAX.max(limit) {
+        .is_none_or(|region| region == call.region);
+    let mut scanned = 0;
+    while more && buckets.len() < limit && scanned < SCANNED_BUCKETS_MAX.max(limit) {
         let page = call
             .store
             .buckets_of(account, prefix.clone(), after.take(), limit - buckets.len())
             .await;
         let (rows, is_more) = page.map_err(s3_error)?;
-        looked_at += rows.len();
+        scanned += rows.len();
         after = rows.last().map(|row| row.name.clone());
         more = is_more && after.is_some();
-        let wanted = if all { rows } else { listable(call, rows).await? };
-        buckets.extend(wanted.into_iter().map(|row| BucketEntry {
+        let visible = if may_see_all {
+            rows
+        } else {
+            listable(call, rows).await?
+        };
+        buckets.extend(visible.into_iter().map(|row| BucketEntry {
             created: time(row.created),
             region: request.max_buckets.map(|_| call.region.to_owned()),
             name: row.name,
@@ -147,48 +156,59 @@ async fn list(call: &Call<'_>, request: &ListBuckets) -> Result<Reply> {
     let next = after
         .filter(|_| more)
         .map(|name| Position::AfterKey(name).encode());
-    let answer = ListBucketsAnswer {
+    let response = ListBucketsResponse {
         owner: call.named_owner(call.caller.actor.user).await?,
         buckets,
         next,
         prefix: request.prefix.clone(),
     };
-    Ok(held(memory, answer.into_reply()))
+    Ok(with_reservation(memory, response.into_reply()))
 }
 
-/// Those of `rows` that the caller may list, in their order.
+/// Filters `rows` to the buckets that the caller may list, preserving their order.
 async fn listable(call: &Call<'_>, rows: Vec<BucketRow>) -> Result<Vec<BucketRow>> {
-    let judged = rows.into_iter().map(|row| async move {
+    let checked = rows.into_iter().map(|row| async move {
         match call.may_list(&row.name).await {
             Ok(true) => Ok(Some(row)),
             Ok(false) => Ok(None),
-            // It was deleted since it was listed.
+            // The bucket was deleted after it was listed.
             Err(error) if error.code() == ErrorCode::NoSuchBucket => Ok(None),
             Err(error) => Err(error),
         }
     });
-    let judged = futures::stream::iter(judged).buffered(BUCKETS_JUDGED_AT_ONCE);
-    let judged: Vec<Option<BucketRow>> = judged.try_collect().await?;
-    Ok(judged.into_iter().flatten().collect())
+    let checked = futures::stream::iter(checked).buffered(CONCURRENT_BUCKET_CHECKS);
+    let checked: Vec<Option<BucketRow>> = checked.try_collect().await?;
+    Ok(checked.into_iter().flatten().collect())
 }
 
-/// CreateBucket.
 async fn create(call: &Call<'_>, body: Body<'_>, request: &CreateBucket) -> Result<Reply> {
     call.require_identity()?;
     let document = CreateBucketBody::parse(&body.document().await?)?;
     document.check_region(call.region)?;
-    audited(call, &request.bucket, make(call, request, &document).boxed()).await
+    audited(
+        call,
+        &request.bucket,
+        create_bucket(call, request, &document).boxed(),
+    )
+    .await
 }
 
-async fn make(call: &Call<'_>, request: &CreateBucket, document: &CreateBucketBody) -> Result<Reply> {
+async fn create_bucket(
+    call: &Call<'_>,
+    request: &CreateBucket,
+    document: &CreateBucketBody,
+) -> Result<Reply> {
     let name = &request.bucket;
-    let needs = needs_of_new(request, document);
+    let needs = required_permissions(request, document);
     let has_settings = needs.len() > 1;
-    let made = call.decided_without_bucket(&needs, |actor| async move {
-        if let Err(refused) = check_new_bucket_name(name) {
-            // Who makes an old bucket again is answered as for any other.
-            match call.store.directory().bucket(name).await {
-                Err(Error::Rejected(Rejection::NoSuchBucket)) => return Err(PutError::Refused(refused)),
+    let created = call.run_authorized_without_bucket(&needs, |actor| async move {
+        if let Err(error_for_name) = check_new_bucket_name(name) {
+            // An existing bucket may have a name that is invalid for new buckets. Re-creating it gets the
+            // same response as for any other existing bucket.
+            match call.store.settings_cache().bucket(name).await {
+                Err(Error::Rejected(Rejection::NoSuchBucket)) => {
+                    return Err(PutError::Refused(error_for_name));
+                }
                 found => drop(found?),
             }
         }
@@ -201,15 +221,15 @@ async fn make(call: &Call<'_>, request: &CreateBucket, document: &CreateBucketBo
                 .create_bucket(actor, name, call.region, new.access)
                 .await?);
         }
-        call.require_level(FEATURES_LEVEL, "Making a bucket with tags or object lock")
+        call.require_level(FEATURES_LEVEL, "Creating a bucket with tags or object lock")
             .await
             .map_err(PutError::Refused)?;
         Ok(call.store.create_bucket_with(new).await?)
     });
-    match made.await {
+    match created.await {
         Ok(_) => Ok(bucket_created(name)),
         Err(PutError::Failed(Error::Rejected(Rejection::BucketExists { creator, .. }))) => {
-            let code = if shown_as(creator) != shown_as(call.caller.actor.user) {
+            let code = if canonical_user(creator) != canonical_user(call.caller.actor.user) {
                 ErrorCode::BucketAlreadyExists
             } else if call.region == LENIENT_REGION && !has_settings {
                 return Ok(bucket_created(name));
@@ -224,7 +244,8 @@ async fn make(call: &Call<'_>, request: &CreateBucket, document: &CreateBucketBo
     }
 }
 
-/// The bucket that is asked for, if its settings go together and its account takes them.
+/// Builds the requested bucket, after checking that its settings are consistent and that its account allows
+/// them.
 async fn new_bucket(
     call: &Call<'_>,
     actor: Actor,
@@ -233,16 +254,16 @@ async fn new_bucket(
 ) -> Result<NewBucket> {
     let account = AccountId::of(actor.user);
     let grants = match &request.acl {
-        Some(asked) => Owners::of_bucket(actor.user).resolve(call, asked).await?,
+        Some(requested) => Owners::bucket_owner(actor.user).resolve(call, requested).await?,
         None => vec![OWNER_GRANT],
     };
     let ownership = request.ownership.unwrap_or_default();
     check_ownership(ownership, &grants)?;
-    if !asked_acl::is_owners_alone(&grants) {
-        let block = public_access::of_account(call, account).await?;
+    if !requested_acl::is_owner_only(&grants) {
+        let block = public_access::account_block(call, account).await?;
         public_access::check_acl(block.is_some_and(|it| it.block_public_acls), &grants)?;
     }
-    let (acl, list) = asked_acl::of_bucket(call, grants).await?;
+    let (acl, list) = requested_acl::to_stored_bucket_acl(call, grants).await?;
     Ok(NewBucket {
         actor,
         name: request.bucket.clone(),
@@ -255,7 +276,7 @@ async fn new_bucket(
         },
         grants: BucketGrantsRow {
             list,
-            // Buckets of the first account have always begun with `ObjectWriter`.
+            // For backward compatibility, buckets of the first account start with `ObjectWriter`.
             without_ownership_controls: request.ownership.is_none() && account != AccountId::FIRST,
             policy_accounts: Vec::new(),
         },
@@ -268,8 +289,8 @@ async fn new_bucket(
     })
 }
 
-/// What making a bucket needs: more where more is asked for with it.
-fn needs_of_new(request: &CreateBucket, document: &CreateBucketBody) -> Vec<Need> {
+/// Returns the permissions needed to create the bucket. Each setting in the request adds its own.
+fn required_permissions(request: &CreateBucket, document: &CreateBucketBody) -> Vec<RequiredPermission> {
     let mut actions = vec![Action::CreateBucket];
     if request.acl.is_some() {
         actions.push(Action::PutBucketAcl);
@@ -287,40 +308,38 @@ fn needs_of_new(request: &CreateBucket, document: &CreateBucketBody) -> Vec<Need
     if !tags.is_empty() {
         actions.push(Action::TagResource);
     }
-    let said = RequestDetails {
+    let details = RequestDetails {
         location: document.location_constraint.clone(),
         tags,
         ..RequestDetails::default()
     };
     let needs = actions
         .into_iter()
-        .map(|action| Need::bucket(action, &request.bucket).with_details(said.clone()));
+        .map(|action| RequiredPermission::bucket(action, &request.bucket).with_details(details.clone()));
     needs.collect()
 }
 
-/// HeadBucket.
 async fn head(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
     call.bucket(&request.bucket).await?;
     Ok(head_bucket())
 }
 
-/// DeleteBucket.
 async fn delete(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let done = call.decided(&request.bucket, |actor, bucket| async move {
+    let result = call.run_authorized(&request.bucket, |actor, bucket| async move {
         Ok(call.store.delete_bucket(actor, &bucket).await?)
     });
-    let done = done.map_err(|error| match error {
+    let result = result.map_err(|error| match error {
         PutError::Failed(Error::Rejected(Rejection::BucketNotEmpty)) => {
             S3Error::from(ErrorCode::BucketNotEmpty).with("BucketName", &request.bucket)
         }
         error => write_error(error, &WriteCondition::Always),
     });
-    audited(call, &request.bucket, done.boxed()).await?;
+    audited(call, &request.bucket, result.boxed()).await?;
     Ok(deleted())
 }
 
-/// GetBucketLocation. Clients sign for the region that it returns, so that is the gateway's, even if the bucket was created
-/// while the gateway had another.
+/// Returns the gateway's region, even if the gateway had a different one when the bucket was created, because
+/// clients sign for the region in this response.
 async fn location(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
     call.bucket(&request.bucket).await?;
     Ok(bucket_location(call.region))

@@ -1,4 +1,5 @@
-//! What the configurations that a bucket has by id have in common: how they are named, stored, read, listed and deleted.
+//! Shared code for bucket configurations that are identified by an ID: naming, storing, reading, listing and
+//! deleting them.
 
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call, audited};
@@ -9,25 +10,25 @@ use ullage_model::namespace::FEATURES_LEVEL;
 use ullage_model::namespace::reports::{
     CONFIGURATION_BYTES_MAX, ConfigurationKind, Frequency, SetConfiguration,
 };
-use ullage_s3_protocol::answer::deleted;
 use ullage_s3_protocol::conditions::WriteCondition;
-use ullage_s3_protocol::configurations::{Listing, Named};
+use ullage_s3_protocol::configurations::{ConfigurationRequest, ListConfigurationsRequest};
+use ullage_s3_protocol::responses::deleted;
 use ullage_s3_protocol::xml::{Element, XmlWriter};
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
-/// Bytes of a configuration as it is sent.
+/// The size limit for a configuration in a request body.
 pub(super) const BODY_BYTES_MAX: u64 = CONFIGURATION_BYTES_MAX as u64;
-/// Configurations on a page, as in S3.
-const PAGE: usize = 100;
+/// Configurations per page, as in S3.
+const PAGE_SIZE: usize = 100;
 
-/// The four rows of a kind of configurations.
+/// Declares the four operations (put, get, list and delete) for one kind of configuration.
 macro_rules! by_id {
     ($family:ident, $name:literal, $parameter:literal, $reads:ident, $writes:ident, $put:expr, $here:expr) => {{
         use super::configurations::BODY_BYTES_MAX;
-        use super::operation::{Handler, Here, Work, answer, answer_bodiless, document};
+        use super::operation::{Handler, Here, Work, answer, document, respond_without_body};
         use crate::api::s3::route::Verb::{Delete, Get, Put};
         use ullage_s3_policy::Action;
-        use ullage_s3_protocol::configurations::{Listing, Named};
+        use ullage_s3_protocol::configurations::{ConfigurationRequest, ListConfigurationsRequest};
         use ullage_s3_protocol::requests::needs::Needs;
         &[
             Operation {
@@ -35,38 +36,38 @@ macro_rules! by_id {
                 parameters: &["id"],
                 body: document(BODY_BYTES_MAX),
                 work: Work::Handler(&Handler {
-                    read: Named::read,
+                    read: ConfigurationRequest::read,
                     needs: |it| Needs::of_bucket(Action::$writes, &it.bucket),
-                    perform: |call, body, it| answer($put(call, body, it)),
+                    perform: |call, body, it| responses($put(call, body, it)),
                 }),
                 ..Operation::new(concat!("PutBucket", $name), Put.bucket(&[$parameter]))
             },
             Operation {
-                here: Here::Yes("NoSuchConfiguration when there is none"),
+                here: Here::Yes("returns NoSuchConfiguration if none exists"),
                 work: Work::Handler(&Handler {
-                    read: Named::read,
+                    read: ConfigurationRequest::read,
                     needs: |it| Needs::of_bucket(Action::$reads, &it.bucket),
-                    perform: |call, body, it| answer_bodiless(body, $family.get(call, it)),
+                    perform: |call, body, it| respond_without_body(body, $family.get(call, it)),
                 }),
                 ..Operation::new(concat!("GetBucket", $name), Get.bucket(&[$parameter]).with("id"))
             },
             Operation {
-                here: Here::Yes("100 on a page"),
+                here: Here::Yes("100 per page"),
                 parameters: &["continuation-token"],
                 work: Work::Handler(&Handler {
-                    read: Listing::read,
+                    read: ListConfigurationsRequest::read,
                     needs: |it| Needs::of_bucket(Action::$reads, &it.bucket),
-                    perform: |call, body, it| answer_bodiless(body, $family.list(call, it)),
+                    perform: |call, body, it| respond_without_body(body, $family.list(call, it)),
                 }),
                 ..Operation::new(concat!("ListBucket", $name, "s"), Get.bucket(&[$parameter]))
             },
             Operation {
-                here: Here::Yes("NoSuchConfiguration when there is none"),
+                here: Here::Yes("returns NoSuchConfiguration if none exists"),
                 parameters: &["id"],
                 work: Work::Handler(&Handler {
-                    read: Named::read,
+                    read: ConfigurationRequest::read,
                     needs: |it| Needs::of_bucket(Action::$writes, &it.bucket),
-                    perform: |call, body, it| answer_bodiless(body, $family.delete(call, it)),
+                    perform: |call, body, it| respond_without_body(body, $family.delete(call, it)),
                 }),
                 ..Operation::new(concat!("DeleteBucket", $name), Delete.bucket(&[$parameter]))
             },
@@ -75,7 +76,7 @@ macro_rules! by_id {
 }
 pub(super) use by_id;
 
-/// A kind of configurations, with the roots of its documents.
+/// One kind of configuration, with the root elements of its XML documents.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Family {
     pub(super) kind: ConfigurationKind,
@@ -84,8 +85,13 @@ pub(super) struct Family {
 }
 
 impl Family {
-    /// The document of a PUT, which must have the request's id.
-    pub(super) async fn sent(self, call: &Call<'_>, body: Body<'_>, request: &Named) -> Result<Element> {
+    /// Parses the body of a PUT, whose `Id` must match the ID in the request.
+    pub(super) async fn parse_body(
+        self,
+        call: &Call<'_>,
+        body: Body<'_>,
+        request: &ConfigurationRequest,
+    ) -> Result<Element> {
         call.require_level(FEATURES_LEVEL, call.operation).await?;
         request.check_id()?;
         let root = Element::parse(&body.document().await?, self.root)?;
@@ -95,8 +101,8 @@ impl Family {
         Ok(root)
     }
 
-    pub(super) async fn get(self, call: &Call<'_>, request: &Named) -> Result<Reply> {
-        match stored(call, &request.bucket, self.kind, &request.id, 1)
+    pub(super) async fn get(self, call: &Call<'_>, request: &ConfigurationRequest) -> Result<Reply> {
+        match load(call, &request.bucket, self.kind, &request.id, 1)
             .await?
             .pop()
         {
@@ -105,10 +111,10 @@ impl Family {
         }
     }
 
-    pub(super) async fn list(self, call: &Call<'_>, request: &Listing) -> Result<Reply> {
+    pub(super) async fn list(self, call: &Call<'_>, request: &ListConfigurationsRequest) -> Result<Reply> {
         let from = request.token.as_deref().unwrap_or("");
-        let found = stored(call, &request.bucket, self.kind, from, PAGE + 1).await?;
-        let page = found.iter().take(PAGE);
+        let found = load(call, &request.bucket, self.kind, from, PAGE_SIZE + 1).await?;
+        let page = found.iter().take(PAGE_SIZE);
         let page = page.map(|(_, document)| Element::parse(document.as_bytes(), self.root));
         let page = page.collect::<Result<Vec<_>>>()?;
         Ok(Reply::xml(XmlWriter::document(self.list_root, |xml| {
@@ -118,14 +124,14 @@ impl Family {
             for configuration in &page {
                 configuration.write(xml);
             }
-            xml.boolean("IsTruncated", found.len() > PAGE);
-            if let Some((next, _)) = found.get(PAGE) {
+            xml.boolean("IsTruncated", found.len() > PAGE_SIZE);
+            if let Some((next, _)) = found.get(PAGE_SIZE) {
                 xml.text("NextContinuationToken", next);
             }
         })))
     }
 
-    pub(super) async fn delete(self, call: &Call<'_>, request: &Named) -> Result<Reply> {
+    pub(super) async fn delete(self, call: &Call<'_>, request: &ConfigurationRequest) -> Result<Reply> {
         request.check_id()?;
         if !call.has_level(FEATURES_LEVEL).await? {
             return Err(ErrorCode::NoSuchConfiguration.into());
@@ -135,15 +141,15 @@ impl Family {
     }
 }
 
-/// Ids and documents of up to `limit` configurations, from the id `from` on.
-pub(super) async fn stored(
+/// Returns the IDs and documents of up to `limit` configurations, starting at the ID `from`.
+pub(super) async fn load(
     call: &Call<'_>,
     bucket: &str,
     kind: ConfigurationKind,
     from: &str,
     limit: usize,
 ) -> Result<Vec<(String, String)>> {
-    let found = call.decided(bucket, |_, bucket| async move {
+    let found = call.run_authorized(bucket, |_, bucket| async move {
         if !call.has_level(FEATURES_LEVEL).await.map_err(PutError::Refused)? {
             return Ok(Vec::new());
         }
@@ -154,15 +160,15 @@ pub(super) async fn stored(
         .map_err(|error| write_error(error, &WriteCondition::Always))
 }
 
-/// Sets a configuration that was verified, or deletes one.
+/// Stores a validated configuration, or deletes it if `root` is `None`.
 pub(super) async fn set(
     call: &Call<'_>,
-    request: &Named,
+    request: &ConfigurationRequest,
     kind: ConfigurationKind,
     root: Option<&Element>,
     frequency: Option<Frequency>,
 ) -> Result<()> {
-    let done = call.decided(&request.bucket, |actor, bucket| async move {
+    let result = call.run_authorized(&request.bucket, |actor, bucket| async move {
         let set = SetConfiguration {
             actor,
             bucket: bucket_ref(&bucket),
@@ -174,6 +180,6 @@ pub(super) async fn set(
         };
         Ok(call.store.set_configuration(set).await?)
     });
-    let done = done.map_err(|error| write_error(error, &WriteCondition::Always));
-    audited(call, &request.bucket, done.boxed()).await
+    let result = result.map_err(|error| write_error(error, &WriteCondition::Always));
+    audited(call, &request.bucket, result.boxed()).await
 }

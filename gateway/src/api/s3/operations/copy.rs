@@ -1,9 +1,9 @@
-//! CopyObject: by reference as long as the class and the kind of encryption stay the same, else through the
-//! gateway.
+//! CopyObject. The copy refers to the source's data if the storage class and the kind of encryption are
+//! unchanged. Otherwise the data is copied through the gateway.
 
-use super::copy_source::{CopiedBytes, Kept, Source, is_full, made, stored};
-use super::operation::Here::Partly;
-use super::operation::{Handler, Operation, Work, answer_bodiless};
+use super::copy_source::{CopiedBytes, DigestCache, Source, is_full_object, retry_on_change, without_retry};
+use super::operation::Support::Partly;
+use super::operation::{Dispatch, Handler, Operation, respond_without_body};
 use super::write::DEFAULT_CHECKSUM;
 use super::{encryption, headers, object_options};
 use crate::api::reservations::RESERVATION_HEADER;
@@ -15,7 +15,7 @@ use crate::data::put::plan::PutRequest;
 use crate::data::put::{PutError, Upload};
 use crate::data::settings::{Bucket, bucket_ref};
 use crate::data::store::encryption::Sealing;
-use crate::data::store::{Copied, CopyRequest};
+use crate::data::store::{CopiedObject, CopyRequest};
 use crate::kek::ObjectKey;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -25,23 +25,23 @@ use ullage_model::ids::VersionName;
 use ullage_model::namespace::lifecycle::Subject;
 use ullage_model::namespace::rows::{BucketDocumentKind, Metadata};
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::answer::CopyAnswer;
 use ullage_s3_protocol::convert::{
     DEFAULT_CLASS, algorithm, conditions, etag, object_checksum, row_metadata, time,
 };
 use ullage_s3_protocol::metadata::Headers;
 use ullage_s3_protocol::requests::copy::{CopyObject, check_length};
-use ullage_s3_protocol::requests::needs::{Need, RequestDetails};
+use ullage_s3_protocol::requests::needs::{RequestDetails, RequiredPermission};
+use ullage_s3_protocol::responses::CopyResponse;
 use ullage_s3_protocol::tagging::Tags;
-use ullage_s3_protocol::versioning::shown;
+use ullage_s3_protocol::versioning::format_version_id;
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error, sse};
 
 pub(super) const OPERATIONS: &[Operation] = &[Operation {
-    here: Partly(
-        "[below](#copies); metadata and tagging directives, `x-amz-checksum-algorithm`, conditions on \
-         source and copy. A `versionId` of the source brings an old version back, onto its own key too. \
-         Encryption, grants, lock and redirect as PutObject. Where bytes are read (another class, checksum or \
-         kind of encryption; SSE-C), at most 5 GiB",
+    support: Partly(
+        "see [below](#copies); metadata and tagging directives, `x-amz-checksum-algorithm`, conditions \
+         on the source and the destination. A source `versionId` restores an old version, even onto the \
+         same key. Encryption, grants, object lock and redirects work as in PutObject. Limited to 5 GiB \
+         if the data must be read (a different class, checksum or kind of encryption, or SSE-C)",
     ),
     headers: &[
         RESERVATION_HEADER,
@@ -58,71 +58,72 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
         "x-amz-storage-class",
         "x-amz-metadata-directive",
     ],
-    refuses: &[headers::EVENT_HOLD],
+    rejects: &[headers::EVENT_HOLD],
     conditional: true,
-    work: Work::Handler(&Handler {
+    dispatch: Dispatch::Handler(&Handler {
         read: CopyObject::read,
         needs: CopyObject::needs,
-        perform: |call, body, it| answer_bodiless(body, object(call, it)),
+        perform: |call, body, it| respond_without_body(body, object(call, it)),
     }),
     ..Operation::new("CopyObject", Put.object(&[]).with_header("x-amz-copy-source"))
 }];
 
-/// CopyObject.
 async fn object(call: &Call<'_>, request: &CopyObject) -> Result<Reply> {
     let class = request
         .storage_class
         .clone()
         .unwrap_or_else(|| DEFAULT_CLASS.to_owned());
-    let kept = Kept::default();
-    let copied = made(call, &request.bucket, &request.condition, |caller, target| {
-        let copying = Copying {
+    let digest_cache = DigestCache::default();
+    let copied = retry_on_change(call, &request.bucket, &request.condition, |caller, target| {
+        let attempt = ObjectCopyAttempt {
             call,
             request,
             class: &class,
-            kept: &kept,
+            digest_cache: &digest_cache,
             sealing: Sealing::default(),
             caller,
             target,
         };
-        copying.copy()
+        attempt.copy()
     });
-    let (copied, of_source, headers) = copied.await?;
-    let answer = copy_answer(&copied.etag, copied.checksum.as_ref(), copied.modified);
-    Ok(answer
+    let (copied, source_version, headers) = copied.await?;
+    let response = copy_response(&copied.etag, copied.checksum.as_ref(), copied.modified);
+    Ok(response
         .into_reply()
         .with_encryption(headers)
-        .with_version(shown(copied.version))
-        .with_source_version(shown(of_source)))
+        .with_version(format_version_id(copied.version))
+        .with_source_version(format_version_id(source_version)))
 }
 
-/// What answers say of a copy, be it an object or a part.
-pub(super) fn copy_answer(copy: &Etag, checksum: Option<&Checksum>, modified: WallTime) -> CopyAnswer {
-    CopyAnswer {
+/// Builds the response fields for a copied object or part.
+pub(super) fn copy_response(copy: &Etag, checksum: Option<&Checksum>, modified: WallTime) -> CopyResponse {
+    CopyResponse {
         etag: etag(copy),
         last_modified: time(modified),
         checksum: checksum.and_then(object_checksum),
     }
 }
 
-/// One attempt.
-struct Copying<'a> {
+/// One attempt to copy an object.
+struct ObjectCopyAttempt<'a> {
     call: &'a Call<'a>,
     request: &'a CopyObject,
     class: &'a str,
-    kept: &'a Kept<Checksum>,
+    digest_cache: &'a DigestCache<Checksum>,
     caller: Caller,
     target: Arc<Bucket>,
-    /// Chosen when the source is known.
+    /// Chosen once the source has been looked up.
     sealing: Sealing,
 }
 
-impl Copying<'_> {
-    /// The copy, how answers name the version it was made of, and what they tell of its encryption and its expiry.
+impl ObjectCopyAttempt<'_> {
+    /// Returns the copy, the source version to report, and the encryption and expiration headers of the
+    /// response.
     async fn copy(
         mut self,
-    ) -> std::result::Result<(Copied, Option<VersionName>, Headers), PutError<S3Error>> {
-        // A default encryption that was set counts as a change: this is how stored objects are brought under it.
+    ) -> std::result::Result<(CopiedObject, Option<VersionName>, Headers), PutError<S3Error>> {
+        // A configured default encryption counts as a change, because copying an object onto itself is how
+        // users apply it to existing objects.
         if self.request.changes_nothing() && self.target.document(BucketDocumentKind::Encryption).is_none() {
             return Err(PutError::Refused(S3Error::new(
                 ErrorCode::InvalidRequest,
@@ -131,17 +132,18 @@ impl Copying<'_> {
             )));
         }
         let source = Source::find(self.call, &self.caller, &self.request.source).await?;
-        self.allow(&source).map_err(PutError::Refused)?;
-        let asked = self.call.require_checksum(self.request.checksum).await;
-        asked.map_err(PutError::Refused)?;
-        let asked = &self.request.options.encryption;
-        let sealing = encryption::sealing_of_copy(asked, self.call, &self.target, &source.version.metadata);
+        self.authorize(&source).map_err(PutError::Refused)?;
+        let requested = self.call.require_checksum(self.request.checksum).await;
+        requested.map_err(PutError::Refused)?;
+        let requested = &self.request.options.encryption;
+        let sealing =
+            encryption::sealing_of_copy(requested, self.call, &self.target, &source.version.metadata);
         let (sealing, may_share) = sealing.await.map_err(PutError::Refused)?;
         self.sealing = sealing;
-        let encrypted = self.encrypted();
-        self.call.progress.encrypts(&encrypted);
-        self.call.progress.takes_long();
-        let of_source = source.shown;
+        let encryption_headers = self.encryption_headers();
+        self.call.progress.set_encryption_headers(&encryption_headers);
+        self.call.progress.allow_early_response();
+        let source_version = source.reported_version;
         let (request, target, bytes) = (self.request, Arc::clone(&self.target), source.version.bytes);
         let tags = request
             .tags
@@ -149,72 +151,76 @@ impl Copying<'_> {
             .map_or(&source.version.metadata.tags, |tags| &tags.0)
             .clone();
         let (copied, mut headers) = if may_share && source.version.class == self.class {
-            (self.by_reference(source).await?, encrypted)
+            (self.by_reference(source).await?, encryption_headers)
         } else {
-            self.by_bytes(source).await?
+            self.by_streaming(source).await?
         };
         let subject = Subject {
             key: &request.key,
             bytes,
             tags: &tags,
-            made: copied.modified,
+            created: copied.modified,
         };
         headers.extend(super::lifecycle::expiration(&target, subject));
-        Ok((copied, of_source, headers))
+        Ok((copied, source_version, headers))
     }
 
-    fn encrypted(&self) -> Headers {
+    fn encryption_headers(&self) -> Headers {
         sse::headers(
             self.sealing.encryption(),
             self.request.options.encryption.customer_key(),
         )
     }
 
-    /// Tags that come along are read there and set here, and the caller must be allowed both.
-    fn allow(&self, found: &Source<'_>) -> Result<()> {
-        let of_source = &found.version.metadata;
-        if self.takes_tags_along(of_source) {
+    /// If tags are copied, the caller must be allowed both to read them on the source and to set them on the
+    /// destination.
+    fn authorize(&self, found: &Source<'_>) -> Result<()> {
+        let source_metadata = &found.version.metadata;
+        if self.copies_tags(source_metadata) {
             let source = &self.request.source;
             let actions = (Action::GetObjectTagging, Action::GetObjectVersionTagging);
             let version = source.version_id.as_deref();
-            let read = Need::version(actions, &source.bucket, &source.key, version);
+            let read = RequiredPermission::version(actions, &source.bucket, &source.key, version);
             self.call
-                .require_of(&self.caller, &found.bucket, &read, of_source)?;
+                .require_on_object(&self.caller, &found.bucket, &read, source_metadata)?;
         }
-        self.allow_target(of_source)
+        self.authorize_target(source_metadata)
     }
 
-    fn takes_tags_along(&self, of_source: &Metadata) -> bool {
-        self.request.tags.is_none() && !of_source.tags.is_empty()
+    fn copies_tags(&self, source_metadata: &Metadata) -> bool {
+        self.request.tags.is_none() && !source_metadata.tags.is_empty()
     }
 
-    /// What the target's bucket must allow beside the copy itself: tags that come along.
-    fn allow_target(&self, of_source: &Metadata) -> Result<()> {
+    /// Checks the permission that the destination requires in addition to the copy itself: setting the copied
+    /// tags.
+    fn authorize_target(&self, source_metadata: &Metadata) -> Result<()> {
         let request = self.request;
-        if !self.takes_tags_along(of_source) {
+        if !self.copies_tags(source_metadata) {
             return Ok(());
         }
-        let tags = &of_source.tags;
-        let said = RequestDetails {
+        let tags = &source_metadata.tags;
+        let details = RequestDetails {
             tags: tags.clone(),
             ..RequestDetails::default()
         };
-        let set = Need::object(Action::PutObjectTagging, &request.bucket, &request.key).with_details(said);
+        let set = RequiredPermission::object(Action::PutObjectTagging, &request.bucket, &request.key)
+            .with_details(details);
         self.call.require(&self.caller, &self.target, &set)
     }
 
-    /// Headers, metadata and tags of the copy: the source's, but for what is to be replaced. Its options are its own.
-    async fn metadata(&self, of_source: Metadata) -> Result<Metadata> {
+    /// Returns the headers, user metadata and tags of the copy, which are the source's unless the request
+    /// replaces them. Object options are never inherited.
+    async fn metadata(&self, source_metadata: Metadata) -> Result<Metadata> {
         let tags = match &self.request.tags {
             Some(tags) => tags.0.clone(),
-            None => of_source.tags,
+            None => source_metadata.tags,
         };
         let mut metadata = match &self.request.headers {
             Some(headers) => row_metadata(headers.clone(), Tags(tags)),
             None => Metadata {
                 tags,
-                headers: of_source.headers,
-                user: of_source.user,
+                headers: source_metadata.headers,
+                user: source_metadata.user,
                 ..Metadata::default()
             },
         };
@@ -234,39 +240,42 @@ impl Copying<'_> {
         .await
     }
 
-    /// The checksum asked for, if it is another one than the source's: then the bytes are read for it.
+    /// Computes the requested checksum by reading the source. Returns `None` if none was requested or the
+    /// source already has it.
     async fn new_checksum(
         &self,
         source: &Source<'_>,
     ) -> std::result::Result<Option<Checksum>, PutError<S3Error>> {
         let version = &source.version;
-        let Some(wanted) = self.request.checksum else {
+        let Some(requested) = self.request.checksum else {
             return Ok(None);
         };
         if version
             .checksum
             .as_ref()
-            .is_some_and(|known| is_full(known, wanted))
+            .is_some_and(|known| is_full_object(known, requested))
         {
             return Ok(None);
         }
-        let all = (0, version.bytes);
-        let made = async {
-            self.check_bytes(version.bytes).await.map_err(PutError::Refused)?;
-            let bytes = source.read(self.call, all, wanted).await?;
-            bytes.checksum_through().await.map_err(PutError::Refused)
+        let whole_range = (0, version.bytes);
+        let compute = async {
+            self.check_size(version.bytes).await.map_err(PutError::Refused)?;
+            let bytes = source.read(self.call, whole_range, requested).await?;
+            bytes.compute_checksum().await.map_err(PutError::Refused)
         };
-        let checksum = self.kept.or_made((version.version, all, wanted), made);
+        let checksum = self
+            .digest_cache
+            .get_or_compute((version.version, whole_range, requested), compute);
         Ok(Some(checksum.await?))
     }
 
-    /// Before the bytes are read: whether they are not too many, for one body or for the bucket.
-    async fn check_bytes(&self, bytes: u64) -> Result<()> {
+    /// Checks the single-request size limit and the quota before any data is read.
+    async fn check_size(&self, bytes: u64) -> Result<()> {
         check_length(bytes)?;
         quota::check(self.call, &self.target, &self.request.key, Some(bytes)).await
     }
 
-    async fn by_reference(self, source: Source<'_>) -> std::result::Result<Copied, PutError<S3Error>> {
+    async fn by_reference(self, source: Source<'_>) -> std::result::Result<CopiedObject, PutError<S3Error>> {
         let checksum = self.new_checksum(&source).await?;
         let copy = CopyRequest {
             actor: self.caller.actor,
@@ -285,55 +294,67 @@ impl Copying<'_> {
         Ok(self.call.store.copy(copy).await?)
     }
 
-    async fn by_bytes(self, source: Source<'_>) -> std::result::Result<(Copied, Headers), PutError<S3Error>> {
+    async fn by_streaming(
+        self,
+        source: Source<'_>,
+    ) -> std::result::Result<(CopiedObject, Headers), PutError<S3Error>> {
         let version = &source.version;
-        let of_source = version.checksum.as_ref().map(|known| algorithm(known.algorithm));
-        let wanted = self.request.checksum.or(of_source).unwrap_or(DEFAULT_CHECKSUM);
-        self.check_bytes(version.bytes).await.map_err(PutError::Refused)?;
+        let source_algorithm = version.checksum.as_ref().map(|known| algorithm(known.algorithm));
+        let wanted = self
+            .request
+            .checksum
+            .or(source_algorithm)
+            .unwrap_or(DEFAULT_CHECKSUM);
+        self.check_size(version.bytes).await.map_err(PutError::Refused)?;
         let put = PutRequest {
             class: self.class.to_owned(),
             bytes: Some(version.bytes),
-            reserved: self.call.reserved().await.map_err(PutError::Refused)?,
+            reserved: self
+                .call
+                .requested_reservation()
+                .await
+                .map_err(PutError::Refused)?,
             request_id: self.call.request_id,
         };
         let store = self.call.store;
-        let mut upload = ObjectBytes {
+        let mut upload = ObjectCopyUpload {
             bytes: source.read(self.call, (0, version.bytes), wanted).await?,
             metadata: self
                 .metadata(source.version.metadata)
                 .await
                 .map_err(PutError::Refused)?,
-            copying: self,
+            attempt: self,
         };
-        let stored = stored(
+        let stored = without_retry(
             store.put(&put, &mut upload).await,
-            &upload.copying.request.condition,
+            &upload.attempt.request.condition,
         )?;
-        let copied = Copied {
+        let copied = CopiedObject {
             version: stored.version,
             etag: stored.etag,
             checksum: stored.checksum,
             modified: stored.modified,
         };
-        Ok((copied, upload.copying.encrypted()))
+        Ok((copied, upload.attempt.encryption_headers()))
     }
 }
 
-/// A version's bytes on their way into a blob of their own. The copy is one body, whatever its source was made of.
-struct ObjectBytes<'a> {
-    copying: Copying<'a>,
+/// An upload that copies a version's data into a new blob. The copy is a single-part object, even if the
+/// source was multipart.
+struct ObjectCopyUpload<'a> {
+    attempt: ObjectCopyAttempt<'a>,
     metadata: Metadata,
     bytes: CopiedBytes,
 }
 
-impl Upload for ObjectBytes<'_> {
+impl Upload for ObjectCopyUpload<'_> {
     type Finish = ObjectFinish;
     type Refusal = S3Error;
 
     const IS_SERVER_SIDE_COPY: bool = true;
 
     fn object_key(&self) -> Option<&ObjectKey> {
-        self.copying.sealing.key()
+        self.attempt.sealing.key()
     }
 
     async fn next(&mut self) -> Result<Option<Bytes>> {
@@ -341,19 +362,19 @@ impl Upload for ObjectBytes<'_> {
     }
 
     async fn finish(&mut self, stale: bool) -> Result<ObjectFinish> {
-        let (call, request) = (self.copying.call, self.copying.request);
+        let (call, request) = (self.attempt.call, self.attempt.request);
         let (etag, checksum) = self.bytes.digests()?;
         if stale {
-            (self.copying.caller, self.copying.target) = call.decide_anew(&request.bucket).await?;
-            // Tags that come along are those of the copy.
-            self.copying.allow_target(&self.metadata)?;
-            self.copying.sealing =
-                encryption::sealing(&request.options.encryption, call, &self.copying.target).await?;
-            self.copying.apply_options(&mut self.metadata).await?;
+            (self.attempt.caller, self.attempt.target) = call.reauthorize(&request.bucket).await?;
+            // The copy's metadata already contains any tags copied from the source.
+            self.attempt.authorize_target(&self.metadata)?;
+            self.attempt.sealing =
+                encryption::sealing(&request.options.encryption, call, &self.attempt.target).await?;
+            self.attempt.apply_options(&mut self.metadata).await?;
         }
         Ok(ObjectFinish {
-            actor: self.copying.caller.actor,
-            bucket: bucket_ref(&self.copying.target),
+            actor: self.attempt.caller.actor,
+            bucket: bucket_ref(&self.attempt.target),
             key: request.key.clone(),
             conditions: conditions(&request.condition),
             etag,

@@ -1,12 +1,13 @@
-//! UploadPartCopy: by reference as long as the classes are the same, the pieces few and both sides SSE-S3, else through
-//! the gateway into room of the upload's class.
+//! UploadPartCopy. The part refers to the source's data if the storage classes match, the range has few
+//! extents and both sides use SSE-S3. Otherwise the data is copied through the gateway and stored in the
+//! upload's class.
 
-use super::copy::copy_answer;
-use super::copy_source::{CopiedBytes, Kept, Source, is_full, made, stored};
+use super::copy::copy_response;
+use super::copy_source::{CopiedBytes, DigestCache, Source, is_full_object, retry_on_change, without_retry};
 use super::encryption;
 use super::multipart::open_upload;
-use super::operation::Here::Yes;
-use super::operation::{Handler, Operation, Work, answer_bodiless};
+use super::operation::Support::Yes;
+use super::operation::{Dispatch, Handler, Operation, respond_without_body};
 use super::write::DEFAULT_CHECKSUM;
 use crate::api::reservations::RESERVATION_HEADER;
 use crate::api::s3::call::authorize::Caller;
@@ -34,16 +35,16 @@ use ullage_s3_protocol::convert::algorithm;
 use ullage_s3_protocol::md5::md5;
 use ullage_s3_protocol::range::ByteRange;
 use ullage_s3_protocol::requests::copy::UploadPartCopy;
-use ullage_s3_protocol::versioning::shown;
+use ullage_s3_protocol::versioning::format_version_id;
 use ullage_s3_protocol::{Reply, Result, S3Error, sse};
 
 pub(super) const OPERATIONS: &[Operation] = &[Operation {
-    here: Yes("[below](#copies); ranges, `versionId`, conditions on the source, SSE-C on either side"),
+    support: Yes("see [below](#copies); ranges, `versionId`, conditions on the source, SSE-C on either side"),
     headers: &[RESERVATION_HEADER, sse::CUSTOMER_ALGORITHM],
-    work: Work::Handler(&Handler {
+    dispatch: Dispatch::Handler(&Handler {
         read: UploadPartCopy::read,
         needs: UploadPartCopy::needs,
-        perform: |call, body, it| answer_bodiless(body, part(call, it)),
+        perform: |call, body, it| respond_without_body(body, part(call, it)),
     }),
     ..Operation::new(
         "UploadPartCopy",
@@ -52,50 +53,50 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
     )
 }];
 
-/// UploadPartCopy.
 async fn part(call: &Call<'_>, request: &UploadPartCopy) -> Result<Reply> {
-    let kept = Kept::default();
-    let copied = made(
+    let digest_cache = DigestCache::default();
+    let copied = retry_on_change(
         call,
         &request.upload.bucket,
         &WriteCondition::Always,
         |caller, target| {
-            let copying = Copying {
+            let attempt = PartCopyAttempt {
                 call,
                 request,
-                kept: &kept,
+                digest_cache: &digest_cache,
                 sealing: Sealing::default(),
                 caller,
                 target,
             };
-            copying.copy()
+            attempt.copy()
         },
     );
-    let (copied, of_source) = copied.await?;
-    let answer = copy_answer(&copied.etag, copied.checksum.as_ref(), copied.modified);
-    Ok(answer
+    let (copied, source_version) = copied.await?;
+    let response = copy_response(&copied.etag, copied.checksum.as_ref(), copied.modified);
+    Ok(response
         .into_part_reply()
         .with_encryption(call.progress.encryption())
-        .with_source_version(shown(of_source)))
+        .with_source_version(format_version_id(source_version)))
 }
 
-/// One attempt.
-struct Copying<'a> {
+/// One attempt to copy a part.
+struct PartCopyAttempt<'a> {
     call: &'a Call<'a>,
     request: &'a UploadPartCopy,
-    kept: &'a Kept<(Etag, Checksum)>,
+    digest_cache: &'a DigestCache<(Etag, Checksum)>,
     caller: Caller,
     target: Arc<Bucket>,
-    /// The upload's, once that is known.
+    /// Taken from the upload once it has been looked up.
     sealing: Sealing,
 }
 
-impl Copying<'_> {
-    /// The part, with a checksum if the upload asked for them, and how answers name the version it was made of.
+impl PartCopyAttempt<'_> {
+    /// Returns the part and the source version to report. The part has a checksum only if the upload
+    /// requested checksums.
     async fn copy(mut self) -> std::result::Result<(StoredPart, Option<VersionName>), PutError<S3Error>> {
         let upload = open_upload(self.call, &self.target, &self.request.upload);
         let (upload, row) = upload.await.map_err(PutError::Refused)?;
-        let of_upload = row.checksum.map(|(named, _)| algorithm(named));
+        let upload_algorithm = row.checksum.map(|(named, _)| algorithm(named));
         let source = Source::find(self.call, &self.caller, &self.request.source).await?;
         let range = self
             .request
@@ -103,59 +104,64 @@ impl Copying<'_> {
             .map_err(PutError::Refused)?;
         let customer_key = self.request.customer_key.as_ref();
         encryption::check_not_blocked(&self.target, customer_key).map_err(PutError::Refused)?;
-        self.sealing = encryption::like(self.call, &row.metadata, customer_key)
+        self.sealing = encryption::sealing_of_existing(self.call, &row.metadata, customer_key)
             .await
             .map_err(PutError::Refused)?;
         let may_share = self.sealing.key().is_none() && source.version.metadata.extras().encryption.is_none();
         self.call
             .progress
-            .encrypts(&sse::describe(&row.metadata, customer_key));
-        self.call.progress.takes_long();
+            .set_encryption_headers(&sse::describe(&row.metadata, customer_key));
+        self.call.progress.allow_early_response();
         let mut copied =
             if may_share && row.class == source.version.class && !source.version.content.is_inlined() {
-                let copied = self.by_reference(upload, of_upload, &source, range).await;
+                let copied = self.by_reference(upload, upload_algorithm, &source, range).await;
                 match copied {
                     Err(PutError::Failed(Error::Rejected(Rejection::TooManyExtents))) => {
-                        self.by_bytes(upload, &row, of_upload, &source, range).await?
+                        self.by_streaming(upload, &row, upload_algorithm, &source, range)
+                            .await?
                     }
                     copied => copied?,
                 }
             } else {
-                self.by_bytes(upload, &row, of_upload, &source, range).await?
+                self.by_streaming(upload, &row, upload_algorithm, &source, range)
+                    .await?
             };
-        copied.checksum = copied.checksum.filter(|_| of_upload.is_some());
-        Ok((copied, source.shown))
+        copied.checksum = copied.checksum.filter(|_| upload_algorithm.is_some());
+        Ok((copied, source.reported_version))
     }
 
     async fn by_reference(
         &self,
         upload: UploadRef,
-        of_upload: Option<ChecksumAlgorithm>,
+        upload_algorithm: Option<ChecksumAlgorithm>,
         source: &Source<'_>,
         range: ByteRange,
     ) -> std::result::Result<StoredPart, PutError<S3Error>> {
         let known = known_digests(&source.version, range);
-        let (etag, checksum) = match (of_upload, known) {
-            // As parts that come with none have it.
-            (None, Some((etag, checksum))) => {
-                (etag, checksum.filter(|known| is_full(known, DEFAULT_CHECKSUM)))
-            }
-            (Some(wanted), Some((etag, Some(checksum)))) if is_full(&checksum, wanted) => {
+        let (etag, checksum) = match (upload_algorithm, known) {
+            // Keep only the default checksum, which is what a part uploaded without a checksum gets.
+            (None, Some((etag, checksum))) => (
+                etag,
+                checksum.filter(|known| is_full_object(known, DEFAULT_CHECKSUM)),
+            ),
+            (Some(wanted), Some((etag, Some(checksum)))) if is_full_object(&checksum, wanted) => {
                 (etag, Some(checksum))
             }
             (Some(wanted), _) => {
-                // The part must have a checksum: its bytes are read, but not sent anywhere.
-                let some = (range.start, range.length);
-                let made = async {
+                // The part needs a checksum, so its data is read, but not written again.
+                let span = (range.start, range.length);
+                let compute = async {
                     self.check_quota(upload, range).await?;
-                    let bytes = source.read(self.call, some, wanted).await?;
-                    bytes.read_through().await.map_err(PutError::Refused)
+                    let bytes = source.read(self.call, span, wanted).await?;
+                    bytes.compute_digests().await.map_err(PutError::Refused)
                 };
-                let made = self.kept.or_made((source.version.version, some, wanted), made);
-                let (etag, checksum) = made.await?;
+                let compute = self
+                    .digest_cache
+                    .get_or_compute((source.version.version, span, wanted), compute);
+                let (etag, checksum) = compute.await?;
                 (etag, Some(checksum))
             }
-            (None, None) => (unread(&source.version, range), None),
+            (None, None) => (synthetic_etag(&source.version, range), None),
         };
         let copy = CopyPartRequest {
             actor: self.caller.actor,
@@ -189,69 +195,70 @@ impl Copying<'_> {
         fits.await.map_err(PutError::Refused)
     }
 
-    async fn by_bytes(
+    async fn by_streaming(
         &self,
         upload: UploadRef,
         row: &UploadRow,
-        of_upload: Option<ChecksumAlgorithm>,
+        upload_algorithm: Option<ChecksumAlgorithm>,
         source: &Source<'_>,
         range: ByteRange,
     ) -> std::result::Result<StoredPart, PutError<S3Error>> {
         self.check_quota(upload, range).await?;
-        let algorithm = of_upload.unwrap_or(DEFAULT_CHECKSUM);
-        let reserved = self.call.reserved_for_part(row).await;
+        let algorithm = upload_algorithm.unwrap_or(DEFAULT_CHECKSUM);
+        let reserved = self.call.reservation_for_part(row).await;
         let put = PutRequest {
             class: row.class.clone(),
             bytes: Some(range.length),
             reserved: reserved.map_err(PutError::Refused)?,
             request_id: self.call.request_id,
         };
-        let mut part = PartBytes {
+        let mut part = PartCopyUpload {
             bytes: source
                 .read(self.call, (range.start, range.length), algorithm)
                 .await?,
             actor: self.caller.actor,
             target: Arc::clone(&self.target),
             upload,
-            copying: self,
+            attempt: self,
         };
-        stored(
+        without_retry(
             self.call.store.put(&put, &mut part).await,
             &WriteCondition::Always,
         )
     }
 }
 
-/// MD5 and checksum of the bytes, where the source knows them: of all of an object that was stored in one piece.
+/// Returns the source's stored MD5 and checksum if they apply to the range, that is, if it covers the whole
+/// of a single-part object.
 fn known_digests(source: &VersionRow, range: ByteRange) -> Option<(Etag, Option<Checksum>)> {
     let is_whole = range.start == 0 && range.length == source.bytes;
     (is_whole && matches!(source.etag, Etag::Md5(_))).then(|| (source.etag, source.checksum.clone()))
 }
 
-/// What stands for the MD5 of bytes that nobody read: the MD5 of which bytes they are. The same bytes of the same
-/// version give the same.
-fn unread(source: &VersionRow, range: ByteRange) -> Etag {
+/// Returns a substitute ETag for data that was not read: the MD5 of the version and the range. The same range
+/// of the same version always gets the same ETag.
+fn synthetic_etag(source: &VersionRow, range: ByteRange) -> Etag {
     let name = format!("{} {} {}", source.version, range.start, range.length);
     Etag::Md5(md5(name.as_bytes()))
 }
 
-/// Bytes of the source on their way to become a part.
-struct PartBytes<'a> {
-    copying: &'a Copying<'a>,
+/// An upload that copies a range of the source into a part.
+struct PartCopyUpload<'a> {
+    attempt: &'a PartCopyAttempt<'a>,
     bytes: CopiedBytes,
     actor: Actor,
     target: Arc<Bucket>,
     upload: UploadRef,
 }
 
-impl Upload for PartBytes<'_> {
+impl Upload for PartCopyUpload<'_> {
     type Finish = PartFinish;
     type Refusal = S3Error;
 
     const IS_SERVER_SIDE_COPY: bool = true;
 
     fn object_key(&self) -> Option<&ObjectKey> {
-        self.copying.sealing.key()
+        self.attempt.sealing.key()
     }
 
     async fn next(&mut self) -> Result<Option<Bytes>> {
@@ -261,15 +268,15 @@ impl Upload for PartBytes<'_> {
     async fn finish(&mut self, stale: bool) -> Result<PartFinish> {
         let (etag, checksum) = self.bytes.digests()?;
         if stale {
-            let (caller, target) = self.copying.call.decide_anew(&self.target.row.name).await?;
+            let (caller, target) = self.attempt.call.reauthorize(&self.target.row.name).await?;
             (self.actor, self.target) = (caller.actor, target);
         }
         Ok(PartFinish {
             actor: self.actor,
             bucket: bucket_ref(&self.target),
-            key: self.copying.request.upload.key.clone(),
+            key: self.attempt.request.upload.key.clone(),
             upload: self.upload,
-            number: self.copying.request.part_number,
+            number: self.attempt.request.part_number,
             etag,
             checksum: Some(checksum),
         })

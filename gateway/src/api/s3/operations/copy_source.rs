@@ -1,5 +1,5 @@
-//! What CopyObject and UploadPartCopy share: when they are tried again, the source of a copy, and its bytes on their
-//! way through the gateway.
+//! Shared code for CopyObject and UploadPartCopy: retries, looking up the source, and streaming its data
+//! through the gateway.
 
 use super::encryption;
 use super::read::object_name;
@@ -32,11 +32,12 @@ use ullage_s3_protocol::requests::copy::CopySource;
 use ullage_s3_protocol::versioning::version_name;
 use ullage_s3_protocol::{ErrorCode, Result, S3Error};
 
-/// A copy under the present settings: made again when they changed meanwhile or its source was replaced, within bounds.
+/// Runs `attempt` under the current bucket settings. Retries a limited number of times if the settings change
+/// or the source is replaced in the meantime.
 ///
 /// # Errors
-/// What `attempt` failed with last; OperationAborted if things kept changing.
-pub(super) async fn made<T, F>(
+/// The last error of `attempt`; OperationAborted if the retries are exhausted.
+pub(super) async fn retry_on_change<T, F>(
     call: &Call<'_>,
     target: &str,
     condition: &WriteCondition,
@@ -47,7 +48,7 @@ where
 {
     let mut tries = 0;
     loop {
-        match call.decided_as(target, &attempt).await {
+        match call.run_authorized_as(target, &attempt).await {
             Err(PutError::Failed(Error::Rejected(Rejection::SourceChanged)))
                 if tries < SOURCE_CHANGED_RETRIES =>
             {
@@ -58,71 +59,66 @@ where
     }
 }
 
-/// What became of bytes that were stored: final, as the data path has tried again already, with the bytes it held.
-pub(super) fn stored<T>(
-    stored: std::result::Result<T, PutError<S3Error>>,
+/// Marks a storage error as final. The data path has already retried with the data that it had buffered.
+pub(super) fn without_retry<T>(
+    without_retry: std::result::Result<T, PutError<S3Error>>,
     condition: &WriteCondition,
 ) -> std::result::Result<T, PutError<S3Error>> {
-    stored.map_err(|error| PutError::Refused(write_error(error, condition)))
+    without_retry.map_err(|error| PutError::Refused(write_error(error, condition)))
 }
 
-/// Which bytes of which version were read, and with checksums of which algorithm.
-type WhatWasRead = (VersionId, (u64, u64), ChecksumAlgorithm);
+/// The version, byte range and checksum algorithm of a cached digest.
+type DigestCacheKey = (VersionId, (u64, u64), ChecksumAlgorithm);
 
-/// Digests of bytes that were read for them, kept from one attempt to the next: a version's bytes never change.
+/// Caches computed digests across attempts. This is safe because a version's data never changes.
 #[derive(Debug)]
-pub(super) struct Kept<T>(Mutex<Option<(WhatWasRead, T)>>);
+pub(super) struct DigestCache<T>(Mutex<Option<(DigestCacheKey, T)>>);
 
-impl<T> Default for Kept<T> {
+impl<T> Default for DigestCache<T> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<T: Clone> Kept<T> {
-    /// What an earlier attempt made of the same bytes, else what `make` makes of them now.
-    ///
-    /// # Errors
-    /// What `make` fails with.
-    pub(super) async fn or_made<E>(
+impl<T: Clone> DigestCache<T> {
+    /// Returns the digests that an earlier attempt computed for the same data, or computes and caches them.
+    pub(super) async fn get_or_compute<E>(
         &self,
-        what: WhatWasRead,
-        make: impl Future<Output = std::result::Result<T, E>>,
+        key: DigestCacheKey,
+        compute: impl Future<Output = std::result::Result<T, E>>,
     ) -> std::result::Result<T, E> {
         let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let kept = lock()
+        let cached = lock()
             .as_ref()
-            .filter(|(of, _)| *of == what)
-            .map(|(_, kept)| kept.clone());
-        if let Some(kept) = kept {
-            return Ok(kept);
+            .filter(|(cached_key, _)| *cached_key == key)
+            .map(|(_, cached)| cached.clone());
+        if let Some(cached) = cached {
+            return Ok(cached);
         }
-        let made = make.await?;
-        *lock() = Some((what, made.clone()));
-        Ok(made)
+        let computed = compute.await?;
+        *lock() = Some((key, computed.clone()));
+        Ok(computed)
     }
 }
 
-/// What a copy is made of.
+/// The source object of a copy.
 pub(super) struct Source<'a> {
-    /// Its bucket.
     pub(super) bucket: Arc<Bucket>,
-    /// Its name.
     pub(super) name: ObjectName,
-    /// The version, on which the client's conditions hold.
+    /// The version, which satisfies the client's conditions.
     pub(super) version: VersionRow,
-    /// How answers name the version.
-    pub(super) shown: Option<VersionName>,
+    /// The version ID to report in the response.
+    pub(super) reported_version: Option<VersionName>,
     permission: ObjectPermission<'a>,
-    /// Of an SSE-C object.
+    /// Set for an SSE-C object.
     object_key: Option<ObjectKey>,
 }
 
 impl<'a> Source<'a> {
-    /// Looks it up, if `caller` may read it.
+    /// Looks up the source and checks that `caller` may read it.
     ///
     /// # Errors
-    /// NoSuchBucket, NoSuchKey, NoSuchVersion, AccessDenied, PreconditionFailed; or what looking up fails with.
+    /// NoSuchBucket, NoSuchKey, NoSuchVersion, AccessDenied, PreconditionFailed, or the error of the lookup.
     pub(super) async fn find(
         call: &Call<'a>,
         caller: &Caller,
@@ -130,8 +126,8 @@ impl<'a> Source<'a> {
     ) -> std::result::Result<Self, PutError<S3Error>> {
         let bucket = call.source(&source.bucket, source.expected_owner.as_deref(), caller);
         let (bucket, permission) = bucket.await.map_err(PutError::Refused)?;
-        let wanted = version_name(source.version_id.as_deref()).map_err(PutError::Refused)?;
-        let name = object_name(call, &bucket, &source.key, wanted);
+        let requested_version = version_name(source.version_id.as_deref()).map_err(PutError::Refused)?;
+        let name = object_name(call, &bucket, &source.key, requested_version);
         let lookup = call.store.head(&bucket, &name).await?;
         if matches!(lookup, Lookup::DeleteMarker(_)) {
             // The error for a delete marker would reveal that the key exists.
@@ -140,25 +136,27 @@ impl<'a> Source<'a> {
                 .map_err(PutError::Refused)?;
         }
         let FoundVersion {
-            version, name: shown, ..
+            version,
+            name: reported_version,
+            ..
         } = Self::found(lookup, source).map_err(PutError::Refused)?;
         permission.check(&version.metadata).map_err(PutError::Refused)?;
         let object_key = encryption::check_read(call, &version.metadata, source.customer_key.as_ref())
             .map_err(PutError::Refused)?;
         source
-            .judge(&etag(&version.etag), time(version.modified))
+            .check_preconditions(&etag(&version.etag), time(version.modified))
             .map_err(PutError::Refused)?;
         Ok(Self {
             bucket,
             name,
             version,
-            shown,
+            reported_version,
             permission,
             object_key,
         })
     }
 
-    /// What was found, which cannot be a delete marker.
+    /// Unwraps the lookup result. A delete marker cannot be the source of a copy.
     fn found<T>(lookup: Lookup<T>, source: &CopySource) -> Result<T> {
         match (&lookup, &source.version_id) {
             (Lookup::DeleteMarker(_), Some(_)) => Err(S3Error::new(
@@ -169,9 +167,10 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// What commands name it by.
+    /// Returns the reference that identifies this source in a metadata command.
     pub(super) fn reference(&self) -> request::CopySource {
-        // Rules that are set after this look make the bucket's settings stale, which refuses the command too.
+        // If lifecycle rules are added after this check, the bucket's settings become stale, and the command
+        // is rejected too.
         if self.bucket.features.lifecycle.is_some() {
             return request::CopySource::InClass {
                 version: self.version.version,
@@ -185,11 +184,11 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Bytes of the version that was found, to be read with checksums of this algorithm.
+    /// Opens a range of the source version for reading, with checksums computed by `algorithm`.
     ///
     /// # Errors
-    /// `Rejected(SourceChanged)` when it is another version by now; AccessDenied when it may not be read any more; or
-    /// what looking up fails with.
+    /// `Rejected(SourceChanged)` if the version has been replaced; AccessDenied if the caller has lost read
+    /// access; or the error of the lookup.
     pub(super) async fn read(
         &self,
         call: &Call<'_>,
@@ -212,26 +211,26 @@ impl<'a> Source<'a> {
             bytes: object.read(first, bytes),
             md5: Some(Md5Hasher::new()),
             checksum: Some(ChecksumHasher::new(algorithm)),
-            made: None,
+            finished_digests: None,
         })
     }
 }
 
-/// Whether this is the checksum of all bytes by this algorithm.
-pub(super) fn is_full(checksum: &stored::Checksum, algorithm: ChecksumAlgorithm) -> bool {
+/// Returns whether `checksum` is a full-object checksum with this algorithm.
+pub(super) fn is_full_object(checksum: &stored::Checksum, algorithm: ChecksumAlgorithm) -> bool {
     checksum.kind == ChecksumKind::FullObject && checksum.algorithm == row_algorithm(algorithm)
 }
 
-/// Bytes of an object, verified as they were read, and digested as they pass.
+/// A stream of verified source data that computes its digests as it is read.
 pub(super) struct CopiedBytes {
     bytes: ObjectStream,
     md5: Option<Md5Hasher>,
     checksum: Option<ChecksumHasher>,
-    made: Option<(Etag, stored::Checksum)>,
+    finished_digests: Option<(Etag, stored::Checksum)>,
 }
 
 impl CopiedBytes {
-    /// The next bytes; `None` after the last.
+    /// Returns `None` at the end of the stream.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>> {
         let next = self.bytes.next().await.map_err(s3_error)?;
         if let Some(bytes) = &next {
@@ -245,22 +244,24 @@ impl CopiedBytes {
         Ok(next)
     }
 
-    /// Entity tag and checksum of all that has passed; no more may pass.
+    /// Returns the ETag and checksum of all data read so far. Nothing may be read afterwards.
     pub(super) fn digests(&mut self) -> Result<(Etag, stored::Checksum)> {
         if let (Some(md5), Some(checksum)) = (self.md5.take(), self.checksum.take()) {
-            self.made = Some((Etag::Md5(md5.finish()), row_checksum(&checksum.finish())));
+            self.finished_digests = Some((Etag::Md5(md5.finish()), row_checksum(&checksum.finish())));
         }
-        self.made.clone().ok_or_else(|| ErrorCode::InternalError.into())
+        self.finished_digests
+            .clone()
+            .ok_or_else(|| ErrorCode::InternalError.into())
     }
 
-    /// Reads all of it, for its digests only.
-    pub(super) async fn read_through(mut self) -> Result<(Etag, stored::Checksum)> {
+    /// Reads and discards the data, and returns its digests.
+    pub(super) async fn compute_digests(mut self) -> Result<(Etag, stored::Checksum)> {
         while self.next().await?.is_some() {}
         self.digests()
     }
 
-    /// Reads all of it, for its checksum only.
-    pub(super) async fn checksum_through(mut self) -> Result<stored::Checksum> {
+    /// Reads and discards the data, and returns only its checksum.
+    pub(super) async fn compute_checksum(mut self) -> Result<stored::Checksum> {
         self.md5 = None;
         while self.next().await?.is_some() {}
         let checksum = self.checksum.take().ok_or(ErrorCode::InternalError)?;

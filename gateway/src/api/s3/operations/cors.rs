@@ -1,8 +1,8 @@
-//! Cross-origin requests: a bucket's rules, the browsers' question before such a request, and what answers say besides.
+//! CORS: a bucket's rules, preflight requests, and the CORS headers on other responses.
 
 use super::bucket_documents;
-use super::operation::Here::Yes;
-use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
+use super::operation::Support::Yes;
+use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Delete, Get, Options, Put};
 use crate::data::settings::Bucket;
@@ -16,70 +16,67 @@ use tracing::warn;
 use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_model::rejection::Rejection;
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::answer::deleted;
-use ullage_s3_protocol::cors::{Asked, CorsRules, CrossOrigin, Preflight};
+use ullage_s3_protocol::cors::{BucketCors, CorsRules, CrossOrigin, Preflight};
 use ullage_s3_protocol::limits::CORS_BODY_MAX;
 use ullage_s3_protocol::names::check_bucket_name;
 use ullage_s3_protocol::requests::BucketRequest;
-use ullage_s3_protocol::requests::needs::Needs;
+use ullage_s3_protocol::requests::needs::RequiredPermissions;
+use ullage_s3_protocol::responses::deleted;
 use ullage_s3_protocol::{Endpoint, ErrorCode, Head, Reply, Result};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Yes("NoSuchCORSConfiguration when there is none"),
-        work: Work::Handler(&Handler {
+        support: Yes("returns NoSuchCORSConfiguration if none is set"),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::GetBucketCORS, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, get_cors(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketCORS, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, get_cors(call, it)),
         }),
         ..Operation::new("GetBucketCors", Get.bucket(&["cors"]))
     },
     Operation {
-        here: Yes(
-            "1 to 100 rules, 64 KiB, IDs of up to 255 characters; one `*` in an origin and in a header; \
-             Content-MD5 or a checksum is required",
+        support: Yes(
+            "1 to 100 rules, up to 64 KiB, IDs of up to 255 characters; at most one `*` per origin and per header; Content-MD5 or a checksum is required",
         ),
         body: document(CORS_BODY_MAX),
         digest_required: true,
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::PutBucketCORS, &it.bucket),
-            perform: |call, body, it| answer(put_cors(call, body, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketCORS, &it.bucket),
+            perform: |call, body, it| respond(put_cors(call, body, it)),
         }),
         ..Operation::new("PutBucketCors", Put.bucket(&["cors"]))
     },
     Operation {
-        here: Yes(""),
-        work: Work::Handler(&Handler {
+        support: Yes(""),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::PutBucketCORS, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, delete_cors(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketCORS, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, delete_cors(call, it)),
         }),
         ..Operation::new("DeleteBucketCors", Delete.bucket(&["cors"]))
     },
     Operation {
-        here: Yes(
-            "without a signature, like every preflight; AccessForbidden when no rule allows it, and where \
-             there are no rules or no bucket. Answers to requests with `Origin` carry the rules' headers, \
-             errors included; `Vary` also where no rule fits",
+        support: Yes(
+            "unsigned, like every preflight; returns AccessForbidden if no rule allows the request, the \
+             bucket has no rules, or it does not exist. Responses to requests with `Origin`, including \
+             errors, carry the rule's headers; `Vary` is sent even if no rule matches",
         ),
-        work: Work::Preflight,
+        dispatch: Dispatch::Preflight,
         ..Operation::new("PreflightBucket", Options.bucket(&[]))
     },
     Operation {
-        here: Yes("as PreflightBucket"),
-        work: Work::Preflight,
+        support: Yes("same as PreflightBucket"),
+        dispatch: Dispatch::Preflight,
         ..Operation::new("PreflightObject", Options.object(&[]))
     },
 ];
 
-/// GetBucketCors.
 async fn get_cors(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
     let absent = ErrorCode::NoSuchCORSConfiguration;
     bucket_documents::get(call, request, BucketDocumentKind::Cors, absent).await
 }
 
-/// PutBucketCors.
 async fn put_cors(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
     let rules = CorsRules::parse(&body.document().await?)?.to_xml();
     let kind = BucketDocumentKind::Cors;
@@ -87,19 +84,18 @@ async fn put_cors(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> R
     Ok(Reply::empty(StatusCode::OK))
 }
 
-/// DeleteBucketCors.
 async fn delete_cors(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
     let kind = BucketDocumentKind::Cors;
     bucket_documents::set(call, request, kind, None).await?;
     Ok(deleted())
 }
 
-/// PreflightBucket and PreflightObject. Nobody is known here and nothing is changed.
+/// Handles PreflightBucket and PreflightObject, which are unauthenticated and change nothing.
 pub(crate) async fn preflight(store: &Store, head: &Head<'_>) -> Result<Reply> {
     let preflight = Preflight::parse(head)?;
     let name = head.bucket().unwrap_or("");
     let bucket = if check_bucket_name(name).is_ok() {
-        match store.directory().bucket(name).await {
+        match store.settings_cache().bucket(name).await {
             Ok(bucket) => Some(bucket),
             Err(Error::Rejected(Rejection::NoSuchBucket)) => None,
             Err(error) => return Err(s3_error(error)),
@@ -108,19 +104,19 @@ pub(crate) async fn preflight(store: &Store, head: &Head<'_>) -> Result<Reply> {
         None
     };
     let mut reply = Reply::empty(StatusCode::OK);
-    let asked = match (&bucket, rules(bucket.as_ref())) {
-        (None, _) => Asked::NoBucket,
-        (Some(_), None) => Asked::NoRules,
-        (Some(_), Some(rules)) => Asked::Rules(rules),
+    let target = match (&bucket, rules(bucket.as_ref())) {
+        (None, _) => BucketCors::NoBucket,
+        (Some(_), None) => BucketCors::NoRules,
+        (Some(_), Some(rules)) => BucketCors::Rules(rules),
     };
-    reply.headers = preflight.judge(asked)?;
+    reply.headers = preflight.evaluate(target)?;
     Ok(reply)
 }
 
-/// Adds to an answer what the bucket's rules say of the request's origin. Answers to those who may not know of
-/// the bucket say it too: without it a browser hides the error from its page.
+/// Adds the CORS headers that the bucket's rules specify for the request's origin. They are added even if the
+/// caller has no access to the bucket, because otherwise the browser hides the error from the page.
 pub(crate) async fn add_headers(store: &Store, endpoint: &Endpoint, parts: &Parts, headers: &mut HeaderMap) {
-    let Some(origin) = CrossOrigin::of(&parts.headers) else {
+    let Some(origin) = CrossOrigin::from_headers(&parts.headers) else {
         return;
     };
     let Ok(head) = Head::parse_without_query(parts, endpoint) else {
@@ -129,8 +125,8 @@ pub(crate) async fn add_headers(store: &Store, endpoint: &Endpoint, parts: &Part
     let Some(name) = head.bucket().filter(|name| check_bucket_name(name).is_ok()) else {
         return;
     };
-    // Whatever stands in the way of looking it up, the answer itself is given.
-    let bucket = store.directory().bucket(name).await.ok();
+    // If the lookup fails, the response is still sent, without CORS headers.
+    let bucket = store.settings_cache().bucket(name).await.ok();
     if let Some(rules) = rules(bucket.as_ref()) {
         rules.add_to(&origin, parts.method.as_str(), headers);
     }
@@ -139,12 +135,12 @@ pub(crate) async fn add_headers(store: &Store, endpoint: &Endpoint, parts: &Part
 fn rules(bucket: Option<&Arc<Bucket>>) -> Option<&CorsRules> {
     let bucket = bucket?;
     let read = |text: &str| read_rules(bucket, text);
-    bucket.cors.as_ref()?.read_as(read)?.as_ref()
+    bucket.cors.as_ref()?.parse_as(read)?.as_ref()
 }
 
-/// Rules that this gateway cannot read, because a newer one wrote them, allow nothing.
+/// Rules that this gateway cannot parse, because a newer gateway wrote them, allow nothing.
 fn read_rules(bucket: &Bucket, text: &str) -> Option<CorsRules> {
     let read = CorsRules::parse(text.as_bytes());
-    read.inspect_err(|error| warn!(bucket = bucket.row.name, %error, "a bucket's CORS rules cannot be read"))
+    read.inspect_err(|error| warn!(bucket = bucket.row.name, %error, "cannot parse the bucket's CORS rules; no cross-origin requests are allowed"))
         .ok()
 }

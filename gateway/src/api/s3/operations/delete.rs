@@ -1,9 +1,9 @@
 //! DeleteObject and DeleteObjects.
 
-use super::listing::held;
+use super::listing::with_reservation;
 use super::object_lock;
-use super::operation::Here::Partly;
-use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
+use super::operation::Support::Partly;
+use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
 use crate::api::limits::DELETES_IN_FLIGHT;
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call, trail};
@@ -17,7 +17,6 @@ use futures::StreamExt as _;
 use ullage_model::ids::VersionName;
 use ullage_model::namespace::request::Conditions;
 use ullage_model::rejection::Rejection;
-use ullage_s3_protocol::answer::{DeleteObjectsAnswer, DeleteOutcome, DeletedVersion, deleted};
 use ullage_s3_protocol::conditions::{DeleteCondition, WriteCondition};
 use ullage_s3_protocol::convert::{delete_conditions, etag, time};
 use ullage_s3_protocol::limits::DELETE_OBJECTS_BODY_MAX;
@@ -25,56 +24,58 @@ use ullage_s3_protocol::object_lock::without_reason;
 use ullage_s3_protocol::request_xml::{DeleteObjectsBody, ObjectToDelete};
 use ullage_s3_protocol::requests::BucketRequest;
 use ullage_s3_protocol::requests::delete::DeleteObject;
-use ullage_s3_protocol::requests::needs::{DELETE, Need, Needs};
-use ullage_s3_protocol::versioning::{shown, version_name};
+use ullage_s3_protocol::requests::needs::{DELETE, RequiredPermission, RequiredPermissions};
+use ullage_s3_protocol::responses::{DeleteObjectsResponse, DeleteOutcome, DeletedVersion, deleted};
+use ullage_s3_protocol::versioning::{format_version_id, version_name};
 use ullage_s3_protocol::{Reply, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Partly(
-            "`versionId`; If-Match and [conditions on size and time](#deletes-under-conditions), judged on the \
-             version that is deleted, but 501 for a version `null` that is not the current one; what is not \
-             there counts as deleted",
+        support: Partly(
+            "`versionId`; If-Match and [conditions on size and time](#deletes-under-conditions) are \
+             evaluated against the version being deleted, but return 501 for a noncurrent `null` \
+             version; deleting a nonexistent object succeeds",
         ),
         parameters: &["versionId"],
         conditional: true,
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: DeleteObject::read,
             needs: DeleteObject::needs,
-            perform: |call, body, it| answer_bodiless(body, one(call, it)),
+            perform: |call, body, it| respond_without_body(body, delete_object(call, it)),
         }),
         ..Operation::new("DeleteObject", Delete.object(&[]))
     },
     Operation {
-        here: Partly(
-            "1 to 1000 keys, `Quiet`, `VersionId` of each key, and `ETag`, `Size` and `LastModifiedTime` as \
-             DeleteObject has them, its one 501 too. Content-MD5 or a checksum is required",
+        support: Partly(
+            "1 to 1000 keys, `Quiet`, and a `VersionId` per key; `ETag`, `Size` and `LastModifiedTime` \
+             work as in DeleteObject, including its 501 case. Content-MD5 or a checksum is required",
         ),
         body: document(DELETE_OBJECTS_BODY_MAX),
         digest_required: true,
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            // One decision for each key named.
-            needs: |_| Needs::ByHandler,
-            perform: |call, body, it| answer(many(call, body, it)),
+            // Each key is authorized separately.
+            needs: |_| RequiredPermissions::ByHandler,
+            perform: |call, body, it| respond(delete_objects(call, body, it)),
         }),
         ..Operation::new("DeleteObjects", Post.bucket(&["delete"]))
     },
 ];
 
-/// DeleteObject. What is not there counts as deleted.
-async fn one(call: &Call<'_>, request: &DeleteObject) -> Result<Reply> {
-    let done = delete(call, &request.bucket, &request.object).await?;
+/// Deleting a nonexistent object succeeds.
+async fn delete_object(call: &Call<'_>, request: &DeleteObject) -> Result<Reply> {
+    let result = delete(call, &request.bucket, &request.object).await?;
     Ok(deleted()
-        .with_version(done.version_id)
-        .with_delete_marker(done.delete_marker))
+        .with_version(result.version_id)
+        .with_delete_marker(result.delete_marker))
 }
 
-/// DeleteObjects: each key for itself, many at a time. A key that the caller may not delete is an error of its own.
-async fn many(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
+/// Deletes the keys independently and concurrently. A key that the caller may not delete gets its own error
+/// entry.
+async fn delete_objects(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
     let bucket = request.bucket.as_str();
     call.require_bucket(bucket).await?;
-    let read = body.document_and_answer(DeleteObjectsAnswer::bytes_max);
+    let read = body.document_with_response_memory(DeleteObjectsResponse::bytes_max);
     let (document, memory) = read.await?;
     let document = DeleteObjectsBody::parse(&document)?;
     let deletes = document.objects.into_iter().map(|object| async move {
@@ -86,27 +87,30 @@ async fn many(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Resul
         }
     });
     let outcomes = futures::stream::iter(deletes).buffered(DELETES_IN_FLIGHT);
-    let answer = DeleteObjectsAnswer {
+    let response = DeleteObjectsResponse {
         outcomes: outcomes.collect().await,
         quiet: document.quiet,
     };
-    trail::note_deletes(call, bucket, &answer.outcomes);
-    Ok(held(memory, answer.into_reply()))
+    trail::record_deletes(call, bucket, &response.outcomes);
+    Ok(with_reservation(memory, response.into_reply()))
 }
 
-/// The condition that is decided with the delete.
-async fn to_be_decided(
+/// Returns the conditions that the delete command evaluates atomically.
+async fn command_conditions(
     call: &Call<'_>,
     condition: &DeleteCondition,
 ) -> std::result::Result<Conditions, PutError<S3Error>> {
     let conditions = delete_conditions(condition);
-    let known = call.require_level(conditions.level(), "Deleting by size or time");
-    known.await.map_err(PutError::Refused)?;
+    let supported = call.require_level(
+        conditions.level(),
+        "A delete condition on size or modification time",
+    );
+    supported.await.map_err(PutError::Refused)?;
     Ok(conditions)
 }
 
-/// Judges a delete's condition on the version that it names, and answers what is left to be decided with the delete: that
-/// decision sees the current version only.
+/// Evaluates a delete's condition against the version that it names, and returns the conditions that remain
+/// for the delete command. The command can only evaluate them against the current version.
 async fn conditions_on_version(
     call: &Call<'_>,
     bucket: &Bucket,
@@ -130,18 +134,18 @@ async fn conditions_on_version(
             .as_ref()
             .map(|(etag, bytes, modified)| (etag, *bytes, *modified)),
     ) {
-        return Err(PutError::Refused(object.condition.refusal(named.is_some())));
+        return Err(PutError::Refused(object.condition.failure_error(named.is_some())));
     }
-    // A version with an id never changes: what held a moment ago holds.
+    // A version with an ID is immutable, so the condition still holds when the command runs.
     if let VersionName::Id(_) = version {
         return Ok(Conditions::default());
     }
     let is_null = |found: FoundVersion| matches!(found.name, None | Some(VersionName::Null));
     if head(None).await?.is_some_and(is_null) {
-        to_be_decided(call, &object.condition).await
+        command_conditions(call, &object.condition).await
     } else {
         let name = object.condition.name();
-        Err(PutError::Refused(S3Error::header_not_offered(name)))
+        Err(PutError::Refused(S3Error::unsupported_header(name)))
     }
 }
 
@@ -152,13 +156,13 @@ async fn delete(call: &Call<'_>, bucket: &str, object: &ObjectToDelete) -> Resul
         WriteCondition::If { matches, .. } => matches.as_ref(),
         WriteCondition::Always => None,
     };
-    let needs = [Need::version(DELETE, bucket, &object.key, version_id).if_match(if_match)];
-    let deleted = call.decided_needing(bucket, &needs, |actor, bucket| async move {
+    let needs = [RequiredPermission::version(DELETE, bucket, &object.key, version_id).if_match(if_match)];
+    let deleted = call.run_authorized_for(bucket, &needs, |actor, bucket| async move {
         let conditions = match version {
             Some(name) if object.condition != DeleteCondition::default() => {
                 conditions_on_version(call, &bucket, object, name).await?
             }
-            _ => to_be_decided(call, &object.condition).await?,
+            _ => command_conditions(call, &object.condition).await?,
         };
         let delete = DeleteRequest {
             actor,
@@ -167,7 +171,7 @@ async fn delete(call: &Call<'_>, bucket: &str, object: &ObjectToDelete) -> Resul
             version,
             conditions,
         };
-        let bypass = object_lock::bypasses(call, actor, &bucket, &object.key).await;
+        let bypass = object_lock::bypasses_governance(call, actor, &bucket, &object.key).await;
         Ok(if bypass.map_err(PutError::Refused)? {
             call.store.delete_bypassing(delete).await?
         } else {
@@ -175,11 +179,13 @@ async fn delete(call: &Call<'_>, bucket: &str, object: &ObjectToDelete) -> Resul
         })
     });
     let deleted = deleted.await.map_err(|error| match error {
-        PutError::Failed(Error::Rejected(Rejection::PreconditionFailed)) => object.condition.refusal(true),
+        PutError::Failed(Error::Rejected(Rejection::PreconditionFailed)) => {
+            object.condition.failure_error(true)
+        }
         error => write_error(error, &object.condition.tags),
     })?;
     Ok(DeletedVersion {
-        version_id: shown(deleted.version),
+        version_id: format_version_id(deleted.version),
         delete_marker: deleted.delete_marker,
     })
 }

@@ -1,14 +1,15 @@
-//! Stores logs and inventories in their buckets, as a PutObject of the service that makes them. Two must be allowed to write there:
-//! whoever sets the configuration, at that time ([`check`]), and the service, for each file ([`WorkerHost`]).
+//! Stores access logs and inventory reports in their destination buckets, as a PutObject by the service that
+//! generates them. Two principals need write access: the user who sets the configuration, at that time
+//! ([`check`]), and the service, for every file ([`WorkerHost`]).
 
-use super::own_request::{self, Origin};
+use super::internal_request::{self, InternalRequestContext};
 use super::write::{PUT_OBJECT, store_object};
 use super::{encryption, object_options};
 use crate::api::context::ApiContext;
 use crate::api::io::request_body::ByteSource;
 use crate::api::s3::call::Call;
 use crate::api::s3::call::authorize::{Authorization, Caller, RequestFacts};
-use crate::api::s3::call::level::KnownLevel;
+use crate::api::s3::call::level::CachedFormatLevel;
 use crate::api::s3::call::progress::Progress;
 use crate::data::settings::Bucket;
 use crate::data::store::Store;
@@ -21,19 +22,17 @@ use std::sync::{Arc, OnceLock};
 use ullage_model::namespace::rows::Metadata;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::delivery::Destination;
-use ullage_s3_protocol::requests::needs::{Need, Needs};
+use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions};
 use ullage_s3_protocol::requests::write::PutObject;
 use ullage_s3_protocol::{Authenticated, BodyPlan, BodyUse, Endpoint, ErrorCode, Head, Result};
 
-/// Bytes that the data path is handed at a time, as from a socket.
+/// A file is passed to the data path in slices of this size, as if it came from a socket.
 const SLICE_BYTES: usize = 256 * 1024;
 
-/// Requires that the caller could itself store a file as `key`, in the way that `destination` says.
-///
-/// # Errors
-/// What its PutObject would be refused with.
+/// Checks that the caller could store a file as `key` with the options in `destination`. Fails with the error
+/// that the caller's own PutObject would get.
 pub(super) async fn check(call: &Call<'_>, destination: &Destination, key: &str) -> Result<()> {
-    let parts = own_request::for_object(destination.request(), &destination.bucket, key)?;
+    let parts = internal_request::for_object(destination.request(), &destination.bucket, key)?;
     let head = Head::parse(&parts, &Endpoint::default())?;
     let request = PutObject::read(&head)?;
     let actions = [Action::PutObject]
@@ -41,14 +40,14 @@ pub(super) async fn check(call: &Call<'_>, destination: &Destination, key: &str)
         .chain(destination.has_grants().then_some(Action::PutObjectAcl));
     let put = Call {
         caller: call.caller.clone(),
-        needs: Needs::Of(
+        needs: RequiredPermissions::Of(
             actions
-                .map(|action| Need::object(action, &request.bucket, key))
+                .map(|action| RequiredPermission::object(action, &request.bucket, key))
                 .collect(),
         ),
         admitted: OnceLock::new(),
         request: RequestFacts {
-            acting: &head,
+            effective_head: &head,
             ..call.request
         },
         expected_owner: destination.account.clone(),
@@ -72,18 +71,18 @@ pub(super) async fn check(call: &Call<'_>, destination: &Destination, key: &str)
     .await
 }
 
-/// Gives the workers the data path, and stores their files.
+/// Gives the background workers access to the data path, and stores their files.
 pub(crate) struct WorkerHost {
     shared: Arc<ApiContext>,
-    /// The cluster's format level, as far as deliveries have queried it.
-    level: KnownLevel,
+    /// The cluster's format level, as last queried by a delivery.
+    level: CachedFormatLevel,
 }
 
 impl WorkerHost {
     pub(crate) fn new(shared: Arc<ApiContext>) -> Self {
         Self {
             shared,
-            level: KnownLevel::default(),
+            level: CachedFormatLevel::default(),
         }
     }
 }
@@ -112,12 +111,12 @@ async fn put(host: &WorkerHost, source: &Bucket, destination: &Destination, file
         .request()
         .header("content-type", file.content_type)
         .header("content-length", file.bytes.len());
-    let parts = own_request::for_object(request, &destination.bucket, &file.key)?;
+    let parts = internal_request::for_object(request, &destination.bucket, &file.key)?;
     let head = Head::parse(&parts, &Endpoint::default())?;
     let request = PutObject::read(&head)?;
     let plan = BodyPlan::new(&head, &Authenticated::anonymous(&head)?, BodyUse::Object)?;
     let shared = &*host.shared;
-    let origin = Origin {
+    let origin = InternalRequestContext {
         shared,
         store: shared.store().ok_or(ErrorCode::ServiceUnavailable)?,
         level: &host.level,
@@ -130,7 +129,7 @@ async fn put(host: &WorkerHost, source: &Bucket, destination: &Destination, file
         progress: &Progress::default(),
         authorization: &Authorization::default(),
     };
-    let needs = Needs::of_object(Action::PutObject, &request.bucket, &request.key);
+    let needs = RequiredPermissions::of_object(Action::PutObject, &request.bucket, &request.key);
     let call = Call {
         expected_owner: destination.account.clone(),
         ..origin.call(

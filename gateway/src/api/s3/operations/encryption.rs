@@ -1,5 +1,5 @@
-//! Server-side encryption: which keys a new object gets, whether a request may open one that is there, and what answers tell of
-//! it. The keys themselves are `crate::kek`'s.
+//! Server-side encryption: choosing the keys for a new object, checking whether a request may decrypt an
+//! existing one, and the response headers. The keys themselves are managed in `crate::kek`.
 
 mod bucket;
 pub(crate) mod kms;
@@ -12,38 +12,46 @@ use crate::data::settings::Bucket;
 use crate::data::store::encryption::Sealing;
 use crate::kek::ObjectKey;
 use crate::s3_errors::s3_error;
-use kms::AskedKms;
+use kms::RequestedKms;
 use ullage_model::namespace::FEATURES_LEVEL;
 use ullage_model::namespace::rows::ObjectEncryption;
 use ullage_model::namespace::rows::{Metadata, UploadRow};
 use ullage_model::rejection::EncryptionProblem;
 use ullage_s3_protocol::metadata::Headers;
-use ullage_s3_protocol::sse::{AES256, AskedEncryption, CustomerKey, METHOD, Method, describe};
+use ullage_s3_protocol::sse::{AES256, CustomerKey, METHOD, Method, RequestedEncryption, describe};
 use ullage_s3_protocol::{ErrorCode, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[bucket::GET, bucket::PUT, bucket::DELETE, update::UPDATE];
 
-/// How a new object is encrypted in this bucket. Asked again whenever settings have changed.
-pub(super) async fn sealing(asked: &AskedEncryption, call: &Call<'_>, bucket: &Bucket) -> Result<Sealing> {
-    sealing_with(asked, call, bucket, None).await
+/// Chooses the encryption for a new object in this bucket. Must be called again whenever the bucket's
+/// settings have changed.
+pub(super) async fn sealing(
+    requested: &RequestedEncryption,
+    call: &Call<'_>,
+    bucket: &Bucket,
+) -> Result<Sealing> {
+    sealing_with(requested, call, bucket, None).await
 }
 
-/// The same for a copy, and whether it can refer to its source's blobs, whose data keys must be wrapped alike then. An SSE-C
-/// object shares nothing, so that no other key opens it.
+/// Like [`sealing`], for a copy. Also returns whether the copy can share the source's blobs, which requires
+/// their data keys to be wrapped in the same way. An SSE-C object never shares blobs, so that no other key
+/// can decrypt it.
 pub(super) async fn sealing_of_copy(
-    asked: &AskedEncryption,
+    requested: &RequestedEncryption,
     call: &Call<'_>,
     bucket: &Bucket,
     source: &Metadata,
 ) -> Result<(Sealing, bool)> {
     let source = source.extras().encryption.as_ref();
     let key = match source {
-        Some(ObjectEncryption::Kms(kms)) => {
-            Some(Box::pin(call.store.open_by_kms(kms)).await.map_err(s3_error)?)
-        }
+        Some(ObjectEncryption::Kms(kms)) => Some(
+            Box::pin(call.store.unwrap_with_kms(kms))
+                .await
+                .map_err(s3_error)?,
+        ),
         Some(ObjectEncryption::Customer { .. }) | None => None,
     };
-    let sealing = sealing_with(asked, call, bucket, key).await?;
+    let sealing = sealing_with(requested, call, bucket, key).await?;
     let shares = matches!(
         (source, sealing.encryption()),
         (None, None) | (Some(ObjectEncryption::Kms(_)), Some(ObjectEncryption::Kms(_)))
@@ -51,26 +59,26 @@ pub(super) async fn sealing_of_copy(
     Ok((sealing, shares))
 }
 
-/// `key` is the object key if it comes to SSE-KMS; without it a fresh one is.
+/// `key` is the object key to use if SSE-KMS is chosen. If it is `None`, a new key is generated.
 async fn sealing_with(
-    asked: &AskedEncryption,
+    requested: &RequestedEncryption,
     call: &Call<'_>,
     bucket: &Bucket,
     key: Option<ObjectKey>,
 ) -> Result<Sealing> {
-    let sealing = choose(asked, call, bucket, key).await?;
+    let sealing = choose(requested, call, bucket, key).await?;
     call.check_kms_key(bucket, None, sealing.encryption()).await?;
     Ok(sealing)
 }
 
 async fn choose(
-    asked: &AskedEncryption,
+    requested: &RequestedEncryption,
     call: &Call<'_>,
     bucket: &Bucket,
     key: Option<ObjectKey>,
 ) -> Result<Sealing> {
     let rule = bucket::rule(bucket)?;
-    let (name, context, named_by) = match (&asked.method, &rule.kms_key) {
+    let (name, context, named_by) = match (&requested.method, &rule.kms_key) {
         (Method::Store, _) | (Method::Default, None) => return Ok(Sealing::default()),
         (Method::Customer(customer), _) => {
             call.require_level(FEATURES_LEVEL, "SSE-C").await?;
@@ -84,18 +92,18 @@ async fn choose(
             (key.as_str(), context.as_str(), call.caller.actor.user)
         }
     };
-    let kms_key = AskedKms {
+    let kms_key = RequestedKms {
         name,
         context,
         named_by,
-        bucket_key: asked.bucket_key.unwrap_or(rule.bucket_key),
+        bucket_key: requested.bucket_key.unwrap_or(rule.bucket_key),
     };
     let key = key.unwrap_or_else(|| call.store.new_object_key());
     let kms = Box::pin(kms_key.wrap(call, bucket, &key)).await?;
     Ok(Sealing::new(key, ObjectEncryption::Kms(kms)))
 }
 
-/// Refuses a write with a customer's key where the bucket blocks those.
+/// Rejects an SSE-C write if the bucket blocks SSE-C.
 pub(super) fn check_not_blocked(bucket: &Bucket, customer: Option<&CustomerKey>) -> Result<()> {
     if customer.is_some() && bucket::rule(bucket)?.blocks_customer_keys {
         return Err(S3Error::new(
@@ -107,16 +115,21 @@ pub(super) fn check_not_blocked(bucket: &Bucket, customer: Option<&CustomerKey>)
     Ok(())
 }
 
-/// How more bytes of an upload or an object with this metadata are encrypted.
-pub(super) async fn like(
+/// Returns the encryption for data that is added to the upload or object with this metadata.
+pub(super) async fn sealing_of_existing(
     call: &Call<'_>,
     metadata: &Metadata,
     customer: Option<&CustomerKey>,
 ) -> Result<Sealing> {
-    let (key, encryption) = match (same_key(metadata, customer)?, &metadata.extras().encryption) {
+    let (key, encryption) = match (
+        verify_customer_key(metadata, customer)?,
+        &metadata.extras().encryption,
+    ) {
         (Some(key), Some(encryption)) => (key, encryption),
         (None, Some(encryption @ ObjectEncryption::Kms(kms))) => (
-            Box::pin(call.store.open_by_kms(kms)).await.map_err(s3_error)?,
+            Box::pin(call.store.unwrap_with_kms(kms))
+                .await
+                .map_err(s3_error)?,
             encryption,
         ),
         (None, Some(ObjectEncryption::Customer { .. })) => {
@@ -131,10 +144,11 @@ pub(super) async fn like(
     Ok(Sealing::new(key, encryption.clone()))
 }
 
-/// As in S3, completing an SSE-C upload needs its key only if it was begun with a checksum algorithm.
+/// As in S3, completing an SSE-C upload requires its key only if the upload was created with a checksum
+/// algorithm.
 pub(super) fn check_completion(upload: &UploadRow, customer: Option<&CustomerKey>) -> Result<()> {
     match (
-        same_key(&upload.metadata, customer)?,
+        verify_customer_key(&upload.metadata, customer)?,
         &upload.metadata.extras().encryption,
     ) {
         (None, Some(ObjectEncryption::Customer { .. })) if upload.checksum.is_some() => Err(S3Error::new(
@@ -145,8 +159,9 @@ pub(super) fn check_completion(upload: &UploadRow, customer: Option<&CustomerKey
     }
 }
 
-/// If a write brings a customer's key, that must be the one which the upload or object began with: then its object key.
-fn same_key(metadata: &Metadata, customer: Option<&CustomerKey>) -> Result<Option<ObjectKey>> {
+/// If a write supplies an SSE-C key, checks that the upload or object was created with that key, and returns
+/// the object key.
+fn verify_customer_key(metadata: &Metadata, customer: Option<&CustomerKey>) -> Result<Option<ObjectKey>> {
     let Some(customer) = customer else { return Ok(None) };
     let key = match &metadata.extras().encryption {
         Some(ObjectEncryption::Customer { object_key }) => ObjectKey::open_for_customer(customer, object_key),
@@ -157,7 +172,8 @@ fn same_key(metadata: &Metadata, customer: Option<&CustomerKey>) -> Result<Optio
         .ok_or_else(|| S3Error::new(ErrorCode::InvalidRequest, message))
 }
 
-/// Whether a request with this key, or none, may read a version or look at it. Answers the object key of an SSE-C object.
+/// Checks that a request with this SSE-C key, or with none, may read a version or its metadata. Returns the
+/// object key of an SSE-C object.
 pub(super) fn check_read(
     call: &Call<'_>,
     metadata: &Metadata,
@@ -177,7 +193,7 @@ pub(super) fn check_read(
     }
 }
 
-/// Makes an object readable, if [`check_read`] allows it. Answers what [`describe`] does.
+/// Makes an object readable if [`check_read`] allows it. Returns the headers from [`describe`].
 pub(super) fn unlock(
     call: &Call<'_>,
     object: &mut Object,
@@ -189,9 +205,9 @@ pub(super) fn unlock(
     Ok(describe(&object.version.metadata, customer))
 }
 
-/// As in S3, a read cannot say how the object is encrypted. `AES256` is ignored, as in earlier releases: programs may send it
-/// with every request.
-pub(super) async fn refuse_method(call: &Call<'_>) -> Result<()> {
+/// As in S3, a read must not specify an encryption method. `AES256` is ignored for compatibility with earlier
+/// releases, because applications may send it with every request.
+pub(super) async fn reject_method_header(call: &Call<'_>) -> Result<()> {
     if let Ok(Some(method)) = call.request.head.amz(METHOD)
         && !method.is_empty()
         && !method.eq_ignore_ascii_case(AES256)

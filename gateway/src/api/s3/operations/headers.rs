@@ -1,42 +1,43 @@
-//! Headers that S3 has and nothing here does. An operation refuses those that are its own, because ignoring them would change what is
-//! stored or answered. For all others they say nothing, as in S3.
+//! S3 headers that Ullage does not implement. An operation rejects those that apply to it, because ignoring
+//! them would change what is stored or returned. Other operations ignore them, as S3 does.
 
-/// A header that an operation refuses.
+/// A header that an operation rejects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RefusedHeader {
-    /// Its name, in lower case.
+pub struct RejectedHeader {
+    /// In lower case.
     pub name: &'static str,
-    /// Values that ask for what is done anyway.
+    /// Values that are accepted because they request the default behaviour.
     pub unless: &'static [&'static str],
 }
 
-const fn always(name: &'static str) -> RefusedHeader {
-    RefusedHeader { name, unless: &[] }
+const fn always(name: &'static str) -> RejectedHeader {
+    RejectedHeader { name, unless: &[] }
 }
 
-const fn unless(name: &'static str, unless: &'static [&'static str]) -> RefusedHeader {
-    RefusedHeader { name, unless }
+const fn unless(name: &'static str, unless: &'static [&'static str]) -> RejectedHeader {
+    RejectedHeader { name, unless }
 }
 
-/// Retentions that begin with an event.
-pub(super) const EVENT_HOLD: &[RefusedHeader] = &[
+/// Retention periods that start with an event.
+pub(super) const EVENT_HOLD: &[RejectedHeader] = &[
     unless("x-amz-object-lock-event-hold", &["OFF"]),
     always("x-amz-object-lock-event-hold-duration-days"),
     always("x-amz-object-lock-event-hold-duration-years"),
 ];
 
-/// A part of an object in place of the whole.
-pub(super) const CONTENT_RANGE: &[RefusedHeader] = &[always("content-range")];
+/// Partial uploads of an object.
+pub(super) const CONTENT_RANGE: &[RejectedHeader] = &[always("content-range")];
 
-/// Bytes that are to be written into an object.
-pub(super) const INTO_OBJECT: &[RefusedHeader] =
+/// Writes at an offset within an object.
+pub(super) const WRITE_AT_OFFSET: &[RejectedHeader] =
     &[always("content-range"), always("x-amz-write-offset-bytes")];
 
-/// Buckets of kinds that there are none of here.
-pub(super) const OTHER_BUCKETS: &[RefusedHeader] = &[unless("x-amz-bucket-namespace", &["global"])];
+/// Unsupported bucket types.
+pub(super) const UNSUPPORTED_BUCKET_TYPES: &[RejectedHeader] =
+    &[unless("x-amz-bucket-namespace", &["global"])];
 
-/// The end of an upload that was begun at a time.
-pub(super) const CONDITION_OF_ABORT: &[RefusedHeader] = &[always("x-amz-if-match-initiated-time")];
+/// Aborting an upload only if it was initiated at a given time.
+pub(super) const CONDITIONAL_ABORT: &[RejectedHeader] = &[always("x-amz-if-match-initiated-time")];
 
-/// In the head of a form, which says where the form goes; its fields say the rest.
-pub(super) const FIELDS_OF_FORMS: &[RefusedHeader] = &[always("x-amz-acl")];
+/// Headers that a POST form must send as form fields. Its HTTP head only specifies the destination.
+pub(super) const FORM_FIELDS: &[RejectedHeader] = &[always("x-amz-acl")];

@@ -1,13 +1,13 @@
-//! A bucket's inventory configurations. The reports are made in [`crate::workers::inventory`].
+//! A bucket's inventory configurations. The reports are generated in [`crate::workers::inventory`].
 
 use super::configurations::{self, Family, by_id};
 use super::delivery;
-use super::operation::Here::Partly;
 use super::operation::Operation;
+use super::operation::Support::Partly;
 use crate::api::s3::call::{Body, Call};
 use http::StatusCode;
 use ullage_model::namespace::reports::ConfigurationKind;
-use ullage_s3_protocol::configurations::Named;
+use ullage_s3_protocol::configurations::ConfigurationRequest;
 use ullage_s3_protocol::inventory::{Inventory, ROOT};
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
@@ -19,8 +19,7 @@ pub(super) const OPERATIONS: &[Operation] = by_id!(
     PutInventoryConfiguration,
     put,
     Partly(
-        "[daily or weekly reports](reports.md#inventories) as CSV or Parquet; ORC is 501; the caller must be allowed to \
-            write to the destination"
+        "[daily or weekly reports](../using-s3/reports.md#inventories) in CSV or Parquet; ORC returns 501; the caller needs write access to the destination"
     )
 );
 
@@ -30,10 +29,10 @@ const INVENTORY: Family = Family {
     list_root: "ListInventoryConfigurationsResult",
 };
 
-async fn put(call: &Call<'_>, body: Body<'_>, request: &Named) -> Result<Reply> {
-    let root = INVENTORY.sent(call, body, request).await?;
+async fn put(call: &Call<'_>, body: Body<'_>, request: &ConfigurationRequest) -> Result<Reply> {
+    let root = INVENTORY.parse_body(call, body, request).await?;
     let inventory = Inventory::read(&root)?;
-    // One that is disabled writes nothing, and can be disabled whatever became of its destination.
+    // A disabled inventory writes nothing, so it can be disabled even if its destination has become unusable.
     if inventory.frequency.is_some() {
         let key = inventory.data_key(&request.bucket, 0);
         let checked = delivery::check(call, &inventory.destination, &key).await;

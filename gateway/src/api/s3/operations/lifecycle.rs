@@ -1,10 +1,10 @@
-//! Lifecycle: a bucket's rules, what answers tell of them, and RestoreObject. The leader of the metadata service acts on the rules
-//! (`ullage_model::namespace::lifecycle`).
+//! A bucket's lifecycle rules, the response headers derived from them, and RestoreObject. The leader of the
+//! metadata service applies the rules (`ullage_model::namespace::lifecycle`).
 
 use super::bucket_documents;
-use super::operation::Here::{Partly, Yes};
-use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
-use super::read::look_at;
+use super::operation::Support::{Partly, Yes};
+use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::read::lookup_version;
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Delete, Get, Post, Put};
@@ -18,75 +18,81 @@ use ullage_model::namespace::lifecycle::{BucketLifecycle, Day, SmallObjects, Sub
 use ullage_model::namespace::rows::VersionRow;
 use ullage_model::rejection::LifecycleProblem;
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::answer::deleted;
 use ullage_s3_protocol::archive::is_archive;
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::time;
 use ullage_s3_protocol::lifecycle::{read, write};
 use ullage_s3_protocol::metadata::Headers;
 use ullage_s3_protocol::percent::{self, Slash};
-use ullage_s3_protocol::requests::needs::{Need, Needs};
+use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions};
 use ullage_s3_protocol::requests::{BucketRequest, ObjectRequest};
+use ullage_s3_protocol::responses::deleted;
 use ullage_s3_protocol::xml::Element;
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Yes("[lifecycle.md](lifecycle.md); also the older form, PutBucketLifecycle"),
+        support: Yes(
+            "see [lifecycle.md](../using-s3/lifecycle.md); the legacy PutBucketLifecycle format is also accepted",
+        ),
         body: document(RULES_DOCUMENT_BYTES_MAX),
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::PutLifecycleConfiguration, &it.bucket),
-            perform: |call, body, it| answer(put(call, body, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::PutLifecycleConfiguration, &it.bucket),
+            perform: |call, body, it| respond(put(call, body, it)),
         }),
         ..Operation::new("PutBucketLifecycleConfiguration", Put.bucket(&["lifecycle"]))
     },
     Operation {
-        here: Yes("each rule in the form it was given"),
-        work: Work::Handler(&Handler {
+        support: Yes("returns each rule in the format in which it was set"),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::GetLifecycleConfiguration, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, get(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::GetLifecycleConfiguration, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, get(call, it)),
         }),
         ..Operation::new("GetBucketLifecycleConfiguration", Get.bucket(&["lifecycle"]))
     },
     Operation {
-        here: Yes("nothing expires after its answer"),
-        work: Work::Handler(&Handler {
+        support: Yes("no object expires after the response is sent"),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::PutLifecycleConfiguration, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, configure(call, it, None).map_ok(|()| deleted())),
+            needs: |it| RequiredPermissions::of_bucket(Action::PutLifecycleConfiguration, &it.bucket),
+            perform: |call, body, it| {
+                respond_without_body(body, configure(call, it, None).map_ok(|()| deleted()))
+            },
         }),
         ..Operation::new("DeleteBucketLifecycle", Delete.bucket(&["lifecycle"]))
     },
     Operation {
-        here: Partly(
-            "200 for `GLACIER` and `DEEP_ARCHIVE`, which [always count as restored](#storage-classes); InvalidObjectState for other classes; `SELECT` requests are 501",
+        support: Partly(
+            "returns 200 for `GLACIER` and `DEEP_ARCHIVE`, which [always count as \
+             restored](#storage-classes), and InvalidObjectState for other classes; `SELECT` requests \
+             return 501",
         ),
         parameters: &["versionId"],
         body: document(RESTORE_DOCUMENT_BYTES_MAX),
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: ObjectRequest::read,
             needs: |it| {
-                let (bucket, key, version) = it.named();
-                Needs::Of(vec![Need::version(
+                let (bucket, key, version) = it.as_parts();
+                RequiredPermissions::Of(vec![RequiredPermission::version(
                     (Action::RestoreObject, Action::RestoreObject),
                     bucket,
                     key,
                     version,
                 )])
             },
-            perform: |call, body, it| answer(restore(call, body, it)),
+            perform: |call, body, it| respond(restore(call, body, it)),
         }),
         ..Operation::new("RestoreObject", Post.object(&["restore"]))
     },
 ];
 
-/// A thousand rules of a KiB each.
+/// Enough for 1000 rules of 1 KiB each.
 const RULES_DOCUMENT_BYTES_MAX: u64 = 1024 * 1024;
-/// Days, a tier and a description.
+/// Enough for a number of days, a tier and a description.
 const RESTORE_DOCUMENT_BYTES_MAX: u64 = 64 * 1024;
-/// The end of the year 9999, in ms since 1970: HTTP has no later dates.
+/// The end of the year 9999, in milliseconds since the Unix epoch. HTTP cannot express later dates.
 const LAST_DATE: WallTime = WallTime(253_402_300_799_000);
 
 const MINIMUM_SIZE: &str = "x-amz-transition-default-minimum-object-size";
@@ -130,8 +136,8 @@ async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result
 }
 
 async fn configure(call: &Call<'_>, request: &BucketRequest, rules: Option<&BucketLifecycle>) -> Result<()> {
-    let done = call.decided(&request.bucket, |actor, bucket| async move {
-        // Below the level there are none to delete.
+    let result = call.run_authorized(&request.bucket, |actor, bucket| async move {
+        // Below this format level, a bucket cannot have any rules to delete.
         if call.has_level(FEATURES_LEVEL).await.map_err(PutError::Refused)? {
             call.store
                 .configure_lifecycle(actor, bucket_ref(&bucket), rules.cloned())
@@ -139,12 +145,12 @@ async fn configure(call: &Call<'_>, request: &BucketRequest, rules: Option<&Buck
         }
         Ok(())
     });
-    let done = done.map_err(|error| write_error(error, &WriteCondition::Always));
-    audited(call, &request.bucket, done.boxed()).await
+    let result = result.map_err(|error| write_error(error, &WriteCondition::Always));
+    audited(call, &request.bucket, result.boxed()).await
 }
 
 async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let bucket = bucket_documents::fresh(call, &request.bucket).await?;
+    let bucket = bucket_documents::fresh_bucket(call, &request.bucket).await?;
     let Some(lifecycle) = &bucket.features.lifecycle else {
         return Err(
             S3Error::from(ErrorCode::NoSuchLifecycleConfiguration).with("BucketName", &request.bucket)
@@ -157,22 +163,24 @@ async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
 async fn restore(call: &Call<'_>, body: Body<'_>, request: &ObjectRequest) -> Result<Reply> {
     let document = body.document().await?;
     if !document.is_empty() {
-        let asked = Element::parse(&document, "RestoreRequest")?;
-        if asked.text_of("Type")? == Some("SELECT") || asked.child("OutputLocation")?.is_some() {
+        let restore_request = Element::parse(&document, "RestoreRequest")?;
+        if restore_request.text_of("Type")? == Some("SELECT")
+            || restore_request.child("OutputLocation")?.is_some()
+        {
             let message = "RestoreObject does not run queries or write to an OutputLocation. Use SelectObjectContent or CopyObject.";
             return Err(S3Error::new(ErrorCode::NotImplemented, message));
         }
     }
-    let (found, _) = look_at(call, "POST", request.named(), None).await?;
+    let (found, _) = lookup_version(call, "POST", request.as_parts(), None).await?;
     if is_archive(&found.version.class) {
-        // Amazon returns 202 when a restore begins, and 200 when the object is restored already.
+        // Amazon returns 202 when a restore starts, and 200 if the object is already restored.
         return Ok(Reply::empty(StatusCode::OK));
     }
-    let message = "Restore is not allowed for the object's current storage class: it can be read as it is.";
+    let message = "Restore is not allowed for the object's current storage class. The object can be read without restoring it.";
     Err(S3Error::new(ErrorCode::InvalidObjectState, message).with("StorageClass", found.version.class))
 }
 
-/// Tells when a version expires, unless it was asked for by its id: then it may be a noncurrent one.
+/// Adds `x-amz-expiration`, unless the request names a version ID, which may refer to a noncurrent version.
 pub(super) fn describe(
     call: &Call<'_>,
     bucket: &Bucket,
@@ -185,7 +193,7 @@ pub(super) fn describe(
     }
 }
 
-/// `x-amz-expiration` of a current version, if a rule has it expire.
+/// Returns the `x-amz-expiration` header for a current version, if a rule expires it.
 pub(super) fn expiration(bucket: &Bucket, subject: Subject<'_>) -> Option<(&'static str, String)> {
     let (due, rule) = bucket
         .features
@@ -200,13 +208,13 @@ pub(super) fn expiration(bucket: &Bucket, subject: Subject<'_>) -> Option<(&'sta
     Some(("x-amz-expiration", value))
 }
 
-/// When an upload is aborted and by which rule, if by any.
-pub(super) fn abort(bucket: &Bucket, key: &str, begun: WallTime) -> Headers {
+/// Returns the headers that report when an upload will be aborted and by which rule, if any rule applies.
+pub(super) fn abort_headers(bucket: &Bucket, key: &str, initiated: WallTime) -> Headers {
     let rules = bucket.features.lifecycle.as_ref();
-    let Some((due, rule)) = rules.and_then(|it| it.abort(key, begun, Day::REAL)) else {
+    let Some((due, rule)) = rules.and_then(|it| it.abort(key, initiated, Day::REAL)) else {
         return Headers::new();
     };
-    // Clients do not decode this one: it is encoded only where it could not stand in a header.
+    // Clients do not decode this header, so the ID is encoded only if it is not a valid header value.
     let is_plain = rule.id.bytes().all(|byte| matches!(byte, b' '..=b'~'));
     let id = if is_plain {
         rule.id.clone()

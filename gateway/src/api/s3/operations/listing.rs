@@ -1,7 +1,7 @@
-//! ListObjects in both versions.
+//! ListObjects and ListObjectsV2.
 
-use super::operation::Here::Yes;
-use super::operation::{Discovery, Handler, Operation, Work, answer_bodiless};
+use super::operation::Support::Yes;
+use super::operation::{Discovery, Dispatch, Handler, Operation, respond_without_body};
 use crate::api::limits::LISTED_BYTES;
 use crate::api::s3::call::Call;
 use crate::api::s3::call::errors::write_error;
@@ -15,30 +15,30 @@ use std::sync::Arc;
 use ullage_model::namespace::lookup::ListRequest;
 use ullage_model::namespace::rows::{BucketRow, LiveRow};
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::answer::{ListEntry, ListObjectsAnswer, ListObjectsV2Answer};
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::{algorithm, etag, kind, time};
 use ullage_s3_protocol::requests::listing::{ListObjects, ListObjectsV2, ListingScope};
-use ullage_s3_protocol::requests::needs::Needs;
+use ullage_s3_protocol::requests::needs::RequiredPermissions;
+use ullage_s3_protocol::responses::{ListEntry, ListObjectsResponse, ListObjectsV2Response};
 use ullage_s3_protocol::token::Position;
 use ullage_s3_protocol::{Reply, Result};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Yes("as ListObjectsV2, with `marker`"),
+        support: Yes("same as ListObjectsV2, but with `marker`"),
         parameters: &["prefix", "delimiter", "marker", "max-keys", "encoding-type"],
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: ListObjects::read,
-            needs: |it| Needs::of_bucket(Action::ListBucket, &it.scope.bucket),
-            perform: |call, body, it| answer_bodiless(body, objects(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::ListBucket, &it.scope.bucket),
+            perform: |call, body, it| respond_without_body(body, objects(call, it)),
         }),
         discovery: Discovery::RegionHeader,
         ..Operation::new("ListObjects", Get.bucket(&[]))
     },
     Operation {
-        here: Yes(
-            "prefix, delimiter, `start-after`, `continuation-token`, `encoding-type=url`, `fetch-owner`, \
-             `max-keys` 0 to 1000; UTF-8 byte order",
+        support: Yes(
+            "prefix, delimiter, `start-after`, `continuation-token`, `encoding-type=url`, \
+             `fetch-owner`, `max-keys` 0 to 1000; keys are sorted in UTF-8 byte order",
         ),
         parameters: &[
             "prefix",
@@ -49,91 +49,91 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "encoding-type",
             "fetch-owner",
         ],
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: ListObjectsV2::read,
-            needs: |it| Needs::of_bucket(Action::ListBucket, &it.scope.bucket),
-            perform: |call, body, it| answer_bodiless(body, objects_v2(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::ListBucket, &it.scope.bucket),
+            perform: |call, body, it| respond_without_body(body, objects_v2(call, it)),
         }),
         discovery: Discovery::RegionHeader,
         ..Operation::new("ListObjectsV2", Get.bucket(&[]).with_value("list-type", "2"))
     },
 ];
 
-/// ListObjects.
 async fn objects(call: &Call<'_>, request: &ListObjects) -> Result<Reply> {
-    let memory = memory(call, request.scope.max_keys, LISTED_BYTES.0).await?;
+    let memory = reserve_listing_memory(call, request.scope.max_keys, LISTED_BYTES.0).await?;
     let marker = Some(request.marker.clone()).filter(|marker| !marker.is_empty());
     let (bucket, mut page) = page(call, &request.scope, marker).await?;
-    page.name_owners(call, &bucket).await?;
-    let answer = ListObjectsAnswer {
+    page.resolve_owners(call, &bucket).await?;
+    let response = ListObjectsResponse {
         next_marker: page.next.map(|next| next.text().to_owned()),
         entries: page.entries,
         common_prefixes: page.common_prefixes,
         owner: call.named_owner(bucket.creator).await?,
     };
-    Ok(held(memory, answer.into_reply(request)))
+    Ok(with_reservation(memory, response.into_reply(request)))
 }
 
-/// ListObjectsV2.
 async fn objects_v2(call: &Call<'_>, request: &ListObjectsV2) -> Result<Reply> {
-    let memory = memory(call, request.scope.max_keys, LISTED_BYTES.0).await?;
+    let memory = reserve_listing_memory(call, request.scope.max_keys, LISTED_BYTES.0).await?;
     let after = match &request.after {
         Some(position) => Some(position.text().to_owned()),
         None => request.start_after.clone().filter(|after| !after.is_empty()),
     };
     let (bucket, mut page) = page(call, &request.scope, after).await?;
     if request.fetch_owner {
-        page.name_owners(call, &bucket).await?;
+        page.resolve_owners(call, &bucket).await?;
     }
-    let answer = ListObjectsV2Answer {
+    let response = ListObjectsV2Response {
         next: page.next.as_ref().map(Position::encode),
         entries: page.entries,
         common_prefixes: page.common_prefixes,
         owner: call.named_owner(bucket.creator).await?,
     };
-    Ok(held(memory, answer.into_reply(request)))
+    Ok(with_reservation(memory, response.into_reply(request)))
 }
 
-/// Memory for the longest answer that so many entries can make: the client may take it slowly.
-///
-/// # Errors
-/// SlowDown.
-pub(super) async fn memory(call: &Call<'_>, entries: u32, bytes: u64) -> Result<Reservation> {
+/// Reserves memory for the largest response that `entries` entries can produce, because the client may read
+/// it slowly. Fails with SlowDown if the memory is not available.
+pub(super) async fn reserve_listing_memory(call: &Call<'_>, entries: u32, bytes: u64) -> Result<Reservation> {
     let admitted = call.shared.listings.admit(u64::from(entries) * bytes).await;
     admitted.map_err(s3_error)
 }
 
-/// `reply`, its document in `memory`.
-pub(super) fn held(memory: Reservation, mut reply: Reply) -> Reply {
+/// Attaches the memory reservation to the body of `reply`.
+pub(super) fn with_reservation(memory: Reservation, mut reply: Reply) -> Reply {
     reply.body = memory.hold(reply.body);
     reply
 }
 
-/// A page of a listing.
 #[derive(Default)]
-struct Page {
+struct ListingPage {
     entries: Vec<ListEntry>,
     other_writers: OtherWriters,
     common_prefixes: Vec<String>,
-    /// The last entry, if there is more behind it.
+    /// The position of the last entry, if the listing is truncated.
     next: Option<Position>,
 }
 
-impl Page {
-    async fn name_owners(&mut self, call: &Call<'_>, bucket: &BucketRow) -> Result<()> {
-        for (place, owner) in std::mem::take(&mut self.other_writers)
+impl ListingPage {
+    async fn resolve_owners(&mut self, call: &Call<'_>, bucket: &BucketRow) -> Result<()> {
+        for (index, owner) in std::mem::take(&mut self.other_writers)
             .owners(call, bucket)
             .await?
         {
-            self.entries[place].owner = Some(owner);
+            self.entries[index].owner = Some(owner);
         }
         Ok(())
     }
 }
 
-/// Fills a page. The table may answer with fewer entries than asked for and a place to go on.
-async fn page(call: &Call<'_>, scope: &ListingScope, after: Option<String>) -> Result<(Arc<Bucket>, Page)> {
-    let page = call.decided(&scope.bucket, |_, bucket| {
+/// Fills a page. The metadata service may return fewer entries than requested, with a position to continue
+/// from.
+async fn page(
+    call: &Call<'_>,
+    scope: &ListingScope,
+    after: Option<String>,
+) -> Result<(Arc<Bucket>, ListingPage)> {
+    let page = call.run_authorized(&scope.bucket, |_, bucket| {
         let after = after.clone();
         async move {
             let page = fill(call, &bucket, scope, after).await?;
@@ -149,9 +149,9 @@ async fn fill(
     bucket: &BucketRow,
     scope: &ListingScope,
     after: Option<String>,
-) -> std::result::Result<Page, Error> {
+) -> std::result::Result<ListingPage, Error> {
     let limit = scope.max_keys as usize;
-    let mut page = Page::default();
+    let mut page = ListingPage::default();
     let mut request = ListRequest {
         bucket: bucket.bucket,
         prefix: scope.prefix.clone(),
@@ -168,7 +168,7 @@ async fn fill(
         }
         page.common_prefixes.extend(reply.common_prefixes);
         request.limit = limit - (page.entries.len() + page.common_prefixes.len()).min(limit);
-        // A place to go on that does not lead on would be asked for for ever.
+        // Stop if the position does not advance, or this would loop forever.
         let Some(next) = reply.next.filter(|next| request.after.as_ref() < Some(next)) else {
             break;
         };

@@ -1,7 +1,7 @@
-//! Where a bucket's requests are logged. The records are written in [`crate::workers::access_log`].
+//! A bucket's access logging configuration. The records are written in [`crate::workers::access_log`].
 
-use super::operation::Here::Yes;
-use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
+use super::operation::Support::Yes;
+use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
 use super::{bucket_documents, delivery};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Get, Put};
@@ -14,30 +14,29 @@ use ullage_model::rejection::Rejection;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::logging::{Logging, ROOT};
 use ullage_s3_protocol::requests::BucketRequest;
-use ullage_s3_protocol::requests::needs::Needs;
+use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::xml::XmlWriter;
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Yes(
-            "[access logs](reports.md#access-logs) in both key formats, with target grants; the caller must be allowed to \
-             write to the target",
+        support: Yes(
+            "[access logs](../using-s3/reports.md#access-logs) in both key formats, with target grants; the caller needs write access to the target bucket",
         ),
         body: document(BODY_BYTES_MAX),
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::PutBucketLogging, &it.bucket),
-            perform: |call, body, it| answer(put(call, body, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketLogging, &it.bucket),
+            perform: |call, body, it| respond(put(call, body, it)),
         }),
         ..Operation::new("PutBucketLogging", Put.bucket(&["logging"]))
     },
     Operation {
-        here: Yes(""),
-        work: Work::Handler(&Handler {
+        support: Yes(""),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::GetBucketLogging, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, get(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketLogging, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, get(call, it)),
         }),
         ..Operation::new("GetBucketLogging", Get.bucket(&["logging"]))
     },
@@ -64,7 +63,7 @@ async fn check_target(call: &Call<'_>, source: &str, logging: &Logging) -> Resul
         S3Error::new(ErrorCode::InvalidTargetBucketForLogging, message)
             .with("TargetBucket", &destination.bucket)
     };
-    let target = call.store.directory().bucket(&destination.bucket).await;
+    let target = call.store.settings_cache().bucket(&destination.bucket).await;
     let target = target.map_err(|error| match error {
         Error::Rejected(Rejection::NoSuchBucket) => invalid("The target bucket for logging does not exist"),
         other => s3_error(other),
@@ -79,14 +78,14 @@ async fn check_target(call: &Call<'_>, source: &str, logging: &Logging) -> Resul
         .await
         .map_err(|error| match error.code() {
             ErrorCode::AccessControlListNotSupported => {
-                invalid("Target grants are not allowed where the target bucket has BucketOwnerEnforced.")
+                invalid("Target grants are not allowed if the target bucket's Object Ownership is BucketOwnerEnforced.")
             }
             _ => error,
         })
 }
 
 async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let bucket = bucket_documents::fresh(call, &request.bucket).await?;
+    let bucket = bucket_documents::fresh_bucket(call, &request.bucket).await?;
     let disabled = || XmlWriter::document(ROOT, |_| ());
     Ok(Reply::xml(
         logging_of(&bucket).map_or_else(disabled, |logging| logging.to_document()),

@@ -1,11 +1,12 @@
-//! S3's operations, one file for each family of them. A file has a row for each operation, which says all there is to say of it
-//! ([`Operation`]), and what is done then. These are the only files that know both S3's words and the store's.
+//! The S3 operations, with one file per family. Each file has one row ([`Operation`]) that fully describes
+//! each of its operations, followed by the handlers. Only these files use both the S3 protocol's types and
+//! the store's.
 //!
-//! A new operation is a row in its family's file, taken from `not_offered.rs`; a new family is a file and its line in `FAMILIES`.
+//! To add an operation, move its row from `unsupported.rs` to the file of its family. To add a family, create
+//! a file and list it in `FAMILIES`.
 
 mod acl;
 mod append;
-mod asked_acl;
 pub(super) mod attributes;
 mod bucket_documents;
 mod bucket_policy;
@@ -19,18 +20,16 @@ mod delete;
 pub(crate) mod delivery;
 pub(crate) mod encryption;
 pub(super) mod headers;
+pub(super) mod internal_request;
 pub(crate) mod inventory;
-mod kept_only;
 pub(crate) mod lifecycle;
 pub(super) mod listing;
 pub(crate) mod logging;
 pub(super) mod multipart;
-mod not_offered;
 pub(crate) mod notification;
 pub(crate) mod object_lock;
 mod object_options;
 pub(crate) mod operation;
-pub(super) mod own_request;
 mod post;
 mod public_access;
 pub(super) mod read;
@@ -38,29 +37,32 @@ mod release;
 pub(crate) mod rename;
 pub(crate) mod replication;
 pub(crate) mod request_payment;
+mod requested_acl;
 mod reservations;
 mod resource_tags;
 pub(crate) mod select;
+mod stored_only;
 mod tagging;
+mod unsupported;
 pub(super) mod uploads;
 pub(super) mod versioning;
 pub(crate) mod website;
-pub(super) mod website_visits;
+pub(super) mod website_endpoint;
 pub(super) mod write;
 
 pub(crate) use bucket_policy::{BucketPolicy, check_level as check_policy_level};
 pub(crate) use cors::{add_headers as add_cors_headers, preflight};
 pub(crate) use delivery::WorkerHost;
-pub use headers::RefusedHeader;
-pub use operation::{Here, Operation};
-pub(crate) use post::{Posted, post_object};
+pub use headers::RejectedHeader;
+pub use operation::{Operation, Support};
+pub(crate) use post::{FormUpload, post_object};
 
-use super::call::{Answer, Body, Call};
+use super::call::{Body, Call, OperationResponse};
 use operation::TypedRequest;
 use ullage_s3_protocol::replication::STATUS;
 use ullage_s3_protocol::{ErrorCode, Head, Result, S3Error};
 
-/// One line for each family. Their order decides nothing.
+/// One entry per family. The order does not matter.
 const FAMILIES: &[&[Operation]] = &[
     acl::OPERATIONS,
     attributes::OPERATIONS,
@@ -72,15 +74,15 @@ const FAMILIES: &[&[Operation]] = &[
     delete::OPERATIONS,
     encryption::OPERATIONS,
     inventory::OPERATIONS,
-    kept_only::ACCELERATE_OPERATIONS,
-    kept_only::ANALYTICS_OPERATIONS,
-    kept_only::METRICS_OPERATIONS,
-    kept_only::TIERING_OPERATIONS,
+    stored_only::ACCELERATE_OPERATIONS,
+    stored_only::ANALYTICS_OPERATIONS,
+    stored_only::METRICS_OPERATIONS,
+    stored_only::TIERING_OPERATIONS,
     lifecycle::OPERATIONS,
     listing::OPERATIONS,
     logging::OPERATIONS,
     multipart::OPERATIONS,
-    not_offered::OPERATIONS,
+    unsupported::OPERATIONS,
     notification::OPERATIONS,
     object_lock::OPERATIONS,
     post::OPERATIONS,
@@ -100,28 +102,32 @@ const FAMILIES: &[&[Operation]] = &[
     write::OPERATIONS,
 ];
 
-/// All operations of the S3 API, offered or not.
+/// Returns all operations of the S3 API, including unsupported ones.
 pub fn operations() -> impl Iterator<Item = &'static Operation> {
     FAMILIES.iter().copied().flatten()
 }
 
-/// Does what was asked, if the caller may.
-///
-/// # Errors
-/// S3's.
-pub(crate) async fn perform(call: &Call<'_>, body: Body<'_>, request: &dyn TypedRequest) -> Result<Answer> {
+/// Authorizes the request and runs its handler.
+pub(crate) async fn perform(
+    call: &Call<'_>,
+    body: Body<'_>,
+    request: &dyn TypedRequest,
+) -> Result<OperationResponse> {
     call.admit().await?;
     if call.request.head.headers().contains_key(STATUS) {
         Box::pin(replication::admit_replica(call)).await?;
     }
     match request.perform(call, body).await {
-        Err(error) => Err(naming_key(call.without_absence(error).await, call.request.head)),
-        done => done,
+        Err(error) => Err(with_missing_key(
+            call.hide_not_found(error).await,
+            call.request.head,
+        )),
+        result => result,
     }
 }
 
-/// What is not there is named: by its handler, or else it is the very key of the request.
-fn naming_key(error: S3Error, head: &Head<'_>) -> S3Error {
+/// Adds the request's key to a NoSuchKey error, unless the handler has already named the missing key.
+fn with_missing_key(error: S3Error, head: &Head<'_>) -> S3Error {
     match head.key() {
         Some(key) if error.code() == ErrorCode::NoSuchKey && error.detail("Key").is_none() => {
             error.with("Key", key)

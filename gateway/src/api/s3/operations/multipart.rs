@@ -1,7 +1,8 @@
-//! Multipart uploads but for the parts' bytes: begin, complete, give up.
+//! Creating, completing and aborting multipart uploads. Part data is handled in `write.rs` and
+//! `copy_part.rs`.
 
-use super::operation::Here::{Partly, Yes};
-use super::operation::{Handler, Operation, Work, answer, answer_bodiless};
+use super::operation::Support::{Partly, Yes};
+use super::operation::{Dispatch, Handler, Operation, respond, respond_without_body};
 use super::{encryption, headers, lifecycle, object_options};
 use crate::api::reservations::RESERVATION_HEADER;
 use crate::api::s3::call::errors::write_error;
@@ -9,7 +10,7 @@ use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Delete, Post};
 use crate::data::put::PutError;
 use crate::data::settings::{Bucket, bucket_ref};
-use crate::data::store::{CompleteRequest, NewUpload, PartFacts};
+use crate::data::store::{CompleteRequest, NewUpload, PartSummary};
 use crate::error::Error;
 use crate::s3_errors::s3_error;
 use ullage_model::ids::UploadRef;
@@ -17,9 +18,9 @@ use ullage_model::namespace::lifecycle::Subject;
 use ullage_model::namespace::rows::{UploadRow, UploadState};
 use ullage_model::rejection::Rejection;
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::answer::{CompleteAnswer, InitiateAnswer, deleted};
 use ullage_s3_protocol::completion::{
-    check_asked_for, check_composite, check_type, etag_of, listed_part, no_such_part, whole_of,
+    check_algorithm_declared, check_composite, check_type, combine_parts, listed_part, multipart_etag,
+    no_such_part,
 };
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::{
@@ -30,13 +31,14 @@ use ullage_s3_protocol::limits::COMPLETE_BODY_MAX;
 use ullage_s3_protocol::request_xml::{CompleteBody, CompletedPart};
 use ullage_s3_protocol::requests::UploadRequest;
 use ullage_s3_protocol::requests::multipart::{CompleteMultipartUpload, CreateMultipartUpload};
-use ullage_s3_protocol::requests::needs::Needs;
-use ullage_s3_protocol::versioning::shown;
+use ullage_s3_protocol::requests::needs::RequiredPermissions;
+use ullage_s3_protocol::responses::{CompleteUploadResponse, CreateUploadResponse, deleted};
+use ullage_s3_protocol::versioning::format_version_id;
 use ullage_s3_protocol::{BodyUse, ErrorCode, Reply, Result, S3Error, sse};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Partly("as PutObject; checksum algorithm and type"),
+        support: Partly("same as PutObject; checksum algorithm and type"),
         headers: &[
             "x-amz-acl",
             "x-amz-grant-full-control",
@@ -51,19 +53,20 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "x-amz-storage-class",
             RESERVATION_HEADER,
         ],
-        refuses: &[headers::EVENT_HOLD],
-        work: Work::Handler(&Handler {
+        rejects: &[headers::EVENT_HOLD],
+        dispatch: Dispatch::Handler(&Handler {
             read: CreateMultipartUpload::read,
             needs: CreateMultipartUpload::needs,
-            perform: |call, body, it| answer_bodiless(body, create(call, it)),
+            perform: |call, body, it| respond_without_body(body, create(call, it)),
         }),
         ..Operation::new("CreateMultipartUpload", Post.object(&["uploads"]))
     },
     Operation {
-        here: Yes(
-            "conditions, part checksums, the object's checksum and `x-amz-mp-object-size` are compared; \
-             where the upload asked for a `COMPOSITE` checksum, the parts are 1 to the last, each with its \
-             own; one repeated with the same parts answers the same for 24 h",
+        support: Yes(
+            "verifies conditions, part checksums, the object checksum and `x-amz-mp-object-size`. If \
+             the upload uses a `COMPOSITE` checksum, parts must be numbered consecutively from 1 and \
+             each must have a checksum. A retry with the same parts returns the same response for 24 \
+             hours",
         ),
         body: BodyUse::Document {
             bytes_max: COMPLETE_BODY_MAX,
@@ -71,29 +74,27 @@ pub(super) const OPERATIONS: &[Operation] = &[
         },
         headers: &[sse::CUSTOMER_ALGORITHM],
         conditional: true,
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: CompleteMultipartUpload::read,
-            needs: |it| Needs::of_object(Action::PutObject, &it.upload.bucket, &it.upload.key),
-            perform: |call, body, it| answer(complete(call, body, it)),
+            needs: |it| RequiredPermissions::of_object(Action::PutObject, &it.upload.bucket, &it.upload.key),
+            perform: |call, body, it| respond(complete(call, body, it)),
         }),
         ..Operation::new("CompleteMultipartUpload", Post.object(&["uploadId"]))
     },
     Operation {
-        here: Yes(
-            "NoSuchUpload for a completed upload, which it never harms; `x-amz-if-match-initiated-time` is \
-             501",
+        support: Yes(
+            "returns NoSuchUpload for a completed upload, and leaves its object intact; `x-amz-if-match-initiated-time` returns 501",
         ),
-        refuses: &[headers::CONDITION_OF_ABORT],
-        work: Work::Handler(&Handler {
+        rejects: &[headers::CONDITIONAL_ABORT],
+        dispatch: Dispatch::Handler(&Handler {
             read: |head| UploadRequest::read(head),
-            needs: |it| Needs::of_object(Action::AbortMultipartUpload, &it.bucket, &it.key),
-            perform: |call, body, it| answer_bodiless(body, abort(call, it)),
+            needs: |it| RequiredPermissions::of_object(Action::AbortMultipartUpload, &it.bucket, &it.key),
+            perform: |call, body, it| respond_without_body(body, abort(call, it)),
         }),
         ..Operation::new("AbortMultipartUpload", Delete.object(&["uploadId"]))
     },
 ];
 
-/// CreateMultipartUpload.
 async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Reply> {
     let class = request
         .storage_class
@@ -102,8 +103,8 @@ async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Repl
     let checksum = request
         .checksum
         .map(|(named, of)| (row_algorithm(named), row_kind(of)));
-    let reserved = call.reserved().await?;
-    let made = call.decided_as(&request.bucket, |caller, bucket| {
+    let reserved = call.requested_reservation().await?;
+    let created = call.run_authorized_as(&request.bucket, |caller, bucket| {
         let mut new = NewUpload {
             actor: caller.actor,
             bucket: bucket_ref(&bucket),
@@ -116,33 +117,34 @@ async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Repl
         async move {
             let applied = object_options::apply(&request.options, call, &caller, &bucket, &mut new.metadata);
             applied.await.map_err(PutError::Refused)?;
-            let asked = request.checksum.map(|(algorithm, _)| algorithm);
-            call.require_checksum(asked).await.map_err(PutError::Refused)?;
-            let asked = &request.options.encryption;
-            let sealing = encryption::sealing(asked, call, &bucket)
+            let requested = request.checksum.map(|(algorithm, _)| algorithm);
+            call.require_checksum(requested)
+                .await
+                .map_err(PutError::Refused)?;
+            let requested = &request.options.encryption;
+            let sealing = encryption::sealing(requested, call, &bucket)
                 .await
                 .map_err(PutError::Refused)?;
             sealing.apply(&mut new.metadata);
-            let mut headers = sse::describe(&new.metadata, asked.customer_key());
-            headers.extend(lifecycle::abort(&bucket, &request.key, call.store.wall()));
+            let mut headers = sse::describe(&new.metadata, requested.customer_key());
+            headers.extend(lifecycle::abort_headers(&bucket, &request.key, call.store.wall()));
             Ok((call.store.create_upload(new).await?, headers))
         }
     });
-    let (made, headers) = made
+    let (created, headers) = created
         .await
         .map_err(|error| write_error(error, &WriteCondition::Always))?;
-    let answer = InitiateAnswer {
-        upload_id: upload_id(made),
+    let response = CreateUploadResponse {
+        upload_id: upload_id(created),
         bucket: request.bucket.clone(),
         key: request.key.clone(),
         checksum: request.checksum,
     };
-    Ok(answer.into_reply().with_encryption(headers))
+    Ok(response.into_reply().with_encryption(headers))
 }
 
-/// AbortMultipartUpload.
 async fn abort(call: &Call<'_>, request: &UploadRequest) -> Result<Reply> {
-    let aborted = call.decided(&request.bucket, |actor, bucket| async move {
+    let aborted = call.run_authorized(&request.bucket, |actor, bucket| async move {
         let upload = parse_upload_id(&request.upload_id).map_err(PutError::Refused)?;
         let key = request.key.clone();
         Ok(call
@@ -156,7 +158,6 @@ async fn abort(call: &Call<'_>, request: &UploadRequest) -> Result<Reply> {
     Ok(deleted())
 }
 
-/// CompleteMultipartUpload.
 async fn complete(call: &Call<'_>, body: Body<'_>, request: &CompleteMultipartUpload) -> Result<Reply> {
     let UploadRequest {
         bucket,
@@ -168,7 +169,7 @@ async fn complete(call: &Call<'_>, body: Body<'_>, request: &CompleteMultipartUp
     let document = CompleteBody::parse(&body.document().await?)?;
     let row = find_upload(call, &bucket_row, (key, upload), upload_id).await?;
     check_type(&row, request.checksum_type)?;
-    check_asked_for(&row, request.checksum.as_ref())?;
+    check_algorithm_declared(&row, request.checksum.as_ref())?;
     let parts = document
         .parts
         .iter()
@@ -176,10 +177,10 @@ async fn complete(call: &Call<'_>, body: Body<'_>, request: &CompleteMultipartUp
     let parts = parts.collect::<Result<Vec<_>>>()?;
     check_composite(&row, &document.parts)?;
     encryption::check_completion(&row, request.customer_key.as_ref())?;
-    let encrypted = sse::describe(&row.metadata, request.customer_key.as_ref());
-    call.progress.encrypts(&encrypted);
-    call.progress.takes_long();
-    let completed = call.decided(bucket, |actor, bucket| {
+    let encryption_headers = sse::describe(&row.metadata, request.customer_key.as_ref());
+    call.progress.set_encryption_headers(&encryption_headers);
+    call.progress.allow_early_response();
+    let completed = call.run_authorized(bucket, |actor, bucket| {
         let complete = CompleteRequest {
             actor,
             bucket: bucket_ref(&bucket),
@@ -192,46 +193,46 @@ async fn complete(call: &Call<'_>, body: Body<'_>, request: &CompleteMultipartUp
         let row = &row;
         async move {
             let mut expiration = None;
-            let whole = |parts: &[PartFacts]| {
+            let whole = |parts: &[PartSummary]| {
                 let subject = Subject {
                     key,
                     bytes: parts.iter().map(|(_, _, bytes)| bytes).sum(),
                     tags: &row.metadata.tags,
-                    made: call.store.wall(),
+                    created: call.store.wall(),
                 };
                 expiration = lifecycle::expiration(&bucket, subject);
-                whole_of(row, request, parts)
+                combine_parts(row, request, parts)
             };
             let completed = call.store.complete_upload(&complete, whole).await?;
             Ok((completed, expiration))
         }
     });
     let (completed, expiration) = completed.await.map_err(|error| match error {
-        PutError::Failed(Error::Rejected(refused)) => of_part(refused, upload_id, &document.parts, request),
+        PutError::Failed(Error::Rejected(rejection)) => {
+            completion_error(rejection, upload_id, &document.parts, request)
+        }
         other => write_error(other, &request.condition),
     })?;
-    // The upload may have been completed before, by a request that listed other parts.
-    if completed.etag != etag_of(parts.iter().map(|part| &part.etag)) {
+    // An earlier request may have completed the upload with a different list of parts.
+    if completed.etag != multipart_etag(parts.iter().map(|part| &part.etag)) {
         return Err(no_such_upload(upload_id));
     }
-    let answer = CompleteAnswer {
-        location: CompleteAnswer::location(call.url),
+    let response = CompleteUploadResponse {
+        location: CompleteUploadResponse::location(call.url),
         bucket: bucket.clone(),
         key: key.clone(),
         etag: etag(&completed.etag),
         checksum: completed.checksum.as_ref().and_then(object_checksum),
     };
-    Ok(answer
+    Ok(response
         .into_reply()
-        .with_encryption(encrypted)
-        .with_version(shown(completed.version))
+        .with_encryption(encryption_headers)
+        .with_version(format_version_id(completed.version))
         .with_headers(expiration))
 }
 
-/// The upload that parts may be added to.
-///
-/// # Errors
-/// NoSuchUpload when there is none, or it was completed; or what looking it up fails with.
+/// Returns an upload that still accepts parts. Fails with NoSuchUpload if it does not exist or has been
+/// completed.
 pub(super) async fn open_upload(
     call: &Call<'_>,
     bucket: &Bucket,
@@ -246,7 +247,7 @@ pub(super) async fn open_upload(
     }
 }
 
-/// The upload, completed or not.
+/// Returns the upload, even if it has been completed.
 async fn find_upload(
     call: &Call<'_>,
     bucket: &Bucket,
@@ -265,26 +266,26 @@ fn no_such_upload(upload_id: &str) -> S3Error {
     S3Error::from(ErrorCode::NoSuchUpload).with("UploadId", upload_id)
 }
 
-/// The answer to a refusal: one that is about a part names it as the client listed it.
-fn of_part(
-    refused: Rejection,
+/// Converts a rejection to an S3 error. An error about a part identifies it as the client listed it.
+fn completion_error(
+    rejection: Rejection,
     upload_id: &str,
     parts: &[CompletedPart],
     request: &CompleteMultipartUpload,
 ) -> S3Error {
     let listed = |number| parts.iter().find(|part| part.part_number == number);
-    match refused {
+    match rejection {
         Rejection::InvalidPart(number) => match listed(number) {
             Some(part) => no_such_part(upload_id, part),
-            None => s3_error(Error::Rejected(refused)),
+            None => s3_error(Error::Rejected(rejection)),
         },
         Rejection::PartTooSmall { number, .. } => {
-            let error = write_error(Error::Rejected(refused).into(), &request.condition);
+            let error = write_error(Error::Rejected(rejection).into(), &request.condition);
             match listed(number) {
                 Some(part) => error.with("ETag", part.etag.as_str()),
                 None => error,
             }
         }
-        _ => write_error(Error::Rejected(refused).into(), &request.condition),
+        _ => write_error(Error::Rejected(rejection).into(), &request.condition),
     }
 }

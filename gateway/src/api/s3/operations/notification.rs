@@ -1,8 +1,8 @@
-//! A bucket's notification configuration, and what it shares with that of replication. ARNs name targets that the operator has
-//! made: nothing in a document says where a gateway connects to.
+//! A bucket's notification configuration, and the code that it shares with replication. ARNs refer to targets
+//! that the operator has created, so a configuration can never choose an address for a gateway to connect to.
 
-use super::operation::Here::{Partly, Yes};
-use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
+use super::operation::Support::{Partly, Yes};
+use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Get, Put};
@@ -20,20 +20,20 @@ use ullage_s3_policy::Action;
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::notification::{ROOT, Targets, notification_rules, parse_notifications};
 use ullage_s3_protocol::requests::BucketRequest;
-use ullage_s3_protocol::requests::needs::Needs;
+use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::xml::XmlWriter;
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Partly(
-            "[notifications.md](notifications.md): to the operator's webhooks and NATS subjects; no EventBridge",
+        support: Partly(
+            "see [notifications.md](../using-s3/notifications.md); sends to webhooks and NATS subjects that the operator has configured; EventBridge is not supported",
         ),
         body: document(BODY_BYTES_MAX),
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::PutBucketNotification, &it.bucket),
-            perform: |call, body, it| answer(put(call, body, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketNotification, &it.bucket),
+            perform: |call, body, it| respond(put(call, body, it)),
         }),
         ..Operation::new(
             "PutBucketNotificationConfiguration",
@@ -41,11 +41,11 @@ pub(super) const OPERATIONS: &[Operation] = &[
         )
     },
     Operation {
-        here: Yes("an empty element where none is set"),
-        work: Work::Handler(&Handler {
+        support: Yes("returns an empty configuration if none is set"),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::GetBucketNotification, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, get(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketNotification, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, get(call, it)),
         }),
         ..Operation::new(
             "GetBucketNotificationConfiguration",
@@ -57,7 +57,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
 pub(super) const BODY_BYTES_MAX: u64 = DOCUMENT_BYTES_MAX as u64;
 
 async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let found = stored(call, request, ConfigurationKind::Notification).await?;
+    let found = load_document(call, request, ConfigurationKind::Notification).await?;
     Ok(Reply::xml(
         found.unwrap_or_else(|| XmlWriter::document(ROOT, |_| ())),
     ))
@@ -79,7 +79,7 @@ async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result
     Ok(Reply::empty(StatusCode::OK))
 }
 
-/// Those of the bucket's account that are of this kind.
+/// Returns the targets of the bucket's account that this kind of configuration can use.
 pub(super) async fn targets(
     call: &Call<'_>,
     request: &BucketRequest,
@@ -94,19 +94,19 @@ pub(super) async fn targets(
     Ok(usable.map(|it| (it.row.name, it.id)).collect())
 }
 
-/// A configuration's document, if it is set.
-pub(super) async fn stored(
+/// Returns the configuration's document, if one is set.
+pub(super) async fn load_document(
     call: &Call<'_>,
     request: &BucketRequest,
     kind: ConfigurationKind,
 ) -> Result<Option<String>> {
-    let found = call.decided(&request.bucket, |_, bucket| async move {
+    let found = call.run_authorized(&request.bucket, |_, bucket| async move {
         if !call.has_level(FEATURES_LEVEL).await.map_err(PutError::Refused)? {
             return Ok(None);
         }
         let found = call.store.outbox_configuration(bucket.bucket, kind).await?;
         if found.is_none() {
-            call.store.directory().confirm_bucket(&bucket).await?;
+            call.store.settings_cache().confirm_bucket(&bucket).await?;
         }
         Ok(found.map(|it| it.document))
     });
@@ -115,7 +115,7 @@ pub(super) async fn stored(
         .map_err(|error| write_error(error, &WriteCondition::Always))
 }
 
-/// Sets a configuration that was verified; one without rules is deleted.
+/// Stores a validated configuration. A configuration without rules is deleted.
 pub(super) async fn configure(
     call: &Call<'_>,
     request: &BucketRequest,
@@ -123,10 +123,10 @@ pub(super) async fn configure(
     test: Option<WallTime>,
 ) -> Result<()> {
     if configuration.document.len() > DOCUMENT_BYTES_MAX {
-        let message = format!("A configuration has at most {DOCUMENT_BYTES_MAX} bytes.");
+        let message = format!("The configuration exceeds the maximum size of {DOCUMENT_BYTES_MAX} bytes.");
         return Err(S3Error::new(ErrorCode::InvalidArgument, message));
     }
-    let done = call.decided(&request.bucket, |actor, bucket| async move {
+    let result = call.run_authorized(&request.bucket, |actor, bucket| async move {
         let command = OutboxCommand::Configure {
             actor,
             bucket: bucket_ref(&bucket),
@@ -135,6 +135,6 @@ pub(super) async fn configure(
         };
         Ok(call.store.change_outbox(command).await?)
     });
-    let done = done.map_err(|error| write_error(error, &WriteCondition::Always));
-    audited(call, &request.bucket, done.boxed()).await
+    let result = result.map_err(|error| write_error(error, &WriteCondition::Always));
+    audited(call, &request.bucket, result.boxed()).await
 }

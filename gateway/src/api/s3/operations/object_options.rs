@@ -1,7 +1,7 @@
-//! What every request that makes an object may ask for beside its bytes, headers and tags, and what reads tell of it. Each family
-//! reads and judges its own part.
+//! Options that any request that creates an object can set in addition to data, headers and tags, and the
+//! headers that report them on reads. Each family parses and validates its own options.
 
-use super::{asked_acl, lifecycle, object_lock};
+use super::{lifecycle, object_lock, requested_acl};
 use crate::api::s3::call::Call;
 use crate::api::s3::call::authorize::Caller;
 use crate::data::settings::Bucket;
@@ -11,7 +11,7 @@ use ullage_s3_protocol::metadata::Headers;
 use ullage_s3_protocol::requests::object_options::{ObjectOptions, REDIRECT};
 use ullage_s3_protocol::{Result, replication};
 
-/// What GetObject and HeadObject tell of a version beside its own headers.
+/// Returns the headers that GetObject and HeadObject send for a version in addition to its stored headers.
 pub(super) fn describe(call: &Call<'_>, bucket: &Bucket, key: &str, version: &VersionRow) -> Headers {
     let mut headers = Headers::new();
     lifecycle::describe(call, bucket, key, version, &mut headers);
@@ -23,7 +23,8 @@ pub(super) fn describe(call: &Call<'_>, bucket: &Bucket, key: &str, version: &Ve
     headers
 }
 
-/// Writes them into the object's metadata, if the bucket takes them. Done again whenever settings have changed.
+/// Writes the options to the object's metadata, if the bucket allows them. Must be called again whenever the
+/// bucket's settings have changed.
 pub(super) async fn apply(
     options: &ObjectOptions,
     call: &Call<'_>,
@@ -31,14 +32,17 @@ pub(super) async fn apply(
     bucket: &Bucket,
     metadata: &mut Metadata,
 ) -> Result<()> {
-    asked_acl::apply(&options.acl, call, caller, bucket, metadata).await?;
+    requested_acl::apply(&options.acl, call, caller, bucket, metadata).await?;
     object_lock::apply(&options.lock, call, bucket, metadata).await?;
     if options.redirect.is_some() {
         metadata.change_extras(|it| it.redirect.clone_from(&options.redirect));
     }
     if metadata.extras.is_some() {
-        call.require_level(FEATURES_LEVEL, "What this object is to be stored with")
-            .await?;
+        call.require_level(
+            FEATURES_LEVEL,
+            "An option of this request (such as an ACL, encryption, object lock or a redirect)",
+        )
+        .await?;
     }
     Ok(())
 }

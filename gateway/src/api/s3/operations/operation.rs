@@ -1,50 +1,49 @@
-//! What is said of an operation of S3, all in one place: which requests ask for it, what they may say, what their caller must be
-//! allowed, what is done, and how `docs/s3.md` tells it. Each family's file has a row for each of its operations.
+//! The declaration of an S3 operation: which requests select it, the parameters and headers that it accepts,
+//! the permissions that it needs, its handler, and its entry in `docs/reference/s3.md`. Each family's file has one such
+//! row per operation.
 
-use super::headers::RefusedHeader;
-use crate::api::s3::call::{Answer, Body, Call};
+use super::headers::RejectedHeader;
+use crate::api::s3::call::{Body, Call, OperationResponse};
 use crate::api::s3::route::Route;
 use futures::future::BoxFuture;
 use std::fmt;
 use std::future::Future;
-use ullage_s3_protocol::requests::needs::Needs;
+use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::{BodyUse, Head, Result};
 
-/// One operation of S3.
+/// The declaration of one S3 operation.
 pub struct Operation {
-    /// Its name in the API reference: also the label in metrics, log lines and the audit log.
+    /// The name in the S3 API reference. Also used as the label in metrics, logs and the audit log.
     pub name: &'static str,
-    /// How it stands here, as `docs/s3.md` says it.
-    pub here: Here,
-    /// Which requests ask for it.
+    /// The support level and notes shown in `docs/reference/s3.md`.
+    pub support: Support,
+    /// Which requests select the operation.
     pub(crate) route: Route,
-    /// Query parameters that it reads, beside those of its route.
+    /// Query parameters that the operation reads, in addition to those of its route.
     pub(crate) parameters: &'static [&'static str],
-    /// Headers that it reads, of those that a policy's condition may ask for: what is ignored opens nothing.
+    /// Headers that the operation reads and that a policy condition can test. A header that is ignored must
+    /// not grant access.
     pub(crate) headers: &'static [&'static str],
-    /// Headers that S3 has for it and this gateway does not do. Those that it reads are where it reads its request; any other is
-    /// ignored.
-    pub refuses: &'static [&'static [RefusedHeader]],
-    /// Whether it changes something under conditions. Others that change something refuse them.
+    /// Headers that S3 defines for the operation but this gateway does not implement. Supported headers are
+    /// read by the request parser, and all others are ignored.
+    pub rejects: &'static [&'static [RejectedHeader]],
+    /// Whether the operation supports conditional writes. Other write operations reject conditional headers.
     pub(crate) conditional: bool,
-    /// What it does with its request's body.
+    /// How the operation uses the request body.
     pub(crate) body: BodyUse,
-    /// Whether S3 wants a Content-MD5 or a checksum of its document.
+    /// Whether S3 requires a Content-MD5 or a checksum of the body.
     pub(crate) digest_required: bool,
-    /// Its part in region discovery.
+    /// The operation's role in region discovery.
     pub(crate) discovery: Discovery,
-    /// What answers it.
-    pub(crate) work: Work,
+    pub(crate) dispatch: Dispatch,
 }
 
-/// How an operation stands here, and what there is to say of it.
+/// How completely an operation is supported, with notes for the compatibility table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Here {
-    /// All of it.
+pub enum Support {
     Yes(&'static str),
-    /// Not all that S3 has.
     Partly(&'static str),
-    /// 501 NotImplemented.
+    /// Returns 501 NotImplemented.
     No,
 }
 
@@ -58,95 +57,92 @@ pub(crate) enum Discovery {
     RegionHeader,
 }
 
-/// What answers an operation's requests.
-pub(crate) enum Work {
-    /// Nothing: they get 501.
-    NotOffered,
-    /// The answer to a browser that asks before it asks: nobody is known then.
+/// How the requests of an operation are dispatched.
+pub(crate) enum Dispatch {
+    /// Requests get 501.
+    Unsupported,
+    /// A CORS preflight request, which is not authenticated.
     Preflight,
-    /// The storing of a form, whose fields say who asks.
+    /// A POST form upload, which carries its credentials in form fields.
     Form,
-    /// A handler, once the caller is known.
+    /// A handler, which runs after authentication.
     Handler(&'static dyn AnyHandler),
 }
 
-/// How the requests of an operation are read, what they need, and what is done.
+/// The functions that parse, authorize and execute an operation's requests.
 pub(crate) struct Handler<R: 'static> {
-    /// Reads the request from its head.
+    /// Parses the request from its head.
     pub(crate) read: fn(&Head<'_>) -> Result<R>,
-    /// What its caller must be allowed.
-    pub(crate) needs: fn(&R) -> Needs,
-    /// Does it: a call of [`answer`], or of [`answer_bodiless`].
-    pub(crate) perform: for<'a> fn(&'a Call<'a>, Body<'a>, &'a R) -> Answering<'a>,
+    /// Returns the permissions that the caller needs.
+    pub(crate) needs: fn(&R) -> RequiredPermissions,
+    /// Executes the request by calling [`respond`] or [`respond_without_body`].
+    pub(crate) perform: for<'a> fn(&'a Call<'a>, Body<'a>, &'a R) -> ResponseFuture<'a>,
 }
 
-/// An answer on its way. On the heap: the states of all operations together would be too large for every request.
-pub(crate) type Answering<'a> = BoxFuture<'a, Result<Answer>>;
+/// Boxed, because a future that contained the states of all operations would be too large for every request
+/// to carry.
+pub(crate) type ResponseFuture<'a> = BoxFuture<'a, Result<OperationResponse>>;
 
-/// What `work` answers.
-pub(super) fn answer<'a, T: Into<Answer>>(
+/// Boxes `work` and converts its result to a response.
+pub(super) fn respond<'a, T: Into<OperationResponse>>(
     work: impl Future<Output = Result<T>> + Send + 'a,
-) -> Answering<'a> {
+) -> ResponseFuture<'a> {
     Box::pin(async move { work.await.map(Into::into) })
 }
 
-/// What `work` answers, once it is certain that the request has no body.
-pub(super) fn answer_bodiless<'a, T: Into<Answer>>(
+/// Like [`respond`], but first verifies that the request has no body.
+pub(super) fn respond_without_body<'a, T: Into<OperationResponse>>(
     body: Body<'a>,
     work: impl Future<Output = Result<T>> + Send + 'a,
-) -> Answering<'a> {
-    after_empty_body(body, answer(work))
+) -> ResponseFuture<'a> {
+    after_empty_body(body, respond(work))
 }
 
 /// Not generic, so that it is compiled once instead of once per operation.
-fn after_empty_body<'a>(body: Body<'a>, work: Answering<'a>) -> Answering<'a> {
+fn after_empty_body<'a>(body: Body<'a>, work: ResponseFuture<'a>) -> ResponseFuture<'a> {
     Box::pin(async move {
         body.none().await?;
         work.await
     })
 }
 
-/// A handler, whatever type its requests have.
+/// A [`Handler`] with its request type erased.
 pub(crate) trait AnyHandler: Sync {
-    /// Reads the request from its head.
-    ///
-    /// # Errors
-    /// S3's.
+    /// Parses the request from its head.
     fn read(&'static self, head: &Head<'_>) -> Result<Box<dyn TypedRequest>>;
 }
 
-/// A request that was read: its handler knows its type.
+/// A parsed request, paired with the handler that knows its type.
 pub(crate) trait TypedRequest: fmt::Debug + Send + Sync {
-    /// What its caller must be allowed.
-    fn needs(&self) -> Needs;
+    /// Returns the permissions that the caller needs.
+    fn needs(&self) -> RequiredPermissions;
 
-    /// Does what it asks for.
-    fn perform<'a>(&'a self, call: &'a Call<'a>, body: Body<'a>) -> Answering<'a>;
+    fn perform<'a>(&'a self, call: &'a Call<'a>, body: Body<'a>) -> ResponseFuture<'a>;
 
     #[cfg(test)]
     fn as_any(&self) -> &dyn std::any::Any;
 }
 
-struct ReadRequest<R: 'static> {
+struct ParsedRequest<R: 'static> {
     handler: &'static Handler<R>,
     request: R,
 }
 
 impl<R: fmt::Debug + Send + Sync> AnyHandler for Handler<R> {
     fn read(&'static self, head: &Head<'_>) -> Result<Box<dyn TypedRequest>> {
-        Ok(Box::new(ReadRequest {
+        Ok(Box::new(ParsedRequest {
             handler: self,
             request: (self.read)(head)?,
         }))
     }
 }
 
-impl<R: fmt::Debug + Send + Sync> TypedRequest for ReadRequest<R> {
-    fn needs(&self) -> Needs {
+impl<R: fmt::Debug + Send + Sync> TypedRequest for ParsedRequest<R> {
+    fn needs(&self) -> RequiredPermissions {
         (self.handler.needs)(&self.request)
     }
 
-    fn perform<'a>(&'a self, call: &'a Call<'a>, body: Body<'a>) -> Answering<'a> {
+    fn perform<'a>(&'a self, call: &'a Call<'a>, body: Body<'a>) -> ResponseFuture<'a> {
         (self.handler.perform)(call, body, &self.request)
     }
 
@@ -156,48 +152,47 @@ impl<R: fmt::Debug + Send + Sync> TypedRequest for ReadRequest<R> {
     }
 }
 
-impl<R: fmt::Debug> fmt::Debug for ReadRequest<R> {
+impl<R: fmt::Debug> fmt::Debug for ParsedRequest<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.request.fmt(f)
     }
 }
 
 impl Operation {
-    /// One that is not offered. Rows of those that are say the rest.
+    /// Declares an unsupported operation. The rows of supported operations override the remaining fields.
     pub(crate) const fn new(name: &'static str, route: Route) -> Self {
         Self {
             name,
-            here: Here::No,
+            support: Support::No,
             route,
             parameters: &[],
             headers: &[],
-            refuses: &[],
+            rejects: &[],
             conditional: false,
             body: BodyUse::None,
             digest_required: false,
             discovery: Discovery::None,
-            work: Work::NotOffered,
+            dispatch: Dispatch::Unsupported,
         }
     }
 
-    /// Whether this gateway does it at all.
-    pub fn is_offered(&self) -> bool {
-        !matches!(self.work, Work::NotOffered)
+    pub fn is_supported(&self) -> bool {
+        !matches!(self.dispatch, Dispatch::Unsupported)
     }
 
-    /// Whether this query parameter says something to it.
+    /// Returns whether the operation uses this query parameter.
     pub(crate) fn reads_parameter(&self, name: &str) -> bool {
-        self.route.is_chosen_by(name) || self.parameters.contains(&name)
+        self.route.is_selected_by(name) || self.parameters.contains(&name)
     }
 
-    /// Its line in the table of `docs/s3.md`.
+    /// Returns the operation's row in the table in `docs/reference/s3.md`.
     pub fn documentation(&self) -> String {
-        let (here, more) = match self.here {
-            Here::Yes(more) => ("yes", more),
-            Here::Partly(more) => ("partly", more),
-            Here::No => ("501", ""),
+        let (level, notes) = match self.support {
+            Support::Yes(notes) => ("yes", notes),
+            Support::Partly(notes) => ("partly", notes),
+            Support::No => ("501", ""),
         };
-        format!("| {} | {here} | {more} |", self.name)
+        format!("| {} | {level} | {notes} |", self.name)
     }
 }
 
@@ -207,7 +202,7 @@ impl fmt::Debug for Operation {
     }
 }
 
-/// A document of at most so many bytes, whose digests the headers say.
+/// A document body of at most `bytes_max` bytes that is verified against the digests in the headers.
 pub(crate) const fn document(bytes_max: u64) -> BodyUse {
     BodyUse::Document {
         bytes_max,

@@ -1,9 +1,9 @@
-//! PostObject: an object that a form brings. Whoever signed the form's policy stores it, and may do no more than the
-//! policy says; a form that nobody signed is an anonymous caller's.
+//! PostObject: uploads an object from an HTML form. The upload runs as the user who signed the form's policy,
+//! and is limited to what that policy allows. An unsigned form runs as an anonymous caller.
 
 use super::headers;
-use super::operation::Here::Yes;
-use super::operation::{Operation, Work};
+use super::operation::Support::Yes;
+use super::operation::{Dispatch, Operation};
 use super::write::{PUT_OBJECT, store_object};
 use crate::api::context::ApiContext;
 use crate::api::identity::identify_signer;
@@ -11,7 +11,7 @@ use crate::api::io::form::{FORM_MEMORY, Form, boundary};
 use crate::api::io::request_body::RequestBody;
 use crate::api::s3::accepted;
 use crate::api::s3::call::authorize::{Authorization, Caller, RequestFacts};
-use crate::api::s3::call::level::KnownLevel;
+use crate::api::s3::call::level::CachedFormatLevel;
 use crate::api::s3::call::progress::Progress;
 use crate::api::s3::call::{Call, trail};
 use crate::api::s3::route::Verb::Post;
@@ -19,11 +19,11 @@ use crate::data::store::Store;
 use crate::memory::Budget;
 use crate::proxies::Peer;
 use std::sync::OnceLock;
-use ullage_s3_protocol::answer::{CompleteAnswer, PostAnswer};
 use ullage_s3_protocol::form::{FormFields, PostPolicy};
 use ullage_s3_protocol::limits::PUT_BYTES_MAX;
 use ullage_s3_protocol::names::check_bucket_name;
 use ullage_s3_protocol::requests::post::{check_head, read_put_object};
+use ullage_s3_protocol::responses::{CompleteUploadResponse, PostObjectResponse};
 use ullage_s3_protocol::time::UnixMs;
 use ullage_s3_protocol::{
     Authenticated, Credential, Endpoint, ErrorCode, Head, Realm, Reply, Result, S3Error,
@@ -31,144 +31,141 @@ use ullage_s3_protocol::{
 
 pub(super) const OPERATIONS: &[Operation] = &[POST_OBJECT];
 
-/// PostObject.
 pub(crate) const POST_OBJECT: Operation = Operation {
-    here: Yes(
-        "signed with Version 4 or 2, also with a session token, or anonymous. Every field but checksums, and \
-         the bucket, must stand in a condition of the policy (`eq`, `starts-with`, `content-length-range`). \
-         `${filename}`, `success_action_status`, `success_action_redirect` (http and https), `acl`, \
-         `tagging`, and PutObject's headers as fields: metadata, checksums, class, grants, encryption, lock, \
-         redirect. 20 KiB of fields before the file; what comes behind it is ignored",
+    support: Yes(
+        "Signature Version 4 or 2, optionally with a session token, or anonymous. The bucket and every \
+         field except checksums must be covered by a policy condition (`eq`, `starts-with`, \
+         `content-length-range`). Supports `${filename}`, `success_action_status`, \
+         `success_action_redirect` (http and https), `acl`, `tagging`, and PutObject's headers as \
+         fields: metadata, checksums, storage class, grants, encryption, object lock and redirect. Up to \
+         20 KiB of fields may precede the file; anything after the file is ignored",
     ),
-    refuses: &[headers::FIELDS_OF_FORMS],
-    work: Work::Form,
+    rejects: &[headers::FORM_FIELDS],
+    dispatch: Dispatch::Form,
     ..Operation::new("PostObject", Post.bucket(&[]))
 };
 
-/// A form that nobody has looked at yet.
+/// A form upload whose body has not been read yet.
 #[derive(Debug)]
-pub(crate) struct Posted<'a> {
-    /// The gateway.
+pub(crate) struct FormUpload<'a> {
     pub(crate) shared: &'a ApiContext,
-    /// The data path.
     pub(crate) store: &'a Store,
-    /// What the cluster can do.
-    pub(crate) level: &'a KnownLevel,
-    /// The request's head, which says where the form goes and nothing else that acts.
+    /// The cluster's format level.
+    pub(crate) level: &'a CachedFormatLevel,
+    /// The request head. It specifies the destination; the object's options come from the form fields.
     pub(crate) head: &'a Head<'a>,
-    /// Who sent it.
     pub(crate) peer: Peer,
-    /// What its signature must be made for.
+    /// The region and service that the form must be signed for.
     pub(crate) realm: Realm<'a>,
-    /// The server's time.
+    /// The server's current time.
     pub(crate) now: UnixMs,
-    /// Names the request in what happens behind it.
+    /// Identifies the request in downstream calls.
     pub(crate) request_id: u64,
-    /// How far the request has come.
     pub(crate) progress: &'a Progress,
-    /// Where its fields are held.
+    /// The memory budget for the form fields.
     pub(crate) memory: &'a Budget,
 }
 
-/// PostObject. The fields are read before anybody is known, since they say who it is: in bounded memory and time.
-pub(crate) async fn post_object(posted: &Posted<'_>, body: &mut RequestBody) -> Result<Reply> {
-    let Posted {
+/// The fields contain the credentials, so they are read before authentication, with limits on memory and
+/// time.
+pub(crate) async fn post_object(upload: &FormUpload<'_>, body: &mut RequestBody) -> Result<Reply> {
+    let FormUpload {
         shared, store, head, ..
-    } = *posted;
-    // First of all: what is no form is not told what forms may have.
+    } = *upload;
+    // Check this first, so that a request that is not a form does not get an error about form contents.
     let boundary = boundary(head.header("content-type")?)?;
     check_head(head)?;
     accepted::check(head, &POST_OBJECT)?;
     let bucket = head.bucket().unwrap_or("");
     check_bucket_name(bucket)?;
-    let memory = posted.memory.admit(FORM_MEMORY).await;
+    let memory = upload.memory.admit(FORM_MEMORY).await;
     let memory = memory.map_err(|_| S3Error::from(ErrorCode::SlowDown))?;
     let Form { fields, mut file } = Form::read(body, boundary).await?;
     fields.require("key")?;
-    let signer = signer(posted, &fields, bucket).await?;
+    let signer = authenticate_form(upload, &fields, bucket).await?;
     let parts = fields.put_head(bucket)?;
     let endpoint = Endpoint::default();
-    let acting = Head::parse(&parts, &endpoint)?;
-    accepted::check(&acting, &PUT_OBJECT)?;
-    let (request, plan) = read_put_object(&fields, &acting, signer.length)?;
+    let form_head = Head::parse(&parts, &endpoint)?;
+    accepted::check(&form_head, &PUT_OBJECT)?;
+    let (request, plan) = read_put_object(&fields, &form_head, signer.length_range)?;
     let authenticated = signer.authenticated.as_ref();
     let call = Call {
         operation: POST_OBJECT.name,
         shared,
         store,
-        level: posted.level,
+        level: upload.level,
         caller: signer.caller,
         access_key: authenticated.and_then(Authenticated::access_key),
         needs: request.needs(),
         admitted: OnceLock::new(),
         request: RequestFacts {
             head,
-            acting: &acting,
-            peer: posted.peer,
-            now: posted.now,
+            effective_head: &form_head,
+            peer: upload.peer,
+            now: upload.now,
             scheme: authenticated.and_then(Authenticated::scheme),
             signature: authenticated.and_then(Authenticated::version),
             authorization: &Authorization::default(),
         },
-        request_id: posted.request_id,
-        region: posted.realm.region,
-        url: (posted.peer.scheme(), head.host(), head.raw_path()),
-        progress: posted.progress,
-        expected_owner: expected_owner(head, &acting)?,
+        request_id: upload.request_id,
+        region: upload.realm.region,
+        url: (upload.peer.scheme(), head.host(), head.raw_path()),
+        progress: upload.progress,
+        expected_owner: expected_owner(head, &form_head)?,
     };
     let success = fields.success();
-    // What is left of the fields is a head, as every request has one.
+    // The fields have been converted to an ordinary request head, so their memory can be released.
     drop((fields, memory));
     let stored = store_object(&call, (&mut file, plan), &request).await;
-    trail::note_call(&call);
+    trail::record_call(&call);
     let (stored, version) = stored?;
-    let answer = PostAnswer {
+    let response = PostObjectResponse {
         bucket: bucket.to_owned(),
-        location: CompleteAnswer::location_in(call.url, &request.key),
+        location: CompleteUploadResponse::location_in(call.url, &request.key),
         key: request.key,
         stored,
     };
-    Ok(answer.into_reply(&success).with_version(version))
+    Ok(response.into_reply(&success).with_version(version))
 }
 
-/// The owner that the client expects, wherever it says so.
-fn expected_owner(head: &Head<'_>, acting: &Head<'_>) -> Result<Option<String>> {
+/// Returns the expected bucket owner, from either the HTTP header or the form field.
+fn expected_owner(head: &Head<'_>, form_head: &Head<'_>) -> Result<Option<String>> {
     const NAME: &str = "x-amz-expected-bucket-owner";
-    match (head.amz(NAME)?, acting.amz(NAME)?) {
+    match (head.amz(NAME)?, form_head.amz(NAME)?) {
         (Some(_), Some(_)) => Err(S3Error::argument(NAME, "", "The value is given more than once")),
         (one, other) => Ok(one.or(other).map(str::to_owned)),
     }
 }
 
-/// Whose form it is.
-struct Signer {
-    /// The signature that held; `None` if there is none.
+/// The identity and size limits that the form's signature establishes.
+struct FormSigner {
+    /// The verified signature, or `None` for an unsigned form.
     authenticated: Option<Authenticated>,
     caller: Caller,
-    /// Least and most bytes that the file may have.
-    length: (u64, u64),
+    /// The minimum and maximum file size, in bytes.
+    length_range: (u64, u64),
 }
 
-/// Checks the form's signature, and its policy against the fields. Without anything of either there is nothing to
-/// check, and nobody is known.
-async fn signer(posted: &Posted<'_>, fields: &FormFields, bucket: &str) -> Result<Signer> {
+/// Verifies the form's signature, and checks the fields against its policy. A form with neither a signature
+/// nor a policy is anonymous.
+async fn authenticate_form(upload: &FormUpload<'_>, fields: &FormFields, bucket: &str) -> Result<FormSigner> {
     if !fields.is_signed() {
-        return Ok(Signer {
+        return Ok(FormSigner {
             authenticated: None,
             caller: Caller::anonymous(),
-            length: (0, PUT_BYTES_MAX),
+            length_range: (0, PUT_BYTES_MAX),
         });
     }
-    let shared = posted.shared;
-    let credential = Credential::of_form(fields, posted.realm)?;
-    let identity = identify_signer(shared, posted.store, &credential).await?;
+    let shared = upload.shared;
+    let credential = Credential::of_form(fields, upload.realm)?;
+    let identity = identify_signer(shared, upload.store, &credential).await?;
     let authenticated = credential.verify(identity.secret(), &shared.signing_keys)?;
-    identity.record_use(shared, posted.store, posted.realm.service);
+    identity.record_use(shared, upload.store, upload.realm.service);
     let policy = PostPolicy::parse(fields.require("policy")?)?;
-    policy.check(fields, bucket, posted.now)?;
-    Ok(Signer {
+    policy.check(fields, bucket, upload.now)?;
+    Ok(FormSigner {
         authenticated: Some(authenticated),
         caller: identity.caller(),
-        length: policy.length_range(),
+        length_range: policy.length_range(),
     })
 }

@@ -1,12 +1,12 @@
-//! GetObject and HeadObject. What cannot be verified never leaves: if the first bytes fail, the answer is an
-//! error; if later ones do, the connection breaks off.
+//! GetObject and HeadObject. Unverified data is never sent. If the first bytes fail verification, the
+//! response is an error; if later bytes fail, the connection is aborted.
 
-use super::operation::Here::Yes;
-use super::operation::{Handler, Operation, Work, answer_bodiless};
+use super::operation::Support::Yes;
+use super::operation::{Dispatch, Handler, Operation, respond_without_body};
 use super::versioning::found;
 use super::{encryption, object_options, release};
 use crate::api::s3::call::errors::write_error;
-use crate::api::s3::call::{Answer, Call};
+use crate::api::s3::call::{Call, OperationResponse};
 use crate::api::s3::route::Verb;
 use crate::api::s3::route::Verb::Get;
 use crate::data::get::{FoundVersion, ObjectName};
@@ -18,50 +18,52 @@ use std::sync::Arc;
 use ullage_model::ids::VersionName;
 use ullage_model::namespace::lookup::{ByteRange, LocatedPart};
 use ullage_model::namespace::rows::{BucketRow, Content, VersionRow};
-use ullage_s3_protocol::answer::{ObjectInfo, PartInfo, ReadAnswer};
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::{checksum, etag, object_checksum, object_headers, time};
 use ullage_s3_protocol::range::RangeRequest;
 use ullage_s3_protocol::requests::read::ReadObject;
 use ullage_s3_protocol::requests::release::OFFER;
-use ullage_s3_protocol::versioning::{shown, version_name};
+use ullage_s3_protocol::responses::{ObjectInfo, ObjectReadResponse, PartInfo};
+use ullage_s3_protocol::versioning::{format_version_id, version_name};
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error, sse};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Yes(
-            "conditions, one range in all forms (several are answered whole), `If-Range`, `partNumber`, \
-             `versionId`, `response-*` (not for anonymous callers), `x-amz-checksum-mode`, \
-             `x-amz-tagging-count`, SSE-C; tells encryption, lock, expiration, \
-             replication status and redirect; [`x-ullage-release`](checkout.md#with-any-s3-client)",
+        support: Yes(
+            "conditions, a single range in any form (multiple ranges return the whole object), \
+             `If-Range`, `partNumber`, `versionId`, `response-*` (not for anonymous callers), \
+             `x-amz-checksum-mode`, `x-amz-tagging-count`, SSE-C; returns encryption, object lock, \
+             expiration, replication status and redirect headers; \
+             [`x-ullage-release`](../using-s3/checkout.md#with-any-s3-client)",
         ),
         parameters: PARAMETERS,
         headers: &[OFFER, sse::CUSTOMER_ALGORITHM],
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: ReadObject::read,
             needs: ReadObject::needs,
-            perform: |call, body, it| answer_bodiless(body, get(call, it)),
+            perform: |call, body, it| respond_without_body(body, get(call, it)),
         }),
         ..Operation::new("GetObject", Get.object(&[]))
     },
     Operation {
-        here: Yes(
+        support: Yes(
             "conditions, ranges, `partNumber`, `versionId`, `response-*` (not for anonymous callers), \
-             `x-amz-checksum-mode`, `x-amz-tagging-count`, SSE-C; tells encryption, lock, expiration, \
-             replication status and redirect; [`x-ullage-release`](checkout.md#with-any-s3-client)",
+             `x-amz-checksum-mode`, `x-amz-tagging-count`, SSE-C; returns encryption, object lock, \
+             expiration, replication status and redirect headers; \
+             [`x-ullage-release`](../using-s3/checkout.md#with-any-s3-client)",
         ),
         parameters: PARAMETERS,
         headers: &[OFFER, sse::CUSTOMER_ALGORITHM],
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: ReadObject::read,
             needs: ReadObject::needs,
-            perform: |call, body, it| answer_bodiless(body, head(call, it)),
+            perform: |call, body, it| respond_without_body(body, head(call, it)),
         }),
         ..Operation::new("HeadObject", Verb::Head.object(&[]))
     },
 ];
 
-/// Those that begin with `response-` are not for anonymous callers.
+/// Anonymous callers may not use the `response-*` parameters.
 const PARAMETERS: &[&str] = &[
     "versionId",
     "response-content-type",
@@ -73,51 +75,51 @@ const PARAMETERS: &[&str] = &[
     "partNumber",
 ];
 
-/// GetObject.
-pub(super) async fn get(call: &Call<'_>, request: &ReadObject) -> Result<Answer> {
-    // Conditions and If-Range are judged when the version is known; this says which places to ask for with it.
-    let likely = match request.part_number {
+pub(super) async fn get(call: &Call<'_>, request: &ReadObject) -> Result<OperationResponse> {
+    // Conditions and If-Range are evaluated once the version is known. This range only selects which chunk
+    // locations to fetch with the version.
+    let range_hint = match request.part_number {
         Some(number) => ByteRange::Part(number),
-        None => request.range.map_or(WHOLE, wanted),
+        None => request.range.map_or(WHOLE_OBJECT, to_byte_range),
     };
     let version_id = request.version_id.as_deref();
     let version = version_name(version_id)?;
-    let object = call.decided_read(&request.bucket, |bucket, permission| async move {
+    let object = call.run_authorized_read(&request.bucket, |bucket, permission| async move {
         let name = object_name(call, &bucket, &request.key, version);
-        let object = call.store.open(&bucket, name, likely).await?;
+        let object = call.store.open(&bucket, name, range_hint).await?;
         Ok((permission.check_found(object, |object| &object.version)?, bucket))
     });
     let (object, bucket) = object
         .await
         .map_err(|error| write_error(error, &WriteCondition::Always))?;
     let mut object = found(object, "GET", &request.key, version_id)?;
-    encryption::refuse_method(call).await?;
-    let encrypted = encryption::unlock(call, &mut object, request.customer_key.as_ref())?;
-    let described = object_options::describe(call, &bucket, &request.key, &object.version);
-    let info = info(&mut object.version, object.part.as_ref());
-    let answer = match info.answer(request) {
-        Ok(answer) => answer,
+    encryption::reject_method_header(call).await?;
+    let encryption_headers = encryption::unlock(call, &mut object, request.customer_key.as_ref())?;
+    let option_headers = object_options::describe(call, &bucket, &request.key, &object.version);
+    let info = object_info(&mut object.version, object.part.as_ref());
+    let response = match info.respond(request) {
+        Ok(response) => response,
         Err(error) => return Err(with_part_count(call, error, &object.version).await),
     };
-    let (reply, range) = match answer {
-        ReadAnswer::NotModified(reply) => (reply, None),
-        ReadAnswer::Bytes(reply, range) => (reply, range),
+    let (reply, range) = match response {
+        ObjectReadResponse::NotModified(reply) => (reply, None),
+        ObjectReadResponse::Bytes(reply, range) => (reply, range),
     };
     let mut reply = reply
-        .with_version(shown(object.version_name))
-        .with_encryption(encrypted)
-        .with_headers(described);
-    offer(call, request, (&bucket, &object.version), &mut reply).await?;
+        .with_version(format_version_id(object.version_name))
+        .with_encryption(encryption_headers)
+        .with_headers(option_headers);
+    add_release_offer(call, request, (&bucket, &object.version), &mut reply).await?;
     let Some(range) = range else {
-        return Ok(Answer::Whole(reply));
+        return Ok(OperationResponse::Whole(reply));
     };
     let mut bytes = object.read(range.start, range.length);
     let first = bytes.next().await.map_err(s3_error)?.unwrap_or_default();
     if bytes.remaining() == 0 && first.len() as u64 == range.length {
         reply.body = first;
-        return Ok(Answer::Whole(reply));
+        return Ok(OperationResponse::Whole(reply));
     }
-    Ok(Answer::Object {
+    Ok(OperationResponse::Object {
         reply,
         first,
         rest: bytes.into_stream().boxed(),
@@ -125,33 +127,32 @@ pub(super) async fn get(call: &Call<'_>, request: &ReadObject) -> Result<Answer>
     })
 }
 
-/// HeadObject.
 pub(super) async fn head(call: &Call<'_>, request: &ReadObject) -> Result<Reply> {
     let named = (
         request.bucket.as_str(),
         request.key.as_str(),
         request.version_id.as_deref(),
     );
-    let (mut found, bucket) = look_at(call, "HEAD", named, request.part_number).await?;
-    encryption::refuse_method(call).await?;
+    let (mut found, bucket) = lookup_version(call, "HEAD", named, request.part_number).await?;
+    encryption::reject_method_header(call).await?;
     encryption::check_read(call, &found.version.metadata, request.customer_key.as_ref())?;
-    let encrypted = sse::describe(&found.version.metadata, request.customer_key.as_ref());
-    let described = object_options::describe(call, &bucket, &request.key, &found.version);
-    match info(&mut found.version, found.part.as_ref()).answer(request) {
-        Ok(ReadAnswer::NotModified(reply) | ReadAnswer::Bytes(reply, _)) => {
+    let encryption_headers = sse::describe(&found.version.metadata, request.customer_key.as_ref());
+    let option_headers = object_options::describe(call, &bucket, &request.key, &found.version);
+    match object_info(&mut found.version, found.part.as_ref()).respond(request) {
+        Ok(ObjectReadResponse::NotModified(reply) | ObjectReadResponse::Bytes(reply, _)) => {
             let mut reply = reply
-                .with_version(shown(found.name))
-                .with_encryption(encrypted)
-                .with_headers(described);
-            offer(call, request, (&bucket, &found.version), &mut reply).await?;
+                .with_version(format_version_id(found.name))
+                .with_encryption(encryption_headers)
+                .with_headers(option_headers);
+            add_release_offer(call, request, (&bucket, &found.version), &mut reply).await?;
             Ok(reply)
         }
         Err(error) => Err(with_part_count(call, error, &found.version).await),
     }
 }
 
-/// Offers to release what is sent, if the client wishes.
-async fn offer(
+/// Adds a release offer to the response if the client requested one.
+async fn add_release_offer(
     call: &Call<'_>,
     request: &ReadObject,
     (bucket, version): (&BucketRow, &VersionRow),
@@ -161,11 +162,11 @@ async fn offer(
         return Ok(());
     }
     let names = (request.bucket.as_str(), request.key.as_str());
-    // On the heap, as few reads ask for it.
+    // Boxed, because few reads request an offer.
     Box::pin(release::offer(call, names, bucket, version, reply)).await
 }
 
-/// An error that is about a part that is not there also tells how many there are.
+/// Adds the actual number of parts to an InvalidPartNumber error.
 async fn with_part_count(call: &Call<'_>, error: S3Error, version: &VersionRow) -> S3Error {
     if error.code() != ErrorCode::InvalidPartNumber {
         return error;
@@ -180,37 +181,36 @@ async fn with_part_count(call: &Call<'_>, error: S3Error, version: &VersionRow) 
     error.with("ActualPartCount", count.to_string())
 }
 
-/// Looks at an object, or at the version named, if the caller may do with it what the operation needs; and at its part
-/// of this number. With it comes the bucket under whose settings that was judged.
+/// Looks up the metadata of an object or of the named version, and optionally of one part, and checks the
+/// permissions that the operation needs. Also returns the bucket settings that the check used.
 ///
 /// # Errors
-/// NoSuchBucket, NoSuchKey, NoSuchVersion, AccessDenied; MethodNotAllowed for a delete marker that is named; or what
-/// looking up fails with.
-pub(super) async fn look_at(
+/// NoSuchBucket, NoSuchKey, NoSuchVersion, AccessDenied; MethodNotAllowed if the named version is a delete
+/// marker; or the error of the lookup.
+pub(super) async fn lookup_version(
     call: &Call<'_>,
     method: &'static str,
     (bucket, key, version_id): (&str, &str, Option<&str>),
     part: Option<u32>,
 ) -> Result<(FoundVersion, Arc<Bucket>)> {
     let version = version_name(version_id)?;
-    let looked = call.decided_read(bucket, |bucket, permission| async move {
+    let result = call.run_authorized_read(bucket, |bucket, permission| async move {
         let name = object_name(call, &bucket, key, version);
         let head = call.store.head_with_part(&bucket, &name, part).await?;
         Ok((permission.check_found(head, |found| &found.version)?, bucket))
     });
-    let (lookup, bucket) = looked
+    let (lookup, bucket) = result
         .await
         .map_err(|error| write_error(error, &WriteCondition::Always))?;
     Ok((found(lookup, method, key, version_id)?, bucket))
 }
 
-/// All bytes of an object.
-pub(super) const WHOLE: ByteRange = ByteRange::From {
+pub(super) const WHOLE_OBJECT: ByteRange = ByteRange::From {
     first: 0,
     bytes: u64::MAX,
 };
 
-fn wanted(range: RangeRequest) -> ByteRange {
+fn to_byte_range(range: RangeRequest) -> ByteRange {
     match range {
         RangeRequest::Between(first, last) => ByteRange::From {
             first,
@@ -224,7 +224,6 @@ fn wanted(range: RangeRequest) -> ByteRange {
     }
 }
 
-/// Names an object for the data path.
 pub(super) fn object_name(
     call: &Call<'_>,
     bucket: &BucketRow,
@@ -239,8 +238,9 @@ pub(super) fn object_name(
     }
 }
 
-/// What S3 says of a version. Takes its headers and its class, which reading does not need.
-fn info(version: &mut VersionRow, part: Option<&LocatedPart>) -> ObjectInfo {
+/// Builds the S3 description of a version. Moves the headers and class out of `version`, because reading the
+/// data does not need them.
+fn object_info(version: &mut VersionRow, part: Option<&LocatedPart>) -> ObjectInfo {
     ObjectInfo {
         bytes: version.bytes,
         etag: etag(&version.etag),
@@ -253,7 +253,7 @@ fn info(version: &mut VersionRow, part: Option<&LocatedPart>) -> ObjectInfo {
             offset: located.part.offset,
             bytes: located.part.bytes,
             checksum: located.part.checksum.as_ref().and_then(checksum),
-            of: located.of,
+            total_parts: located.of,
         }),
     }
 }

@@ -1,10 +1,11 @@
-//! Ullage's own: a client says that an object has arrived, and the store lets go of it. GetObject and HeadObject offer it with a
-//! token; here the token comes back, with a digest of what arrived.
+//! Checkout, an Ullage extension: a client confirms that it has downloaded an object intact, and the store
+//! then deletes (releases) it. GetObject and HeadObject offer the release with a token. The client sends that
+//! token to ReleaseObject, with a digest of the data that it received.
 
 use super::encryption;
-use super::operation::Here::Yes;
-use super::operation::{Handler, Operation, Work, answer_bodiless};
-use super::read::{WHOLE, look_at, object_name};
+use super::operation::Support::Yes;
+use super::operation::{Dispatch, Handler, Operation, respond_without_body};
+use super::read::{WHOLE_OBJECT, lookup_version, object_name};
 use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::s3::call::Call;
 use crate::api::s3::call::errors::write_error;
@@ -20,59 +21,66 @@ use futures::StreamExt as _;
 use std::collections::BTreeMap;
 use tracing::info;
 use ullage_model::fat::checkout::CHECKOUT_LEVEL;
-use ullage_model::fat::query::CheckoutAnswer;
+use ullage_model::fat::query::CheckoutPage;
 use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::namespace::rows::{BucketRow, VersionRow, Versioning};
 use ullage_model::rejection::Rejection;
-use ullage_s3_protocol::answer::{AskedAgain, receipts, released};
 use ullage_s3_protocol::checksum::{Checksum, ChecksumHasher};
 use ullage_s3_protocol::conditions::WriteCondition;
-use ullage_s3_protocol::requests::needs::{DELETE, Need, Needs, READ};
+use ullage_s3_protocol::requests::needs::{DELETE, READ, RequiredPermission, RequiredPermissions};
 use ullage_s3_protocol::requests::release::{
-    AFTER, DIGEST, GetReleaseReceipts, PARAMETER, ReleaseObject, TOKEN, cheapest, known, no_such_offer,
+    AFTER, DIGEST, GetReleaseReceipts, PARAMETER, ReleaseObject, TOKEN, cheapest_algorithm, no_such_offer,
+    stored_digest,
 };
+use ullage_s3_protocol::responses::{DeletionRecheck, receipts, released};
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error, sse};
 
-/// Vendors that are asked again at a time.
-const ASKED_AT_ONCE: usize = 16;
+/// The number of vendors that are rechecked concurrently.
+const RECHECK_CONCURRENCY: usize = 16;
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Yes("Ullage's own: [an object that has arrived is released](checkout.md#with-any-s3-client)"),
+        support: Yes(
+            "Ullage extension for checkout: [an object that has arrived is released](../using-s3/checkout.md#with-any-s3-client)",
+        ),
         parameters: &["versionId"],
         headers: &[TOKEN, DIGEST],
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: ReleaseObject::read,
             needs: |it| {
                 let version = it.version_id.as_deref();
-                Needs::Of(vec![Need::version(READ, &it.bucket, &it.key, version)])
+                RequiredPermissions::Of(vec![RequiredPermission::version(
+                    READ, &it.bucket, &it.key, version,
+                )])
             },
-            perform: |call, body, it| answer_bodiless(body, release(call, it)),
+            perform: |call, body, it| respond_without_body(body, release(call, it)),
         }),
         ..Operation::new("ReleaseObject", Post.object(&[PARAMETER]))
     },
     Operation {
-        here: Yes(
-            "Ullage's own: [the vendors' receipts for a release](checkout.md#receipts), to whoever released it",
+        support: Yes(
+            "Ullage extension for checkout: returns [the vendors' receipts for a release](../using-s3/checkout.md#receipts) to the user who released the object",
         ),
         parameters: &[AFTER],
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: GetReleaseReceipts::read,
-            // The object is gone, and its bucket may be: it is for who released it.
-            needs: |_| Needs::ByHandler,
-            perform: |call, body, it| answer_bodiless(body, receipts_of(call, it)),
+            // The object has been deleted, and its bucket may have been too, so the handler authorizes by the
+            // user who released it.
+            needs: |_| RequiredPermissions::ByHandler,
+            perform: |call, body, it| respond_without_body(body, get_receipts(call, it)),
         }),
         ..Operation::new("GetReleaseReceipts", Get.object(&[PARAMETER]))
     },
 ];
 
-/// What a version is deleted as: where old ones are kept, deleting one for good is an action of its own.
-fn deletion(names: (&str, &str), versioning: Versioning, version: &str) -> Need {
+/// Returns the permission needed to delete the version. In a versioned bucket, permanently deleting a version
+/// is a separate action.
+fn delete_permission(names: (&str, &str), versioning: Versioning, version: &str) -> RequiredPermission {
     let version = (versioning != Versioning::Off).then_some(version);
-    Need::version(DELETE, names.0, names.1, version)
+    RequiredPermission::version(DELETE, names.0, names.1, version)
 }
 
-/// Whether the caller may release an object that it reads: it is told before it has read all of it.
+/// Checks that the caller may release the object, so that it gets an error before it downloads the data.
 async fn check_may_release(
     call: &Call<'_>,
     names: (&str, &str),
@@ -80,17 +88,18 @@ async fn check_may_release(
 ) -> Result<()> {
     call.require_identity()?;
     call.require_level(CHECKOUT_LEVEL, "Releasing an object").await?;
-    let needs = [deletion(names, versioning, version)];
-    let allowed = call.decided_needing(names.0, &needs, |_, _| async { Ok(()) });
+    let needs = [delete_permission(names, versioning, version)];
+    let allowed = call.run_authorized_for(names.0, &needs, |_, _| async { Ok(()) });
     allowed
         .await
         .map_err(|error| write_error(error, &WriteCondition::Always))
 }
 
-/// Adds an offer to the answer of a read, if there was one asked for.
+/// Adds a release offer to the response of a read.
 ///
 /// # Errors
-/// AccessDenied for who may not delete the object; NotImplemented before the upgrade was finalized.
+/// AccessDenied if the caller may not delete the object; NotImplemented until the cluster upgrade is
+/// finalized.
 pub(super) async fn offer(
     call: &Call<'_>,
     names: (&str, &str),
@@ -104,11 +113,10 @@ pub(super) async fn offer(
         .store
         .offer(user, names.1, (bucket.bucket, version.version, version.null));
     let token = format!("{id}.{}", URL_SAFE_NO_PAD.encode(sealed));
-    reply.add_release(&token, cheapest(version).as_str());
+    reply.add_release_offer(&token, cheapest_algorithm(version).as_str());
     Ok(())
 }
 
-/// ReleaseObject.
 async fn release(call: &Call<'_>, request: &ReleaseObject) -> Result<Reply> {
     call.require_identity()?;
     call.require_level(CHECKOUT_LEVEL, "Releasing an object").await?;
@@ -124,7 +132,7 @@ async fn release(call: &Call<'_>, request: &ReleaseObject) -> Result<Reply> {
         .map_err(s3_error)?
         .is_none()
     {
-        let (bucket, outcome) = (&request.bucket, release_arrived(call, request, offer));
+        let (bucket, outcome) = (&request.bucket, verify_and_release(call, request, offer));
         let line = AuditLine::new(|outcome| {
             info!(
                 target: AUDIT,
@@ -134,95 +142,100 @@ async fn release(call: &Call<'_>, request: &ReleaseObject) -> Result<Reply> {
                 bucket,
                 release = %offer.id,
                 outcome,
-                "an object is released to its user"
+                "object checked out and released by its user"
             );
         });
         line.during(outcome, |error| error.code().as_str()).await?;
     }
-    let done = call.store.checkout(offer.id, None).await.map_err(s3_error)?;
-    let done = done.ok_or(ErrorCode::InternalError)?;
-    Ok(released(offer.id, &done.row))
+    let checkout = call.store.checkout(offer.id, None).await.map_err(s3_error)?;
+    let checkout = checkout.ok_or(ErrorCode::InternalError)?;
+    Ok(released(offer.id, &checkout.row))
 }
 
-/// Releases an object if what arrived is what it is.
-async fn release_arrived(call: &Call<'_>, request: &ReleaseObject, offer: Offer) -> Result<()> {
+/// Releases the object if the client's digest matches it.
+async fn verify_and_release(call: &Call<'_>, request: &ReleaseObject, offer: Offer) -> Result<()> {
     let names = (request.bucket.as_str(), request.key.as_str());
     let name = offer.name().to_string();
-    let (found, bucket) = look_at(call, "POST", (names.0, names.1, Some(&name)), None)
+    let (found, bucket) = lookup_version(call, "POST", (names.0, names.1, Some(&name)), None)
         .await
         .map_err(|error| match error.code() {
-            ErrorCode::NoSuchVersion | ErrorCode::NoSuchKey | ErrorCode::MethodNotAllowed => replaced(),
+            ErrorCode::NoSuchVersion | ErrorCode::NoSuchKey | ErrorCode::MethodNotAllowed => {
+                object_replaced()
+            }
             _ => error,
         })?;
     if bucket.bucket != offer.bucket {
         return Err(no_such_offer());
     }
     if found.version.version != offer.version {
-        return Err(replaced());
+        return Err(object_replaced());
     }
-    // Who may not delete is not kept waiting for digests.
+    // Check the permission first, so that an unauthorized caller does not wait for the digest to be computed.
     check_may_release(call, names, (bucket.versioning, &name)).await?;
-    let right = match known(&found.version, request.digest.algorithm()) {
+    let expected = match stored_digest(&found.version, request.digest.algorithm()) {
         Some(known) => known,
-        None => read_again(call, &bucket, request, offer).await?,
+        None => compute_digest(call, &bucket, request, offer).await?,
     };
-    if right != request.digest {
+    if expected != request.digest {
         return Err(S3Error::new(
             ErrorCode::BadDigest,
-            "What arrived is not the object: its digest is another. Nothing was released. Fetch it again.",
+            "The digest does not match the object. Nothing was released. Download the object again.",
         ));
     }
-    let needs = [deletion(names, bucket.versioning, &name)];
-    let judged = bucket.versioning;
-    let released = call.decided_needing(names.0, &needs, |actor, bucket| async move {
-        if (bucket.versioning == Versioning::Off) != (judged == Versioning::Off) {
+    let needs = [delete_permission(names, bucket.versioning, &name)];
+    let checked_versioning = bucket.versioning;
+    let released = call.run_authorized_for(names.0, &needs, |actor, bucket| async move {
+        if (bucket.versioning == Versioning::Off) != (checked_versioning == Versioning::Off) {
             return Err(PutError::Failed(Error::StaleSettings));
         }
-        let done = call.store.check_out(actor, bucket_ref(&bucket), (names.1, offer));
-        Ok(done.await?)
+        let checkout = call.store.check_out(actor, bucket_ref(&bucket), (names.1, offer));
+        Ok(checkout.await?)
     });
     released.await.map_err(|error| match error {
-        PutError::Failed(Error::Rejected(Rejection::NoSuchVersion)) => replaced(),
+        PutError::Failed(Error::Rejected(Rejection::NoSuchVersion)) => object_replaced(),
         PutError::Failed(Error::Rejected(Rejection::Invalid(_))) => S3Error::new(
             ErrorCode::InvalidToken,
-            "The offer has run out. Nothing was released. Ask for the object again with x-ullage-release: offer.",
+            "The release offer has expired. Nothing was released. Request the object again with x-ullage-release: offer.",
         ),
         error => write_error(error, &WriteCondition::Always),
     })
 }
 
-fn replaced() -> S3Error {
+fn object_replaced() -> S3Error {
     S3Error::new(
         ErrorCode::PreconditionFailed,
-        "What was offered is not there any more: it was replaced or deleted since. Nothing was released.",
+        "The object was replaced or deleted after its release was offered. Nothing was released.",
     )
 }
 
-/// The digest of a version that the store has none of: all its bytes are read once more.
-async fn read_again(
+/// Reads the whole version to compute a digest that is not stored.
+async fn compute_digest(
     call: &Call<'_>,
     bucket: &BucketRow,
     request: &ReleaseObject,
     offer: Offer,
 ) -> Result<Checksum> {
-    call.progress.takes_long();
+    call.progress.allow_early_response();
     let name = object_name(call, bucket, &request.key, Some(offer.name()));
-    let object = call.store.open(bucket, name, WHOLE).await.map_err(s3_error)?;
+    let object = call
+        .store
+        .open(bucket, name, WHOLE_OBJECT)
+        .await
+        .map_err(s3_error)?;
     let object = object
         .found()
         .filter(|object| object.version.version == offer.version);
-    let mut object = object.ok_or_else(replaced)?;
+    let mut object = object.ok_or_else(object_replaced)?;
     encryption::unlock(call, &mut object, sse::customer_key(call.request.head)?.as_ref())?;
     let mut digest = ChecksumHasher::new(request.digest.algorithm());
     let mut bytes = object.read(0, u64::MAX);
-    while let Some(more) = bytes.next().await.map_err(s3_error)? {
-        digest.update(&more);
+    while let Some(data) = bytes.next().await.map_err(s3_error)? {
+        digest.update(&data);
     }
     Ok(digest.finish())
 }
 
-/// GetReleaseReceipts.
-async fn receipts_of(call: &Call<'_>, request: &GetReleaseReceipts) -> Result<Reply> {
+async fn get_receipts(call: &Call<'_>, request: &GetReleaseReceipts) -> Result<Reply> {
     call.require_identity()?;
     call.require_level(CHECKOUT_LEVEL, "Releasing an object").await?;
     let found = call
@@ -230,39 +243,49 @@ async fn receipts_of(call: &Call<'_>, request: &GetReleaseReceipts) -> Result<Re
         .checkout(request.id, request.after)
         .await
         .map_err(s3_error)?;
-    let is_theirs = |found: &CheckoutAnswer| {
+    let belongs_to_caller = |found: &CheckoutPage| {
         let row = &found.row;
         (call.caller.is_root() || row.user == call.caller.actor.user)
             && (&row.bucket, &row.key) == (&request.bucket, &request.key)
     };
-    let Some(found) = found.filter(|found| is_theirs(found)) else {
+    let Some(found) = found.filter(|found| belongs_to_caller(found)) else {
         return Err(S3Error::new(
             ErrorCode::NoSuchKey,
-            "You have released no such object, or it was longer than 30 days ago.",
+            "No such release: you have not released this object, or released it more than 30 days ago.",
         ));
     };
     let cluster = call.store.cluster().await.map_err(s3_error)?;
-    let asked = ask_again(call, &found).await?;
-    Ok(receipts(cluster, request.id, &found, &asked))
+    let rechecks = recheck_vendors(call, &found).await?;
+    Ok(receipts(cluster, request.id, &found, &rechecks))
 }
 
-/// Asks each vendor for one of the copies that it has signed as erased.
-async fn ask_again(call: &Call<'_>, found: &CheckoutAnswer) -> Result<BTreeMap<VendorId, AskedAgain>> {
-    let mut asked: BTreeMap<VendorId, CopyId> = BTreeMap::new();
+/// Spot-checks the deletion receipts by requesting from each vendor one random copy that it has signed as
+/// deleted.
+async fn recheck_vendors(
+    call: &Call<'_>,
+    found: &CheckoutPage,
+) -> Result<BTreeMap<VendorId, DeletionRecheck>> {
+    let mut samples: BTreeMap<VendorId, CopyId> = BTreeMap::new();
     for receipt in &found.receipts {
-        let any = call.shared.random.number() % (receipt.places.len().max(1) as u64);
-        let place = usize::try_from(any).ok().and_then(|at| receipt.places.get(at));
-        if let Some(copy) = place.and_then(|place| receipt.receipt.copies.get(usize::from(*place))) {
-            asked.insert(receipt.vendor, *copy);
+        let random_index = call.shared.random.number() % (receipt.places.len().max(1) as u64);
+        let position = usize::try_from(random_index)
+            .ok()
+            .and_then(|at| receipt.places.get(at));
+        if let Some(copy) = position.and_then(|position| receipt.receipt.copies.get(usize::from(*position))) {
+            samples.insert(receipt.vendor, *copy);
         }
     }
-    let answers = asked.into_iter().map(|(vendor, copy)| async move {
-        let said = call.store.ask_again(vendor, copy).await.map_err(s3_error)?;
-        Ok((vendor, said))
+    let responses = samples.into_iter().map(|(vendor, copy)| async move {
+        let response = call
+            .store
+            .recheck_deleted_copy(vendor, copy)
+            .await
+            .map_err(s3_error)?;
+        Ok((vendor, response))
     });
-    let answers: Vec<Result<_>> = futures::stream::iter(answers)
-        .buffer_unordered(ASKED_AT_ONCE)
+    let responses: Vec<Result<_>> = futures::stream::iter(responses)
+        .buffer_unordered(RECHECK_CONCURRENCY)
         .collect()
         .await;
-    answers.into_iter().collect()
+    responses.into_iter().collect()
 }

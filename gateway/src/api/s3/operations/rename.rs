@@ -1,11 +1,12 @@
-//! RenameObject, of one object or of all under a prefix. Conditions and policies are judged here on what was read; the command is
-//! refused if any of that has changed, and then all is read and judged again.
+//! RenameObject, for one object or for all objects under a prefix. The gateway reads the objects and
+//! evaluates conditions and policies against them. If any of them changes before the command is applied, the
+//! command is rejected and the gateway starts over.
 
-use super::asked_acl::is_owners_alone;
-use super::copy_source::made;
-use super::operation::Here::Partly;
-use super::operation::{Handler, Operation, Work, answer_bodiless};
+use super::copy_source::retry_on_change;
+use super::operation::Support::Partly;
+use super::operation::{Dispatch, Handler, Operation, respond_without_body};
 use super::read::object_name;
+use super::requested_acl::is_owner_only;
 use crate::api::limits::DELETES_IN_FLIGHT;
 use crate::api::s3::call::Call;
 use crate::api::s3::call::authorize::Caller;
@@ -18,7 +19,7 @@ use http::StatusCode;
 use std::sync::Arc;
 use ullage_model::limits::KEY_BYTES_MAX;
 use ullage_model::namespace::FEATURES_LEVEL;
-use ullage_model::namespace::edit::{RENAMES_MAX, Rename, Renamed, fingerprint};
+use ullage_model::namespace::edit::{RENAMES_MAX, Rename, RenameEntry, fingerprint};
 use ullage_model::namespace::lookup::ListRequest;
 use ullage_model::namespace::rows::{Metadata, VersionRow, Versioning};
 use ullage_model::rejection::EditProblem;
@@ -26,30 +27,32 @@ use ullage_model::rejection::Rejection;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::conditions::{ReadConditions, ReadVerdict, WriteCondition};
 use ullage_s3_protocol::convert::{etag, time};
-use ullage_s3_protocol::requests::needs::{DELETE, Need, READ, Stored};
+use ullage_s3_protocol::requests::needs::{DELETE, ObjectWrite, READ, RequiredPermission};
 use ullage_s3_protocol::requests::rename::{RenameObject, SCOPE};
 use ullage_s3_protocol::tagging::Tags;
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[Operation {
-    here: Partly(
-        "[below](#renaming-and-appending); conditions on source and destination, client tokens, whole prefixes; not where versions are kept",
+    support: Partly(
+        "see [below](#renaming-and-appending); conditions on the source and the destination, client \
+         tokens, whole prefixes; not supported in versioned buckets",
     ),
     headers: &[SCOPE],
     conditional: true,
-    work: Work::Handler(&Handler {
+    dispatch: Dispatch::Handler(&Handler {
         read: RenameObject::read,
         needs: RenameObject::needs,
-        perform: |call, body, it| answer_bodiless(body, rename(call, it)),
+        perform: |call, body, it| respond_without_body(body, rename(call, it)),
     }),
     ..Operation::new("RenameObject", Put.object(&["renameObject"]))
 }];
 
 type Attempt<T> = std::result::Result<T, PutError<S3Error>>;
 
-/// Requires that objects of this bucket can be renamed and appended to; `what` is asked for.
-pub(super) async fn require_editable(call: &Call<'_>, bucket: &Bucket, what: &str) -> Result<()> {
-    call.require_level(FEATURES_LEVEL, what).await?;
+/// Checks that objects in this bucket can be renamed and appended to. `feature` names the requested feature
+/// in the error message.
+pub(super) async fn require_editable(call: &Call<'_>, bucket: &Bucket, feature: &str) -> Result<()> {
+    call.require_level(FEATURES_LEVEL, feature).await?;
     if bucket.versioning == Versioning::Off {
         Ok(())
     } else {
@@ -57,23 +60,23 @@ pub(super) async fn require_editable(call: &Call<'_>, bucket: &Bucket, what: &st
     }
 }
 
-/// What it takes to store an object with the tags and grants of `like`.
+/// Returns the permissions needed to store an object with the tags and grants of `template`.
 pub(super) fn needs_to_store(
     bucket: &str,
     key: &str,
-    like: &Metadata,
+    template: &Metadata,
     copy_source: Option<String>,
-) -> Vec<Need> {
-    let tags = Tags(like.tags.clone());
-    let stored = Stored {
+) -> Vec<RequiredPermission> {
+    let tags = Tags(template.tags.clone());
+    let stored = ObjectWrite {
         bucket,
         key,
         tags: Some(&tags),
         copy_source,
     };
     let mut needs = stored.needs();
-    if !is_owners_alone(like.grants()) {
-        needs.push(Need {
+    if !is_owner_only(template.grants()) {
+        needs.push(RequiredPermission {
             action: Action::PutObjectAcl,
             ..needs[0].clone()
         });
@@ -82,12 +85,12 @@ pub(super) fn needs_to_store(
 }
 
 async fn rename(call: &Call<'_>, request: &RenameObject) -> Result<Reply> {
-    made(
+    retry_on_change(
         call,
         &request.bucket,
         &WriteCondition::Always,
         |caller, bucket| {
-            Renaming {
+            RenameAttempt {
                 call,
                 request,
                 caller,
@@ -100,15 +103,15 @@ async fn rename(call: &Call<'_>, request: &RenameObject) -> Result<Reply> {
     Ok(Reply::empty(StatusCode::OK))
 }
 
-/// One attempt.
-struct Renaming<'a> {
+/// One attempt at a rename.
+struct RenameAttempt<'a> {
     call: &'a Call<'a>,
     request: &'a RenameObject,
     caller: Caller,
     bucket: Arc<Bucket>,
 }
 
-impl Renaming<'_> {
+impl RenameAttempt<'_> {
     async fn attempt(self) -> Attempt<()> {
         let (call, request) = (self.call, self.request);
         require_editable(call, &self.bucket, call.operation)
@@ -123,11 +126,11 @@ impl Renaming<'_> {
         {
             return Ok(());
         }
-        let judged = futures::stream::iter(self.keys().await?).map(|from| self.judge(from));
+        let prepared = futures::stream::iter(self.keys().await?).map(|from| self.prepare(from));
         let rename = Rename {
             actor: self.caller.actor,
             bucket: bucket_ref(&self.bucket),
-            objects: judged.buffered(DELETES_IN_FLIGHT).try_collect().await?,
+            objects: prepared.buffered(DELETES_IN_FLIGHT).try_collect().await?,
             emptied: request.is_prefix.then(|| request.from.clone()),
             // Without a client token, zeros still mark the object as renamed, which `/v1/fat/user` relies on.
             request: Some(digest.unwrap_or_default()),
@@ -152,20 +155,20 @@ impl Renaming<'_> {
         PutError::Refused(S3Error::from(ErrorCode::NoSuchKey).with("Key", &self.request.from))
     }
 
-    /// The keys that are to be renamed.
+    /// Returns the keys to rename.
     async fn keys(&self) -> Attempt<Vec<String>> {
         let from = &self.request.from;
         if !self.request.is_prefix {
             return Ok(vec![from.clone()]);
         }
-        let asked = ListRequest {
+        let list_request = ListRequest {
             bucket: self.bucket.bucket,
             prefix: from.clone(),
             delimiter: String::new(),
             after: None,
             limit: RENAMES_MAX + 1,
         };
-        let objects = self.call.store.list(&self.bucket, asked).await?.objects;
+        let objects = self.call.store.list(&self.bucket, list_request).await?.objects;
         match objects.len() {
             0 => Err(self.no_source()),
             1..=RENAMES_MAX => Ok(objects.into_iter().map(|(key, _)| key).collect()),
@@ -173,7 +176,7 @@ impl Renaming<'_> {
         }
     }
 
-    async fn judge(&self, from: String) -> Attempt<Renamed> {
+    async fn prepare(&self, from: String) -> Attempt<RenameEntry> {
         let request = self.request;
         let to = from.replacen(&request.from, &request.to, 1);
         if to.len() > KEY_BYTES_MAX {
@@ -181,7 +184,7 @@ impl Renaming<'_> {
         }
         for need in [
             request.source_need((Action::RenameObject, Action::RenameObject), &from),
-            Need::object(Action::RenameObject, &request.bucket, &to),
+            RequiredPermission::object(Action::RenameObject, &request.bucket, &to),
         ] {
             self.call
                 .require_not_denied(&self.caller, &self.bucket, &need)
@@ -192,15 +195,15 @@ impl Renaming<'_> {
             (None, _) if request.is_prefix => return Err(Error::Rejected(Rejection::SourceChanged).into()),
             (None, _) => return Err(self.no_source()),
         };
-        self.allow(&from, &to, &source).map_err(PutError::Refused)?;
+        self.authorize(&from, &to, &source).map_err(PutError::Refused)?;
         let encryption = source.metadata.extras().encryption.as_ref();
         self.call
             .check_kms_key(&self.bucket, Some(&to), encryption)
             .await
             .map_err(PutError::Refused)?;
-        check(&request.of_source, Some(&source), "x-amz-rename-source-")?;
-        check(&request.of_destination, replaced.as_ref(), "")?;
-        Ok(Renamed {
+        check_conditions(&request.source_conditions, Some(&source), "x-amz-rename-source-")?;
+        check_conditions(&request.destination_conditions, replaced.as_ref(), "")?;
+        Ok(RenameEntry {
             from,
             seen: fingerprint(&source),
             to,
@@ -208,10 +211,10 @@ impl Renaming<'_> {
         })
     }
 
-    /// The caller must be allowed all that a copy with the same tags and grants, and a delete, would need.
-    fn allow(&self, from: &str, to: &str, source: &VersionRow) -> Result<()> {
+    /// The caller needs all the permissions of a copy with the same tags and grants, followed by a delete.
+    fn authorize(&self, from: &str, to: &str, source: &VersionRow) -> Result<()> {
         let (call, bucket, metadata) = (self.call, &self.bucket.name, &source.metadata);
-        call.require_of(
+        call.require_on_object(
             &self.caller,
             &self.bucket,
             &self.request.source_need(READ, from),
@@ -219,8 +222,8 @@ impl Renaming<'_> {
         )?;
         if !metadata.tags.is_empty() {
             let actions = (Action::GetObjectTagging, Action::GetObjectVersionTagging);
-            let read = Need::version(actions, bucket, from, None);
-            call.require_of(&self.caller, &self.bucket, &read, metadata)?;
+            let read = RequiredPermission::version(actions, bucket, from, None);
+            call.require_on_object(&self.caller, &self.bucket, &read, metadata)?;
         }
         let mut needs = needs_to_store(bucket, to, metadata, Some(format!("{bucket}/{from}")));
         needs.push(self.request.source_need(DELETE, from));
@@ -230,8 +233,8 @@ impl Renaming<'_> {
     }
 }
 
-/// Judges conditions, whose headers begin with `prefix`, on an object or on none.
-fn check(conditions: &ReadConditions, object: Option<&VersionRow>, prefix: &str) -> Attempt<()> {
+/// Evaluates conditions against an object, which may not exist. `prefix` is the prefix of their header names.
+fn check_conditions(conditions: &ReadConditions, object: Option<&VersionRow>, prefix: &str) -> Attempt<()> {
     let failed = match object.map(|it| conditions.evaluate(&etag(&it.etag), time(it.modified))) {
         None if conditions.if_match.is_some() => "If-Match",
         None if conditions.if_modified_since.is_some() => "If-Modified-Since",
@@ -245,7 +248,8 @@ fn check(conditions: &ReadConditions, object: Option<&VersionRow>, prefix: &str)
     ))))
 }
 
-/// What a repetition of it by the same caller is known by.
+/// Returns a digest that identifies retries of this request by the same caller, or `None` if it has no client
+/// token.
 fn request_digest(request: &RenameObject, caller: &Caller) -> Option<[u8; 16]> {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&caller.actor.user.0.to_be_bytes());

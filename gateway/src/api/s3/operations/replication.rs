@@ -1,8 +1,9 @@
-//! A bucket's replication configuration, the status of versions, and requests that another store's replication sends.
+//! A bucket's replication configuration, the replication status of versions, and incoming requests from
+//! another store's replication.
 
-use super::notification::{BODY_BYTES_MAX, configure, stored, targets};
-use super::operation::Here::{Partly, Yes};
-use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
+use super::notification::{BODY_BYTES_MAX, configure, load_document, targets};
+use super::operation::Support::{Partly, Yes};
+use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use crate::cluster::session::origin;
@@ -12,44 +13,46 @@ use ullage_model::namespace::outbox::{Configuration, ConfigurationKind, Rules};
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::replication::{REPLICA, STATUS, parse_replication, replication_rules};
 use ullage_s3_protocol::requests::BucketRequest;
-use ullage_s3_protocol::requests::needs::{Need, Needs};
+use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions};
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Partly(
-            "[replication.md](replication.md): to the operator's targets; not ReplicaModifications, ReplicationTime, \
-             ExistingObjectReplication",
+        support: Partly(
+            "see [replication.md](../using-s3/replication.md); replicates to targets that the operator has \
+             configured; ReplicaModifications, ReplicationTime and ExistingObjectReplication are not \
+             supported",
         ),
         body: document(BODY_BYTES_MAX),
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::PutReplicationConfiguration, &it.bucket),
-            perform: |call, body, it| answer(put(call, body, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::PutReplicationConfiguration, &it.bucket),
+            perform: |call, body, it| respond(put(call, body, it)),
         }),
         ..Operation::new("PutBucketReplication", Put.bucket(&["replication"]))
     },
     Operation {
-        here: Yes("ReplicationConfigurationNotFoundError where none is set"),
-        work: Work::Handler(&Handler {
+        support: Yes("returns ReplicationConfigurationNotFoundError if none is set"),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::GetReplicationConfiguration, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, get(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::GetReplicationConfiguration, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, get(call, it)),
         }),
         ..Operation::new("GetBucketReplication", Get.bucket(&["replication"]))
     },
     Operation {
-        here: Yes("what is pending is still sent"),
-        work: Work::Handler(&Handler {
+        support: Yes("pending changes are still replicated"),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::PutReplicationConfiguration, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, delete(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::PutReplicationConfiguration, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, delete(call, it)),
         }),
         ..Operation::new("DeleteBucketReplication", Delete.bucket(&["replication"]))
     },
 ];
 
-/// Takes a request with [`STATUS`] for a replication's. That needs a permission of its own, since its change is not replicated on.
+/// Treats a request with the [`STATUS`] header as a replica write. This needs a separate permission, because
+/// the change is not replicated any further.
 pub(super) async fn admit_replica(call: &Call<'_>) -> Result<()> {
     let action = match call.operation {
         "PutObject" | "CreateMultipartUpload" | "CompleteMultipartUpload" => Action::ReplicateObject,
@@ -61,14 +64,18 @@ pub(super) async fn admit_replica(call: &Call<'_>) -> Result<()> {
         && call.has_level(FEATURES_LEVEL).await?
     {
         let bucket = call.bucket(name).await?;
-        call.require(&call.caller, &bucket, &Need::object(action, name, key))?;
+        call.require(
+            &call.caller,
+            &bucket,
+            &RequiredPermission::object(action, name, key),
+        )?;
         origin::note_replica();
     }
     Ok(())
 }
 
 async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let found = stored(call, request, ConfigurationKind::Replication).await?;
+    let found = load_document(call, request, ConfigurationKind::Replication).await?;
     found.map(Reply::xml).ok_or_else(|| {
         S3Error::from(ErrorCode::ReplicationConfigurationNotFoundError).with("BucketName", &request.bucket)
     })

@@ -1,38 +1,39 @@
-//! Who pays for a bucket's requests. The document is kept only where requesters do: authorization goes by its being there.
+//! Requester Pays. The document is stored only if the requester pays, and authorization checks only whether
+//! it exists.
 
 use super::bucket_documents;
-use super::operation::Here::{Partly, Yes};
-use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
+use super::operation::Support::{Partly, Yes};
+use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Get, Put};
 use http::StatusCode;
 use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::requests::BucketRequest;
-use ullage_s3_protocol::requests::needs::Needs;
+use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::xml::{Element, XmlWriter};
 use ullage_s3_protocol::{Reply, Result};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Partly(
-            "with `Requester`, other accounts must send `x-amz-request-payer` and get `x-amz-request-charged`, and \
-             anonymous callers are refused; nobody is billed",
+        support: Partly(
+            "with `Requester`, other accounts must send `x-amz-request-payer` and receive \
+             `x-amz-request-charged`, and anonymous callers are rejected; no actual billing takes place",
         ),
         body: document(BODY_BYTES_MAX),
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::PutBucketRequestPayment, &it.bucket),
-            perform: |call, body, it| answer(put(call, body, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketRequestPayment, &it.bucket),
+            perform: |call, body, it| respond(put(call, body, it)),
         }),
         ..Operation::new("PutBucketRequestPayment", Put.bucket(&["requestPayment"]))
     },
     Operation {
-        here: Yes(""),
-        work: Work::Handler(&Handler {
+        support: Yes(""),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::GetBucketRequestPayment, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, get(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketRequestPayment, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, get(call, it)),
         }),
         ..Operation::new("GetBucketRequestPayment", Get.bucket(&["requestPayment"]))
     },
@@ -49,17 +50,23 @@ async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result
     let root = Element::parse(&body.document().await?, ROOT)?;
     let payer = root.only(&["Payer"])?.required("Payer")?;
     let requester_pays = payer.one_of(&[(REQUESTER, true), (OWNER, false)])?;
-    bucket_documents::set(call, request, KIND, requester_pays.then(|| written(REQUESTER))).await?;
+    bucket_documents::set(
+        call,
+        request,
+        KIND,
+        requester_pays.then(|| payment_document(REQUESTER)),
+    )
+    .await?;
     Ok(Reply::empty(StatusCode::OK))
 }
 
 async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let bucket = bucket_documents::fresh(call, &request.bucket).await?;
-    Ok(Reply::xml(written(
+    let bucket = bucket_documents::fresh_bucket(call, &request.bucket).await?;
+    Ok(Reply::xml(payment_document(
         bucket.document(KIND).map_or(OWNER, |_| REQUESTER),
     )))
 }
 
-fn written(payer: &str) -> String {
+fn payment_document(payer: &str) -> String {
     XmlWriter::document(ROOT, |xml| xml.text("Payer", payer))
 }

@@ -1,7 +1,8 @@
-//! A bucket's tags by the calls of S3 Control, which Terraform uses. They change single tags of the set that PutBucketTagging replaces.
+//! The S3 Control operations on bucket tags, which Terraform uses. They change individual tags in the set
+//! that PutBucketTagging replaces as a whole.
 
-use super::operation::Here::Yes;
-use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
+use super::operation::Support::Yes;
+use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
 use crate::api::s3::accepted::ACCOUNT;
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call, audited};
@@ -11,50 +12,50 @@ use crate::data::settings::{Bucket, bucket_ref};
 use futures::{FutureExt as _, TryFutureExt as _};
 use ullage_model::namespace::rows::BucketDocumentKind::Tagging;
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::answer::{deleted, tagging_document};
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::limits::{BUCKET_TAGS_MAX, TAGGING_BODY_MAX};
-use ullage_s3_protocol::requests::needs::{Need, Needs};
+use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions};
+use ullage_s3_protocol::responses::{deleted, tagging_document};
 use ullage_s3_protocol::tagging::Tags;
 use ullage_s3_protocol::xml::XmlWriter;
 use ullage_s3_protocol::{Head, Reply, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Yes("of S3 Control: a bucket's tags"),
+        support: Yes("S3 Control operation: lists a bucket's tags"),
         headers: &[ACCOUNT],
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: Resource::read,
-            needs: |it| Needs::of_bucket(Action::ListTagsForResource, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, list(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::ListTagsForResource, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, list(call, it)),
         }),
-        ..Operation::new("ListTagsForResource", Get.object(&[]).of_control(PATH))
+        ..Operation::new("ListTagsForResource", Get.object(&[]).with_control_path(PATH))
     },
     Operation {
-        here: Yes("of S3 Control: sets some of a bucket's tags, and leaves the others"),
+        support: Yes("S3 Control operation: sets the given bucket tags and keeps the others"),
         headers: &[ACCOUNT],
         body: document(TAGGING_BODY_MAX),
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: Resource::read,
-            needs: |_| Needs::ByHandler,
-            perform: |call, body, it| answer(tag(call, body, it)),
+            needs: |_| RequiredPermissions::ByHandler,
+            perform: |call, body, it| respond(tag(call, body, it)),
         }),
-        ..Operation::new("TagResource", Post.object(&[]).of_control(PATH))
+        ..Operation::new("TagResource", Post.object(&[]).with_control_path(PATH))
     },
     Operation {
-        here: Yes("of S3 Control: removes some of a bucket's tags"),
+        support: Yes("S3 Control operation: removes the given bucket tags"),
         headers: &[ACCOUNT],
         parameters: &[KEYS],
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: Resource::read,
-            needs: |_| Needs::ByHandler,
-            perform: |call, body, it| answer_bodiless(body, untag(call, it)),
+            needs: |_| RequiredPermissions::ByHandler,
+            perform: |call, body, it| respond_without_body(body, untag(call, it)),
         }),
-        ..Operation::new("UntagResource", Delete.object(&[]).of_control(PATH))
+        ..Operation::new("UntagResource", Delete.object(&[]).with_control_path(PATH))
     },
 ];
 
-/// The resource's ARN follows.
+/// The path prefix, which is followed by the resource's ARN.
 const PATH: &str = "/v20180820/tags/";
 const KEYS: &str = "tagKeys";
 
@@ -83,8 +84,8 @@ impl Resource {
 }
 
 async fn list(call: &Call<'_>, resource: &Resource) -> Result<Reply> {
-    let tags = call.decided(&resource.bucket, |_, bucket| async move {
-        stored(call, &bucket).await
+    let tags = call.run_authorized(&resource.bucket, |_, bucket| async move {
+        load_tags(call, &bucket).await
     });
     let tags = tags
         .await
@@ -111,13 +112,14 @@ async fn untag(call: &Call<'_>, resource: &Resource) -> Result<Reply> {
     change(call, resource, Action::UntagResource, &named).await
 }
 
-/// Sets or removes the tags named. Another change in between raises the bucket's settings version, and this one begins again.
+/// Sets or removes the given tags. A concurrent change increments the bucket's settings version, which causes
+/// a retry.
 async fn change(call: &Call<'_>, resource: &Resource, action: Action, named: &Tags) -> Result<Reply> {
-    let mut need = Need::bucket(action, &resource.bucket);
+    let mut need = RequiredPermission::bucket(action, &resource.bucket);
     need.details.tags.clone_from(&named.0);
     let needs = [need];
-    let done = call.decided_needing(&resource.bucket, &needs, |actor, bucket| async move {
-        let Tags(mut tags) = stored(call, &bucket).await?;
+    let result = call.run_authorized_for(&resource.bucket, &needs, |actor, bucket| async move {
+        let Tags(mut tags) = load_tags(call, &bucket).await?;
         tags.retain(|(key, _)| named.0.iter().all(|(other, _)| other != key));
         if action == Action::TagResource {
             tags.extend_from_slice(&named.0);
@@ -129,12 +131,12 @@ async fn change(call: &Call<'_>, resource: &Resource, action: Action, named: &Ta
             .set_bucket_document(actor, bucket_ref(&bucket), Tagging, document)
             .await?)
     });
-    let done = done.map_err(|error| write_error(error, &WriteCondition::Always));
-    audited(call, &resource.bucket, done.boxed()).await?;
+    let result = result.map_err(|error| write_error(error, &WriteCondition::Always));
+    audited(call, &resource.bucket, result.boxed()).await?;
     Ok(deleted())
 }
 
-async fn stored(call: &Call<'_>, bucket: &Bucket) -> std::result::Result<Tags, PutError<S3Error>> {
+async fn load_tags(call: &Call<'_>, bucket: &Bucket) -> std::result::Result<Tags, PutError<S3Error>> {
     match call.store.bucket_document(bucket, Tagging).await? {
         Some(document) => {
             Tags::parse_document(document.as_bytes(), BUCKET_TAGS_MAX).map_err(PutError::Refused)

@@ -1,9 +1,9 @@
 //! ListMultipartUploads and ListParts.
 
-use super::listing::{held, memory};
+use super::listing::{reserve_listing_memory, with_reservation};
 use super::multipart::open_upload;
-use super::operation::Here::Yes;
-use super::operation::{Handler, Operation, Work, answer_bodiless};
+use super::operation::Support::Yes;
+use super::operation::{Dispatch, Handler, Operation, respond_without_body};
 use crate::api::limits::LISTED_BYTES;
 use crate::api::s3::call::Call;
 use crate::api::s3::call::errors::write_error;
@@ -13,16 +13,16 @@ use ullage_model::ids::UploadRef;
 use ullage_model::namespace::lookup::{UploadedPart, UploadsRequest};
 use ullage_model::namespace::rows::UploadRow3;
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::answer::{ListPartsAnswer, ListUploadsAnswer, Owner, PartEntry, UploadEntry};
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::{algorithm, etag, kind, object_checksum, parse_upload_id, time, upload_id};
-use ullage_s3_protocol::requests::needs::Needs;
+use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::requests::uploads::{ListMultipartUploads, ListParts};
+use ullage_s3_protocol::responses::{ListPartsResponse, ListUploadsResponse, Owner, PartEntry, UploadEntry};
 use ullage_s3_protocol::{Reply, Result, owners};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Yes("prefix, delimiter, both markers, `max-uploads` 0 to 1000, `encoding-type=url`"),
+        support: Yes("prefix, delimiter, both markers, `max-uploads` 0 to 1000, `encoding-type=url`"),
         parameters: &[
             "prefix",
             "delimiter",
@@ -31,41 +31,42 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "max-uploads",
             "encoding-type",
         ],
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: ListMultipartUploads::read,
-            needs: |it| Needs::of_bucket(Action::ListBucketMultipartUploads, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, list(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::ListBucketMultipartUploads, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, list(call, it)),
         }),
         ..Operation::new("ListMultipartUploads", Get.bucket(&["uploads"]))
     },
     Operation {
-        here: Yes("`part-number-marker`, `max-parts` 0 to 1000; checksums where the upload asked for them"),
+        support: Yes(
+            "`part-number-marker`, `max-parts` 0 to 1000; includes checksums if the upload requested them",
+        ),
         parameters: &["part-number-marker", "max-parts"],
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: ListParts::read,
             needs: |it| {
-                Needs::of_object(
+                RequiredPermissions::of_object(
                     Action::ListMultipartUploadParts,
                     &it.upload.bucket,
                     &it.upload.key,
                 )
             },
-            perform: |call, body, it| answer_bodiless(body, parts(call, it)),
+            perform: |call, body, it| respond_without_body(body, parts(call, it)),
         }),
         ..Operation::new("ListParts", Get.object(&["uploadId"]))
     },
 ];
 
-/// ListMultipartUploads.
 async fn list(call: &Call<'_>, request: &ListMultipartUploads) -> Result<Reply> {
-    let memory = memory(call, request.max_uploads, LISTED_BYTES.0).await?;
+    let memory = reserve_listing_memory(call, request.max_uploads, LISTED_BYTES.0).await?;
     let after = match &request.upload_id_marker {
         _ if request.key_marker.is_empty() => None,
         None => Some((request.key_marker.clone(), None)),
         Some(marker) => Some((request.key_marker.clone(), Some(parse_upload_id(marker)?.upload))),
     };
-    let page = call.decided(&request.bucket, |_, bucket| {
-        let asked = UploadsRequest {
+    let page = call.run_authorized(&request.bucket, |_, bucket| {
+        let query = UploadsRequest {
             bucket: bucket.bucket,
             prefix: request.prefix.clone(),
             delimiter: request.delimiter.clone().unwrap_or_default(),
@@ -73,7 +74,7 @@ async fn list(call: &Call<'_>, request: &ListMultipartUploads) -> Result<Reply> 
             limit: request.max_uploads as usize,
         };
         async move {
-            let page = call.store.uploads(&bucket, asked).await?;
+            let page = call.store.uploads(&bucket, query).await?;
             Ok((page, bucket))
         }
     });
@@ -89,16 +90,16 @@ async fn list(call: &Call<'_>, request: &ListMultipartUploads) -> Result<Reply> 
             .await?;
         uploads.push(entry(row, initiator, owner));
     }
-    let answer = ListUploadsAnswer {
+    let response = ListUploadsResponse {
         next: page.next.map(|(key, upload)| {
-            // The page ends with this very upload, so its random half is known.
+            // The page ends with this upload, so the random half of its ID is known.
             let name = upload.map(|upload| upload_id(UploadRef { upload, random }));
             (key, name)
         }),
         uploads,
         common_prefixes: page.common_prefixes,
     };
-    Ok(held(memory, answer.into_reply(request)))
+    Ok(with_reservation(memory, response.into_reply(request)))
 }
 
 fn entry(row: UploadRow3, initiator: Owner, owner: Owner) -> UploadEntry {
@@ -116,18 +117,20 @@ fn entry(row: UploadRow3, initiator: Owner, owner: Owner) -> UploadEntry {
     }
 }
 
-/// ListParts.
 async fn parts(call: &Call<'_>, request: &ListParts) -> Result<Reply> {
-    let memory = memory(call, request.max_parts, LISTED_BYTES.0).await?;
+    let memory = reserve_listing_memory(call, request.max_parts, LISTED_BYTES.0).await?;
     let bucket = call.bucket(&request.upload.bucket).await?;
     let (upload, row) = open_upload(call, &bucket, &request.upload).await?;
     let limit = request.max_parts as usize;
     let parts = call.store.parts(upload, request.part_number_marker, limit).await;
     let (parts, more) = parts.map_err(s3_error)?;
-    let is_shown = row.checksum.is_some();
-    let answer = ListPartsAnswer {
-        parts: parts.into_iter().map(|part| part_entry(part, is_shown)).collect(),
-        more: more && limit > 0,
+    let shows_checksums = row.checksum.is_some();
+    let response = ListPartsResponse {
+        parts: parts
+            .into_iter()
+            .map(|part| part_entry(part, shows_checksums))
+            .collect(),
+        is_truncated: more && limit > 0,
         initiator: call.named_owner(row.creator).await?,
         owner: call
             .named_owner(owners::of_object(&bucket, row.creator, &row.metadata))
@@ -135,12 +138,15 @@ async fn parts(call: &Call<'_>, request: &ListParts) -> Result<Reply> {
         storage_class: row.class,
         checksum: row.checksum.map(|(named, of)| (algorithm(named), kind(of))),
     };
-    let abort = super::lifecycle::abort(&bucket, &row.key, row.initiated);
-    Ok(held(memory, answer.into_reply(request).with_headers(abort)))
+    let abort = super::lifecycle::abort_headers(&bucket, &row.key, row.initiated);
+    Ok(with_reservation(
+        memory,
+        response.into_reply(request).with_headers(abort),
+    ))
 }
 
-fn part_entry(part: UploadedPart, is_shown: bool) -> PartEntry {
-    let checksum = part.checksum.filter(|_| is_shown);
+fn part_entry(part: UploadedPart, shows_checksums: bool) -> PartEntry {
+    let checksum = part.checksum.filter(|_| shows_checksums);
     PartEntry {
         number: part.number,
         etag: etag(&part.etag),

@@ -1,9 +1,9 @@
-//! Versions: which one a client means, what it is told when that is not there, whether a bucket keeps old ones, and
-//! ListObjectVersions.
+//! Versioning: resolving the version that a client names, the errors for missing versions, a bucket's
+//! versioning state, and ListObjectVersions.
 
-use super::listing::{held, memory};
-use super::operation::Here::Yes;
-use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
+use super::listing::{reserve_listing_memory, with_reservation};
+use super::operation::Support::Yes;
+use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
 use crate::api::limits::LISTED_BYTES;
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::owners::OtherWriters;
@@ -20,46 +20,48 @@ use ullage_model::namespace::lookup::{ListedVersion, VersionsRequest};
 use ullage_model::namespace::rows::Versioning;
 use ullage_model::rejection::Rejection;
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::answer::{
-    ListVersionsAnswer, ListedObject, VersionListEntry, bucket_versioning, hidden_by_delete_marker,
-    is_delete_marker,
-};
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::{algorithm, etag, kind, time};
 use ullage_s3_protocol::limits::VERSIONING_BODY_MAX;
 use ullage_s3_protocol::requests::BucketRequest;
 use ullage_s3_protocol::requests::listing::ListObjectVersions;
-use ullage_s3_protocol::requests::needs::Needs;
-use ullage_s3_protocol::versioning::{VersioningStatus, shown, version_name};
+use ullage_s3_protocol::requests::needs::RequiredPermissions;
+use ullage_s3_protocol::responses::{
+    ListVersionsResponse, ListedObject, VersionListEntry, bucket_versioning, delete_marker_not_allowed,
+    hidden_by_delete_marker,
+};
+use ullage_s3_protocol::versioning::{VersioningStatus, format_version_id, version_name};
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Yes("without `Status` where it was never set"),
-        work: Work::Handler(&Handler {
+        support: Yes("omits `Status` if versioning was never configured"),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::GetBucketVersioning, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, get(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketVersioning, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, get(call, it)),
         }),
         ..Operation::new("GetBucketVersioning", Get.bucket(&["versioning"]))
     },
     Operation {
-        here: Yes(
-            "Enabled and Suspended; MFA delete is 501. A version id is 32 hexadecimal digits; what was \
-             made while versioning was off or suspended is `null`, once for each key",
+        support: Yes(
+            "Enabled and Suspended; MFA delete returns 501. A version ID is 32 hexadecimal digits. An \
+             object written while versioning is off or suspended has the version ID `null`, and each key \
+             has at most one such version",
         ),
         body: document(VERSIONING_BODY_MAX),
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::PutBucketVersioning, &it.bucket),
-            perform: |call, body, it| answer(put(call, body, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketVersioning, &it.bucket),
+            perform: |call, body, it| respond(put(call, body, it)),
         }),
         ..Operation::new("PutBucketVersioning", Put.bucket(&["versioning"]))
     },
     Operation {
-        here: Yes(
+        support: Yes(
             "prefix, delimiter, `key-marker`, `version-id-marker`, `max-keys` 0 to 1000, \
-             `encoding-type=url`; by key, newest first, versions and delete markers interleaved",
+             `encoding-type=url`; sorted by key, newest first, with versions and delete markers \
+             interleaved",
         ),
         parameters: &[
             "prefix",
@@ -69,19 +71,19 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "max-keys",
             "encoding-type",
         ],
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: ListObjectVersions::read,
-            needs: |it| Needs::of_bucket(Action::ListBucketVersions, &it.scope.bucket),
-            perform: |call, body, it| answer_bodiless(body, list(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::ListBucketVersions, &it.scope.bucket),
+            perform: |call, body, it| respond_without_body(body, list(call, it)),
         }),
         ..Operation::new("ListObjectVersions", Get.bucket(&["versions"]))
     },
 ];
 
-/// What was found under a key, or under the version named.
+/// Unwraps the result of looking up a key or a named version.
 ///
 /// # Errors
-/// NoSuchKey or NoSuchVersion; MethodNotAllowed when the version named is a delete marker.
+/// NoSuchKey or NoSuchVersion; MethodNotAllowed if the named version is a delete marker.
 pub(super) fn found<T>(
     lookup: Lookup<T>,
     method: &'static str,
@@ -93,9 +95,11 @@ pub(super) fn found<T>(
         (Lookup::Nothing, None) => Err(no_such_key(key)),
         (Lookup::Nothing, Some(version_id)) => Err(no_such_version(key, version_id)),
         (Lookup::DeleteMarker(row), None) => Err(hidden_by_delete_marker(key, &row.name().to_string())),
-        (Lookup::DeleteMarker(row), Some(version_id)) => {
-            Err(is_delete_marker(method, version_id, Some(time(row.modified))))
-        }
+        (Lookup::DeleteMarker(row), Some(version_id)) => Err(delete_marker_not_allowed(
+            method,
+            version_id,
+            Some(time(row.modified)),
+        )),
     }
 }
 
@@ -105,8 +109,8 @@ pub(super) fn no_such_version(key: &str, version_id: &str) -> S3Error {
         .with("VersionId", version_id)
 }
 
-/// The answer to a change of an object or of the version named that was not made.
-pub(super) fn change_undone(
+/// Converts a failed update of an object or a named version to an S3 error.
+pub(super) fn update_error(
     error: PutError<S3Error>,
     method: &'static str,
     key: &str,
@@ -118,15 +122,14 @@ pub(super) fn change_undone(
             no_such_version(key, version_id)
         }
         (PutError::Failed(Error::Rejected(Rejection::DeleteMarker)), Some(version_id)) => {
-            is_delete_marker(method, version_id, None)
+            delete_marker_not_allowed(method, version_id, None)
         }
         (error, _) => write_error(error, &WriteCondition::Always),
     }
 }
 
-/// GetBucketVersioning.
 async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let bucket = super::bucket_documents::fresh(call, &request.bucket).await?;
+    let bucket = super::bucket_documents::fresh_bucket(call, &request.bucket).await?;
     Ok(bucket_versioning(match bucket.versioning {
         Versioning::Off => None,
         Versioning::Enabled => Some(VersioningStatus::Enabled),
@@ -134,33 +137,31 @@ async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
     }))
 }
 
-/// PutBucketVersioning.
 async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
     let versioning = match VersioningStatus::parse_document(&body.document().await?)? {
         VersioningStatus::Enabled => Versioning::Enabled,
         VersioningStatus::Suspended => Versioning::Suspended,
     };
-    let done = call.decided(&request.bucket, |actor, bucket| async move {
+    let result = call.run_authorized(&request.bucket, |actor, bucket| async move {
         let set = call.store.set_versioning(actor, bucket_ref(&bucket), versioning);
         Ok(set.await?)
     });
-    let done = done.map_err(|error| match error {
+    let result = result.map_err(|error| match error {
         PutError::Failed(Error::Rejected(Rejection::Lock(_))) => S3Error::new(
             ErrorCode::InvalidBucketState,
             "An Object Lock configuration is present on this bucket, so the versioning state cannot be changed.",
         ),
         error => write_error(error, &WriteCondition::Always),
     });
-    audited(call, &request.bucket, done.boxed()).await?;
+    audited(call, &request.bucket, result.boxed()).await?;
     Ok(Reply::empty(StatusCode::OK))
 }
 
-/// ListObjectVersions.
 async fn list(call: &Call<'_>, request: &ListObjectVersions) -> Result<Reply> {
     let scope = &request.scope;
     let marker = version_name(request.version_id_marker.as_deref())?;
-    let memory = memory(call, scope.max_keys, LISTED_BYTES.0).await?;
-    let page = call.decided(&scope.bucket, |_, bucket| async move {
+    let memory = reserve_listing_memory(call, scope.max_keys, LISTED_BYTES.0).await?;
+    let page = call.run_authorized(&scope.bucket, |_, bucket| async move {
         let after = Some(request.key_marker.clone()).filter(|key| !key.is_empty());
         let query = VersionsRequest {
             bucket: bucket.bucket,
@@ -176,22 +177,22 @@ async fn list(call: &Call<'_>, request: &ListObjectVersions) -> Result<Reply> {
         .await
         .map_err(|error| write_error(error, &WriteCondition::Always))?;
     let mut other_writers = OtherWriters::default();
-    for (place, (key, _, listed)) in page.versions.iter().enumerate() {
+    for (index, (key, _, listed)) in page.versions.iter().enumerate() {
         if let ListedVersion::Object(row) = listed {
-            other_writers.note(&bucket, place, key, row);
+            other_writers.note(&bucket, index, key, row);
         }
     }
     let mut entries: Vec<VersionListEntry> = page.versions.into_iter().map(entry).collect();
-    for (place, owner) in other_writers.owners(call, &bucket).await? {
-        entries[place].owner = Some(owner);
+    for (index, owner) in other_writers.owners(call, &bucket).await? {
+        entries[index].owner = Some(owner);
     }
-    let answer = ListVersionsAnswer {
+    let response = ListVersionsResponse {
         entries,
         common_prefixes: page.common_prefixes,
         owner: call.named_owner(bucket.creator).await?,
-        next: page.next.map(|(key, version)| (key, shown(version))),
+        next: page.next.map(|(key, version)| (key, format_version_id(version))),
     };
-    Ok(held(memory, answer.into_reply(request)))
+    Ok(with_reservation(memory, response.into_reply(request)))
 }
 
 fn entry((key, is_latest, listed): (String, bool, ListedVersion)) -> VersionListEntry {

@@ -1,52 +1,53 @@
-//! A bucket's website configuration, and the redirects of single objects. Visitors are served by [`super::website_visits`].
+//! A bucket's website configuration, and per-object redirects. Website requests are served by
+//! [`super::website_endpoint`].
 
 use super::bucket_documents;
-use super::operation::Here::Yes;
-use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
+use super::operation::Support::Yes;
+use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use http::StatusCode;
 use ullage_model::limits::BUCKET_DOCUMENT_BYTES_MAX;
 use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::answer::deleted;
 use ullage_s3_protocol::requests::BucketRequest;
-use ullage_s3_protocol::requests::needs::Needs;
+use ullage_s3_protocol::requests::needs::RequiredPermissions;
+use ullage_s3_protocol::responses::deleted;
 use ullage_s3_protocol::website::{ROOT, Website};
 use ullage_s3_protocol::xml::Element;
 use ullage_s3_protocol::{ErrorCode, Reply, Result};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Yes(
-            "index and error documents, redirects, 50 routing rules; [served](website.md) under `website_domain`",
+        support: Yes(
+            "index and error documents, redirects, up to 50 routing rules; [served](../using-s3/website.md) under `website_domain`",
         ),
         body: document(BUCKET_DOCUMENT_BYTES_MAX as u64),
-        work: Work::Handler(&Handler {
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::PutBucketWebsite, &it.bucket),
-            perform: |call, body, it| answer(put(call, body, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketWebsite, &it.bucket),
+            perform: |call, body, it| respond(put(call, body, it)),
         }),
         ..Operation::new("PutBucketWebsite", Put.bucket(&["website"]))
     },
     Operation {
-        here: Yes("NoSuchWebsiteConfiguration when there is none"),
-        work: Work::Handler(&Handler {
+        support: Yes("returns NoSuchWebsiteConfiguration if none is set"),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::GetBucketWebsite, &it.bucket),
+            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketWebsite, &it.bucket),
             perform: |call, body, it| {
                 let absent = ErrorCode::NoSuchWebsiteConfiguration;
-                answer_bodiless(body, bucket_documents::get(call, it, KIND, absent))
+                respond_without_body(body, bucket_documents::get(call, it, KIND, absent))
             },
         }),
         ..Operation::new("GetBucketWebsite", Get.bucket(&["website"]))
     },
     Operation {
-        here: Yes(""),
-        work: Work::Handler(&Handler {
+        support: Yes(""),
+        dispatch: Dispatch::Handler(&Handler {
             read: BucketRequest::read,
-            needs: |it| Needs::of_bucket(Action::DeleteBucketWebsite, &it.bucket),
-            perform: |call, body, it| answer_bodiless(body, delete(call, it)),
+            needs: |it| RequiredPermissions::of_bucket(Action::DeleteBucketWebsite, &it.bucket),
+            perform: |call, body, it| respond_without_body(body, delete(call, it)),
         }),
         ..Operation::new("DeleteBucketWebsite", Delete.bucket(&["website"]))
     },

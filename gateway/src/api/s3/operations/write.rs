@@ -1,9 +1,10 @@
-//! Operations that bring bytes: PutObject and UploadPart. The body is decoded and verified while the data path
-//! pulls it; what it becomes is said after its last byte, so that a wrong digest changes nothing.
+//! PutObject and UploadPart, the operations that upload data. The body is decoded and verified as the data
+//! path reads it. The object or part is committed only after the last byte, so a digest mismatch changes
+//! nothing.
 
 use super::multipart::open_upload;
-use super::operation::Here::{Partly, Yes};
-use super::operation::{Handler, Operation, Work, answer};
+use super::operation::Support::{Partly, Yes};
+use super::operation::{Dispatch, Handler, Operation, respond};
 use super::{append, encryption, headers, object_options};
 use crate::api::io::request_body::{ByteSource, DecodedBody, RequestBody};
 use crate::api::reservations::RESERVATION_HEADER;
@@ -24,45 +25,45 @@ use ullage_model::namespace::lifecycle::Subject;
 use ullage_model::namespace::request::Actor;
 use ullage_model::namespace::rows::Metadata;
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::answer::{StoredAnswer, WrittenPart};
 use ullage_s3_protocol::body::BodyDigests;
 use ullage_s3_protocol::checksum::ChecksumAlgorithm;
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::{
     DEFAULT_CLASS, algorithm, conditions, etag, kind, object_checksum, row_checksum, row_metadata,
 };
-use ullage_s3_protocol::requests::needs::Needs;
+use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::requests::write::{OFFSET, PutObject, UploadPart};
-use ullage_s3_protocol::versioning::shown;
-use ullage_s3_protocol::{BodyPlan, BodyUse, ErrorCode, Reply, Result, S3Error, WantedDigests, sse};
+use ullage_s3_protocol::responses::{PutObjectResponse, UploadPartResponse};
+use ullage_s3_protocol::versioning::format_version_id;
+use ullage_s3_protocol::{BodyPlan, BodyUse, ErrorCode, Reply, RequiredDigests, Result, S3Error, sse};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     PUT_OBJECT,
     Operation {
-        here: Yes(
-            "Content-MD5, the ten checksums in header or trailer, all payload kinds; where the upload \
-             asked for a `COMPOSITE` checksum, every part must come with its own; SSE-C",
+        support: Yes(
+            "Content-MD5, all ten checksum algorithms in a header or trailer, all payload types, SSE-C; \
+             if the upload uses a `COMPOSITE` checksum, every part must include its own",
         ),
         body: BodyUse::Object,
         headers: &[RESERVATION_HEADER, sse::CUSTOMER_ALGORITHM],
-        refuses: &[headers::INTO_OBJECT],
-        work: Work::Handler(&Handler {
+        rejects: &[headers::WRITE_AT_OFFSET],
+        dispatch: Dispatch::Handler(&Handler {
             read: UploadPart::read,
-            needs: |it| Needs::of_object(Action::PutObject, &it.upload.bucket, &it.upload.key),
-            perform: |call, body, it| answer(upload_part(call, body, it)),
+            needs: |it| RequiredPermissions::of_object(Action::PutObject, &it.upload.bucket, &it.upload.key),
+            perform: |call, body, it| respond(upload_part(call, body, it)),
         }),
         ..Operation::new("UploadPart", Put.object(&["partNumber", "uploadId"]))
     },
 ];
 
-/// PutObject, whose headers are fields of forms too.
+/// A separate constant, because PostObject accepts the same headers as form fields.
 pub(crate) const PUT_OBJECT: Operation = Operation {
-    here: Partly(
-        "Content-MD5, the ten checksums in header or trailer (CRC64NVME is made if none is sent), all \
-         payload kinds, with or without a length, `If-Match` and `If-None-Match` with `*` and ETags, user \
-         metadata, tags, system headers, storage classes of the FAT, [SSE-S3, SSE-KMS and SSE-C](encryption.md), \
-         ACLs and grants, [object lock](object-lock.md), website redirects, `x-amz-write-offset-bytes`; \
-         `aws:kms:dsse` and event holds are 501",
+    support: Partly(
+        "Content-MD5, all ten checksum algorithms in a header or trailer (CRC64NVME is computed if none \
+         is sent), all payload types, with or without a length, `If-Match` and `If-None-Match` with `*` \
+         and ETags, user metadata, tags, system headers, the storage classes defined in the FAT, \
+         [SSE-S3, SSE-KMS and SSE-C](../using-s3/encryption.md), ACLs and grants, [object lock](../using-s3/object-lock.md), \
+         website redirects, `x-amz-write-offset-bytes`; `aws:kms:dsse` and event holds return 501",
     ),
     body: BodyUse::Object,
     headers: &[
@@ -79,49 +80,49 @@ pub(crate) const PUT_OBJECT: Operation = Operation {
         "x-amz-storage-class",
         RESERVATION_HEADER,
     ],
-    refuses: &[headers::CONTENT_RANGE, headers::EVENT_HOLD],
+    rejects: &[headers::CONTENT_RANGE, headers::EVENT_HOLD],
     conditional: true,
-    work: Work::Handler(&Handler {
+    dispatch: Dispatch::Handler(&Handler {
         read: PutObject::read,
         needs: PutObject::needs,
-        perform: |call, body, it| answer(put(call, body, it)),
+        perform: |call, body, it| respond(put(call, body, it)),
     }),
     ..Operation::new("PutObject", Put.object(&[]))
 };
 
-/// The checksum that is made when the client sends none, as S3 does.
+/// The checksum that is computed if the client sends none, as in S3.
 pub(super) const DEFAULT_CHECKSUM: ChecksumAlgorithm = ChecksumAlgorithm::Crc64Nvme;
 
-/// PutObject.
 async fn put(call: &Call<'_>, body: Body<'_>, request: &PutObject) -> Result<Reply> {
     match request.offset {
-        // On the heap, as few requests append.
+        // Boxed, because few requests append.
         Some(offset) => Box::pin(append::append(call, body, request, offset)).await,
         None => put_whole(call, body, request).await,
     }
 }
 
 pub(super) async fn put_whole(call: &Call<'_>, body: Body<'_>, request: &PutObject) -> Result<Reply> {
-    let (answer, version) = store_object(call, (body.wire, body.plan), request).await?;
-    Ok(answer.into_reply().with_version(version))
+    let (response, version) = store_object(call, (body.wire, body.plan), request).await?;
+    Ok(response.into_reply().with_version(version))
 }
 
-/// Stores the bytes that come from `source` as an object. With the answer comes its version, if that has a name.
+/// Stores the data from `source` as an object. Returns the response, and the version ID if there is one to
+/// report.
 pub(super) async fn store_object<S: ByteSource>(
     call: &Call<'_>,
     (source, plan): (&mut S, BodyPlan),
     request: &PutObject,
-) -> Result<(StoredAnswer, Option<String>)> {
-    // A form that means to append must not replace the object.
+) -> Result<(PutObjectResponse, Option<String>)> {
+    // A form that requests an append must not overwrite the object.
     if request.offset.is_some() {
-        return Err(S3Error::header_not_offered(OFFSET));
+        return Err(S3Error::unsupported_header(OFFSET));
     }
     let bucket = call.bucket(&request.bucket).await?;
     let mut metadata = row_metadata(request.headers.clone(), request.tags.clone());
     object_options::apply(&request.options, call, &call.caller, &bucket, &mut metadata).await?;
-    call.require_checksum(plan.promised_checksum().algorithm())
+    call.require_checksum(plan.declared_checksum().algorithm())
         .await?;
-    // A condition that does not hold is to be heard of first.
+    // A conditional write skips the early quota check, because a failed condition must be reported first.
     if matches!(request.condition, WriteCondition::Always) {
         quota::check(call, &bucket, &request.key, plan.decoded_length()).await?;
     }
@@ -131,15 +132,15 @@ pub(super) async fn store_object<S: ByteSource>(
             .clone()
             .unwrap_or_else(|| DEFAULT_CLASS.to_owned()),
         bytes: plan.decoded_length(),
-        reserved: call.reserved().await?,
+        reserved: call.requested_reservation().await?,
         request_id: call.request_id,
     };
-    let wanted = WantedDigests {
+    let wanted = RequiredDigests {
         md5: true,
         checksum: Some(DEFAULT_CHECKSUM),
     };
-    let asked = &request.options.encryption;
-    let sealing = encryption::sealing(asked, call, &bucket).await?;
+    let requested_encryption = &request.options.encryption;
+    let sealing = encryption::sealing(requested_encryption, call, &bucket).await?;
     let mut upload = ObjectUpload {
         call,
         sealing,
@@ -155,11 +156,11 @@ pub(super) async fn store_object<S: ByteSource>(
         key: &request.key,
         bytes: stored.bytes,
         tags: &request.tags.0,
-        made: stored.modified,
+        created: stored.modified,
     };
-    let mut headers = sse::describe(&upload.metadata, asked.customer_key());
+    let mut headers = sse::describe(&upload.metadata, requested_encryption.customer_key());
     headers.extend(super::lifecycle::expiration(&upload.bucket, subject));
-    let answer = StoredAnswer {
+    let response = PutObjectResponse {
         headers,
         etag: etag(&stored.etag),
         checksum: stored
@@ -168,34 +169,36 @@ pub(super) async fn store_object<S: ByteSource>(
             .and_then(object_checksum)
             .map(|object| object.checksum),
     };
-    Ok((answer, shown(stored.version)))
+    Ok((response, format_version_id(stored.version)))
 }
 
-/// UploadPart.
 async fn upload_part(call: &Call<'_>, body: Body<'_>, request: &UploadPart) -> Result<Reply> {
     let bucket = call.bucket(&request.upload.bucket).await?;
     let (upload_ref, row) = open_upload(call, &bucket, &request.upload).await?;
-    let of_upload = row.checksum.map(|(named, _)| algorithm(named));
+    let upload_algorithm = row.checksum.map(|(named, _)| algorithm(named));
     let checksum = row.checksum.map(|(named, of)| (algorithm(named), kind(of)));
     body.plan.check_upload_checksum(checksum)?;
-    call.require_checksum(body.plan.promised_checksum().algorithm())
+    call.require_checksum(body.plan.declared_checksum().algorithm())
         .await?;
     let customer_key = request.customer_key.as_ref();
     encryption::check_not_blocked(&bucket, customer_key)?;
-    let sealing = encryption::like(call, &row.metadata, customer_key).await?;
+    let sealing = encryption::sealing_of_existing(call, &row.metadata, customer_key).await?;
     let part = (upload_ref, request.part_number);
     quota::check_part(call, &bucket, part, body.plan.decoded_length()).await?;
-    // A checksum that nobody asked for is made for the whole object's sake, and not shown.
-    let is_shown = of_upload.or(body.plan.promised_checksum().algorithm()).is_some();
+    // If the client requested no checksum, one is still computed for the whole object's checksum, but it is
+    // not returned.
+    let returns_checksum = upload_algorithm
+        .or(body.plan.declared_checksum().algorithm())
+        .is_some();
     let put_request = PutRequest {
-        reserved: call.reserved_for_part(&row).await?,
+        reserved: call.reservation_for_part(&row).await?,
         class: row.class,
         bytes: body.plan.decoded_length(),
         request_id: call.request_id,
     };
-    let wanted = WantedDigests {
+    let wanted = RequiredDigests {
         md5: true,
-        checksum: Some(of_upload.unwrap_or(DEFAULT_CHECKSUM)),
+        checksum: Some(upload_algorithm.unwrap_or(DEFAULT_CHECKSUM)),
     };
     let mut upload = PartUpload {
         call,
@@ -209,15 +212,15 @@ async fn upload_part(call: &Call<'_>, body: Body<'_>, request: &UploadPart) -> R
     };
     let stored = call.store.put(&put_request, &mut upload).await;
     let stored = stored.map_err(|error| write_error(error, &WriteCondition::Always))?;
-    let checksum = stored.checksum.filter(|_| is_shown);
-    let answer = WrittenPart {
+    let checksum = stored.checksum.filter(|_| returns_checksum);
+    let response = UploadPartResponse {
         etag: etag(&stored.etag),
         checksum: checksum
             .as_ref()
             .and_then(object_checksum)
             .map(|object| object.checksum),
     };
-    Ok(answer
+    Ok(response
         .into_reply()
         .with_encryption(sse::describe(&row.metadata, customer_key)))
 }
@@ -229,7 +232,7 @@ pub(super) fn md5_of(digests: &BodyDigests) -> Result<Etag> {
         .ok_or_else(|| ErrorCode::InternalError.into())
 }
 
-/// A body on its way to become an object.
+/// An upload that stores the request body as an object.
 struct ObjectUpload<'a, S> {
     call: &'a Call<'a>,
     body: DecodedBody<'a, S>,
@@ -255,7 +258,7 @@ impl<S: ByteSource> Upload for ObjectUpload<'_, S> {
     async fn finish(&mut self, stale: bool) -> Result<ObjectFinish> {
         let digests = self.body.digests()?;
         if stale {
-            let (caller, bucket) = self.call.decide_anew(&self.bucket.name).await?;
+            let (caller, bucket) = self.call.reauthorize(&self.bucket.name).await?;
             object_options::apply(
                 &self.request.options,
                 self.call,
@@ -280,7 +283,7 @@ impl<S: ByteSource> Upload for ObjectUpload<'_, S> {
     }
 }
 
-/// A body on its way to become a part.
+/// An upload that stores the request body as a part.
 struct PartUpload<'a> {
     call: &'a Call<'a>,
     body: DecodedBody<'a, RequestBody>,
@@ -307,7 +310,7 @@ impl Upload for PartUpload<'_> {
     async fn finish(&mut self, stale: bool) -> Result<PartFinish> {
         let digests = self.body.digests()?;
         if stale {
-            let (caller, bucket) = self.call.decide_anew(&self.bucket.name).await?;
+            let (caller, bucket) = self.call.reauthorize(&self.bucket.name).await?;
             (self.actor, self.bucket) = (caller.actor, bucket);
         }
         Ok(PartFinish {

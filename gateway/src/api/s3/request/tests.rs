@@ -1,4 +1,4 @@
-//! Requests as clients send them, and what becomes of each field.
+//! Tests that each field of a client's request is parsed correctly.
 
 use super::*;
 use crate::api::s3::testing::request;
@@ -17,14 +17,14 @@ use ullage_s3_protocol::requests::write::{PutObject, UploadPart};
 use ullage_s3_protocol::requests::{BucketRequest, UploadRequest};
 use ullage_s3_protocol::token::Position;
 
-fn understood(method: &str, target: &str, headers: &[(&str, &str)]) -> Request {
+fn parse_ok(method: &str, target: &str, headers: &[(&str, &str)]) -> Request {
     match request(method, target, headers) {
         Ok(request) => request,
         Err(error) => panic!("{method} {target} {headers:?}: {error}"),
     }
 }
 
-fn check_refused(method: &str, target: &str, headers: &[(&str, &str)], code: ErrorCode) {
+fn assert_rejected(method: &str, target: &str, headers: &[(&str, &str)], code: ErrorCode) {
     let got = request(method, target, headers)
         .map(|request| request.operation.name)
         .map_err(|e| e.code());
@@ -40,7 +40,7 @@ fn upload() -> UploadRequest {
 }
 
 #[test]
-fn put_object_reads_all_its_fields() {
+fn put_object_parses_all_fields() {
     let request = request(
         "PUT",
         "/buck/a%20b?x-id=PutObject",
@@ -72,7 +72,7 @@ fn put_object_reads_all_its_fields() {
 }
 
 #[test]
-fn what_acts_and_is_not_offered_is_refused() {
+fn rejects_unsupported_headers_and_parameters() {
     let length = ("content-length", "0");
     for (name, value) in [
         ("x-amz-server-side-encryption", "aws:kms:dsse"),
@@ -82,20 +82,20 @@ fn what_acts_and_is_not_offered_is_refused() {
         ("content-range", "bytes 0-1/2"),
         ("if-unmodified-since", "Wed, 21 Oct 2015 07:28:00 GMT"),
     ] {
-        check_refused(
+        assert_rejected(
             "PUT",
             "/buck/k",
             &[length, (name, value)],
             ErrorCode::NotImplemented,
         );
     }
-    check_refused(
+    assert_rejected(
         "PUT",
         "/buck/k",
         &[length, ("x-amz-server-side-encryption", "x")],
         ErrorCode::InvalidArgument,
     );
-    check_refused(
+    assert_rejected(
         "PUT",
         "/buck/k",
         &[length, ("x-amz-storage-class", "")],
@@ -108,32 +108,32 @@ fn what_acts_and_is_not_offered_is_refused() {
         "/buck/k?uploads",
         "/buck/k?x-ullage-release",
     ] {
-        check_refused("PUT", target, &[length], ErrorCode::NotImplemented);
+        assert_rejected("PUT", target, &[length], ErrorCode::NotImplemented);
     }
-    check_refused("GET", "/buck/k?uploads", &[], ErrorCode::NotImplemented);
-    check_refused("HEAD", "/buck/k?uploads", &[], ErrorCode::NotImplemented);
+    assert_rejected("GET", "/buck/k?uploads", &[], ErrorCode::NotImplemented);
+    assert_rejected("HEAD", "/buck/k?uploads", &[], ErrorCode::NotImplemented);
     let key = ("x-amz-server-side-encryption-customer-key", "k");
     for (method, target) in [
         ("GET", "/buck/k"),
         ("HEAD", "/buck/k"),
         ("PUT", "/buck/k?partNumber=1&uploadId=u"),
     ] {
-        check_refused(method, target, &[length, key], ErrorCode::InvalidArgument);
+        assert_rejected(method, target, &[length, key], ErrorCode::InvalidArgument);
     }
-    check_refused(
+    assert_rejected(
         "DELETE",
         "/buck/k",
         &[("if-none-match", "*")],
         ErrorCode::NotImplemented,
     );
-    // What is changed under a condition is not changed without it.
+    // A conditional write must never be applied unconditionally.
     for (method, target) in [
         ("PUT", "/buck/k?partNumber=1&uploadId=u"),
         ("PUT", "/buck/k?tagging"),
         ("POST", "/buck/k?uploads"),
         ("DELETE", "/buck/k?uploadId=u"),
     ] {
-        check_refused(
+        assert_rejected(
             method,
             target,
             &[length, ("if-match", "a")],
@@ -141,14 +141,14 @@ fn what_acts_and_is_not_offered_is_refused() {
         );
     }
     let time = ("x-amz-if-match-last-modified-time", "yesterday");
-    check_refused("DELETE", "/buck/k", &[time], ErrorCode::InvalidArgument);
+    assert_rejected("DELETE", "/buck/k", &[time], ErrorCode::InvalidArgument);
     let size = ("x-amz-if-match-size", "-1");
-    check_refused("DELETE", "/buck/k", &[size], ErrorCode::InvalidArgument);
-    check_refused("DELETE", "/buck", &[("if-match", "a")], ErrorCode::NotImplemented);
-    check_refused("GET", "/buck/k?torrent", &[], ErrorCode::NotImplemented);
-    check_refused("GET", "/BUCK/k", &[], ErrorCode::InvalidBucketName);
-    check_refused("PUT", "/buck/k", &[], ErrorCode::MissingContentLength);
-    check_refused(
+    assert_rejected("DELETE", "/buck/k", &[size], ErrorCode::InvalidArgument);
+    assert_rejected("DELETE", "/buck", &[("if-match", "a")], ErrorCode::NotImplemented);
+    assert_rejected("GET", "/buck/k?torrent", &[], ErrorCode::NotImplemented);
+    assert_rejected("GET", "/BUCK/k", &[], ErrorCode::InvalidBucketName);
+    assert_rejected("PUT", "/buck/k", &[], ErrorCode::MissingContentLength);
+    assert_rejected(
         "GET",
         "/buck/k",
         &[("content-length", "3")],
@@ -157,7 +157,7 @@ fn what_acts_and_is_not_offered_is_refused() {
 }
 
 #[test]
-fn headers_that_s3_does_not_have_or_has_for_other_cases_are_ignored() {
+fn ignores_unknown_and_inapplicable_headers() {
     let length = ("content-length", "0");
     let unknown = [
         ("x-amz-never-heard-of", "1"),
@@ -170,8 +170,8 @@ fn headers_that_s3_does_not_have_or_has_for_other_cases_are_ignored() {
         ("x-amz-api-version", "1999-12-31"),
         ("x-amz-meta-name", "M\u{fc}ller"),
     ];
-    // Each would act somewhere else.
-    let of_others = [
+    // Each of these applies to a different operation.
+    let inapplicable = [
         ("x-amz-grant-read", "id=1"),
         ("x-amz-object-lock-mode", "GOVERNANCE"),
         ("x-amz-server-side-encryption", "aws:kms"),
@@ -191,8 +191,8 @@ fn headers_that_s3_does_not_have_or_has_for_other_cases_are_ignored() {
         ("DELETE", "/buck/k", "DeleteObject"),
         ("DELETE", "/buck/k?uploadId=u", "AbortMultipartUpload"),
     ] {
-        for header in unknown.into_iter().chain(of_others) {
-            let request = understood(method, target, &[header]);
+        for header in unknown.into_iter().chain(inapplicable) {
+            let request = parse_ok(method, target, &[header]);
             assert_eq!(request.operation.name, operation, "{header:?}");
         }
     }
@@ -204,23 +204,23 @@ fn headers_that_s3_does_not_have_or_has_for_other_cases_are_ignored() {
         ("x-amz-object-lock-legal-hold", "OFF"),
         ("x-amz-grant-read", ""),
     ]) {
-        understood("PUT", "/buck/k", &[length, header]);
+        parse_ok("PUT", "/buck/k", &[length, header]);
     }
-    // Reads under a condition that they do not have get what they would get without.
+    // Reads ignore conditional headers that they do not support.
     for target in [
         "/buck?tagging",
         "/buck?list-type=2",
         "/buck/k?acl",
         "/buck/k?uploadId=u",
     ] {
-        understood("GET", target, &[("if-none-match", "\"a\""), ("if-match", "b")]);
+        parse_ok("GET", target, &[("if-none-match", "\"a\""), ("if-match", "b")]);
     }
 }
 
 #[test]
-fn parameters_that_say_nothing_to_the_operation_are_ignored() {
+fn ignores_parameters_that_the_operation_does_not_use() {
     let length = ("content-length", "0");
-    for (method, path, also, operation) in [
+    for (method, path, suffix, operation) in [
         ("GET", "/", "", "ListBuckets"),
         ("PUT", "/buck", "", "CreateBucket"),
         ("HEAD", "/buck", "", "HeadBucket"),
@@ -240,27 +240,27 @@ fn parameters_that_say_nothing_to_the_operation_are_ignored() {
             "x-id=Whatever",
             "x-trace=1",
             "strange",
-            // Known to S3, but no other operation is chosen by them alone.
+            // S3 defines these, but none of them selects another operation on its own.
             "upload-id-marker=a",
             "id=1",
             "annotation-name=a",
         ] {
-            let target = format!("{path}?{ignored}{also}");
-            let understood = request(method, &target, &[length]).map(|request| request.operation.name);
-            assert_eq!(understood, Ok(operation), "{method} {target}");
+            let target = format!("{path}?{ignored}{suffix}");
+            let parsed = request(method, &target, &[length]).map(|request| request.operation.name);
+            assert_eq!(parsed, Ok(operation), "{method} {target}");
         }
     }
-    // Every value but 2 is the first version of the listing.
+    // Any value other than 2 selects ListObjects version 1.
     for other in ["1", "0", "", "two"] {
-        let operation = understood("GET", &format!("/buck?list-type={other}"), &[]);
+        let operation = parse_ok("GET", &format!("/buck?list-type={other}"), &[]);
         assert_eq!(operation.operation.name, "ListObjects", "{other}");
     }
-    understood("GET", "/buck?list-type=2&marker=a", &[]);
-    understood("PUT", "/buck/k?list-type=2", &[length]);
+    parse_ok("GET", "/buck?list-type=2&marker=a", &[]);
+    parse_ok("PUT", "/buck/k?list-type=2", &[length]);
 }
 
 #[test]
-fn a_parameter_that_chooses_an_operation_is_never_ignored() {
+fn never_ignores_parameter_that_selects_an_operation() {
     let length = ("content-length", "0");
     for (method, target) in [
         ("PUT", "/buck/k?annotation&foo"),
@@ -275,20 +275,20 @@ fn a_parameter_that_chooses_an_operation_is_never_ignored() {
         ("GET", "/buck/k?foo&select"),
         ("PUT", "/buck/k?foo&x-ullage-release"),
         ("PUT", "/buck/k?foo&x-amz-object-lock-event-hold=ON"),
-        // Meant all the same, and taken for less it would write or delete something else.
+        // The client's intent is clear, and ignoring these parameters would write or delete the wrong thing.
         ("DELETE", "/buck/k?versionid=1"),
         ("PUT", "/buck/k?partnumber=1&uploadid=u"),
         ("DELETE", "/buck?ownershipcontrols"),
         ("PUT", "/buck/k?append&position=8"),
         ("PUT", "/buck/k?compose"),
     ] {
-        check_refused(method, target, &[length], ErrorCode::NotImplemented);
+        assert_rejected(method, target, &[length], ErrorCode::NotImplemented);
     }
 }
 
 #[test]
-fn get_object_reads_all_its_fields() {
-    let operation = understood(
+fn get_object_parses_all_fields() {
+    let operation = parse_ok(
         "GET",
         "/buck/k?response-content-type=text%2Fhtml&x-id=GetObject",
         &[
@@ -306,9 +306,9 @@ fn get_object_reads_all_its_fields() {
     );
     assert_eq!(read.overrides.content_type.as_deref(), Some("text/html"));
     assert!(read.checksum_mode);
-    let read: ReadObject = understood("HEAD", "/buck/k", &[("range", "bytes=1-2,4-5")]).typed();
+    let read: ReadObject = parse_ok("HEAD", "/buck/k", &[("range", "bytes=1-2,4-5")]).typed();
     assert_eq!((read.range, read.checksum_mode), (None, false));
-    check_refused(
+    assert_rejected(
         "GET",
         "/buck/k",
         &[("x-amz-checksum-mode", "MAYBE")],
@@ -317,9 +317,9 @@ fn get_object_reads_all_its_fields() {
 }
 
 #[test]
-fn buckets() {
+fn parses_bucket_requests() {
     let of_bucket = |method, target| {
-        let request = understood(method, target, &[]);
+        let request = parse_ok(method, target, &[]);
         (request.operation.name, request.typed::<BucketRequest>().bucket)
     };
     let buck = |operation| (operation, "buck".to_owned());
@@ -327,25 +327,25 @@ fn buckets() {
         ("x-amz-acl", "private"),
         ("x-amz-object-ownership", "BucketOwnerEnforced"),
     ];
-    let made = CreateBucket {
+    let expected = CreateBucket {
         bucket: "buck".into(),
         acl: Some(RequestAcl::Canned(CannedAcl::Private.grants())),
         object_lock: false,
         ownership: Some(ObjectOwnership::BucketOwnerEnforced),
     };
-    assert_eq!(understood("PUT", "/buck", &acl).typed::<CreateBucket>(), made);
-    let empty = understood("PUT", "/buck", &[("x-amz-acl", "")]);
+    assert_eq!(parse_ok("PUT", "/buck", &acl).typed::<CreateBucket>(), expected);
+    let empty = parse_ok("PUT", "/buck", &[("x-amz-acl", "")]);
     assert_eq!(empty.typed::<CreateBucket>().acl, None);
     assert_eq!(of_bucket("HEAD", "/buck/"), buck("HeadBucket"));
     assert_eq!(of_bucket("DELETE", "/buck"), buck("DeleteBucket"));
     assert_eq!(of_bucket("GET", "/buck?location"), buck("GetBucketLocation"));
-    check_refused(
+    assert_rejected(
         "PUT",
         "/buck",
         &[("x-amz-bucket-object-lock-enabled", "perhaps")],
         ErrorCode::InvalidArgument,
     );
-    check_refused(
+    assert_rejected(
         "PUT",
         "/buck",
         &[("x-amz-object-ownership", "Mine")],
@@ -357,8 +357,8 @@ fn buckets() {
         after: None,
         bucket_region: None,
     };
-    assert_eq!(understood("GET", "/", &[]).typed::<ListBuckets>(), list);
-    let empty = understood("GET", "/?continuation-token=", &[]);
+    assert_eq!(parse_ok("GET", "/", &[]).typed::<ListBuckets>(), list);
+    let empty = parse_ok("GET", "/?continuation-token=", &[]);
     assert_eq!(empty.typed::<ListBuckets>(), list);
     let after = Position::AfterKey("b".into());
     let target = format!("/?prefix=a&max-buckets=5&continuation-token={}", after.encode());
@@ -368,20 +368,20 @@ fn buckets() {
         after: Some(after),
         ..list.clone()
     };
-    assert_eq!(understood("GET", &target, &[]).typed::<ListBuckets>(), paged);
-    check_refused("GET", "/?max-buckets=0", &[], ErrorCode::InvalidArgument);
-    check_refused("GET", "/?max-buckets=10001", &[], ErrorCode::InvalidArgument);
+    assert_eq!(parse_ok("GET", &target, &[]).typed::<ListBuckets>(), paged);
+    assert_rejected("GET", "/?max-buckets=0", &[], ErrorCode::InvalidArgument);
+    assert_rejected("GET", "/?max-buckets=10001", &[], ErrorCode::InvalidArgument);
 }
 
 #[test]
-fn listings() {
+fn parses_listing_requests() {
     let token = Position::AfterPrefix("p/".into());
     let target = format!(
         "/buck?list-type=2&prefix=p%2F&delimiter=%2F&max-keys=2000&encoding-type=url&fetch-owner=true\
          &start-after=p%2Fa&continuation-token={}",
         token.encode()
     );
-    let list: ListObjectsV2 = understood("GET", &target, &[]).typed();
+    let list: ListObjectsV2 = parse_ok("GET", &target, &[]).typed();
     assert_eq!(list.after, Some(token));
     assert_eq!(list.start_after.as_deref(), Some("p/a"));
     assert!(list.fetch_owner && list.scope.encode_urls);
@@ -390,9 +390,9 @@ fn listings() {
         (list.scope.prefix.as_str(), list.scope.delimiter.as_deref()),
         ("p/", Some("/"))
     );
-    let first: ListObjectsV2 = understood("GET", "/buck?list-type=2&continuation-token=", &[]).typed();
+    let first: ListObjectsV2 = parse_ok("GET", "/buck?list-type=2&continuation-token=", &[]).typed();
     assert_eq!((first.after, first.continuation_token), (None, None));
-    let list: ListObjects = understood("GET", "/buck?max-keys=0&marker=m&delimiter=", &[]).typed();
+    let list: ListObjects = parse_ok("GET", "/buck?max-keys=0&marker=m&delimiter=", &[]).typed();
     assert_eq!(
         (list.scope.max_keys, list.marker.as_str(), list.scope.delimiter),
         (0, "m", None)
@@ -406,12 +406,12 @@ fn listings() {
         "/buck?list-type=2&fetch-owner=maybe",
         "/buck?prefix=a&prefix=b",
     ] {
-        check_refused("GET", target, &[], ErrorCode::InvalidArgument);
+        assert_rejected("GET", target, &[], ErrorCode::InvalidArgument);
     }
 }
 
 #[test]
-fn multipart_uploads() {
+fn parses_multipart_upload_requests() {
     let create = |headers: &[(&str, &str)]| match request("POST", "/buck/k?uploads", headers) {
         Ok(request) => Ok(request.typed::<CreateMultipartUpload>().checksum),
         Err(error) => Err(error.code()),
@@ -429,18 +429,18 @@ fn multipart_uploads() {
         create(&[algorithm("CRC32"), kind("FULL_OBJECT")]),
         Ok(Some((A::Crc32, T::FullObject)))
     );
-    let refused = Err(ErrorCode::InvalidRequest);
-    assert_eq!(create(&[algorithm("SHA256"), kind("FULL_OBJECT")]), refused);
-    assert_eq!(create(&[algorithm("CRC64NVME"), kind("COMPOSITE")]), refused);
-    assert_eq!(create(&[kind("COMPOSITE")]), refused);
-    assert_eq!(create(&[algorithm("MD6")]), refused);
+    let rejected = Err(ErrorCode::InvalidRequest);
+    assert_eq!(create(&[algorithm("SHA256"), kind("FULL_OBJECT")]), rejected);
+    assert_eq!(create(&[algorithm("CRC64NVME"), kind("COMPOSITE")]), rejected);
+    assert_eq!(create(&[kind("COMPOSITE")]), rejected);
+    assert_eq!(create(&[algorithm("MD6")]), rejected);
     assert_eq!(
         create(&[algorithm("SHA512")]),
         Ok(Some((A::Sha512, T::Composite)))
     );
-    assert_eq!(create(&[algorithm("XXHASH3"), kind("FULL_OBJECT")]), refused);
+    assert_eq!(create(&[algorithm("XXHASH3"), kind("FULL_OBJECT")]), rejected);
 
-    let part = understood(
+    let part = parse_ok(
         "PUT",
         "/buck/a/b?partNumber=10000&uploadId=up%2B1",
         &[("content-length", "1")],
@@ -455,21 +455,21 @@ fn multipart_uploads() {
     );
     for number in ["0", "10001", "+1", "x", ""] {
         let target = format!("/buck/a/b?partNumber={number}&uploadId=u");
-        check_refused(
+        assert_rejected(
             "PUT",
             &target,
             &[("content-length", "1")],
             ErrorCode::InvalidArgument,
         );
     }
-    check_refused("DELETE", "/buck/a/b?uploadId=", &[], ErrorCode::NoSuchUpload);
-    let abort = understood("DELETE", "/buck/a/b?uploadId=up%2B1", &[]);
+    assert_rejected("DELETE", "/buck/a/b?uploadId=", &[], ErrorCode::NoSuchUpload);
+    let abort = parse_ok("DELETE", "/buck/a/b?uploadId=up%2B1", &[]);
     assert_eq!(abort.operation.name, "AbortMultipartUpload");
     assert_eq!(abort.typed::<UploadRequest>(), upload());
 }
 
 #[test]
-fn the_checksum_of_complete_is_the_objects_not_the_documents() {
+fn complete_upload_checksum_applies_to_object_not_request_body() {
     let request = request(
         "POST",
         "/buck/a/b?uploadId=up%2B1",
@@ -498,14 +498,14 @@ fn the_checksum_of_complete_is_the_objects_not_the_documents() {
 }
 
 #[test]
-fn delete_objects_needs_a_digest_of_its_document() {
+fn delete_objects_requires_body_digest() {
     let length = ("content-length", "10");
-    check_refused("POST", "/buck?delete", &[length], ErrorCode::InvalidRequest);
+    assert_rejected("POST", "/buck?delete", &[length], ErrorCode::InvalidRequest);
     for check in [
         ("content-md5", "1B2M2Y8AsgTpgAmY7PhCfg=="),
         ("x-amz-checksum-crc32", "AAAAAA=="),
     ] {
-        understood("POST", "/buck?delete", &[length, check]);
+        parse_ok("POST", "/buck?delete", &[length, check]);
     }
     let trailer = [
         ("x-amz-content-sha256", "STREAMING-UNSIGNED-PAYLOAD-TRAILER"),
@@ -513,9 +513,9 @@ fn delete_objects_needs_a_digest_of_its_document() {
         ("x-amz-trailer", "x-amz-checksum-crc32"),
         ("x-amz-sdk-checksum-algorithm", "CRC32"),
     ];
-    understood("POST", "/buck?delete", &trailer);
+    parse_ok("POST", "/buck?delete", &trailer);
     let large = ("content-length", "2097153");
-    check_refused(
+    assert_rejected(
         "POST",
         "/buck?delete",
         &[large, trailer[2]],
@@ -524,24 +524,24 @@ fn delete_objects_needs_a_digest_of_its_document() {
 }
 
 #[test]
-fn calls_of_an_account_are_another_services() {
+fn rejects_unsupported_s3_control_requests() {
     let account = ("x-amz-account-id", "123456789012");
     for method in ["GET", "PUT", "DELETE"] {
-        let refused = request(method, "/v20180820/accesspoint/name", &[account]).unwrap_err();
-        assert_eq!(refused.code(), ErrorCode::NotImplemented, "{method}");
-        assert_eq!(refused.detail("Header"), Some("x-amz-account-id"), "{method}");
+        let error = request(method, "/v20180820/accesspoint/name", &[account]).unwrap_err();
+        assert_eq!(error.code(), ErrorCode::NotImplemented, "{method}");
+        assert_eq!(error.detail("Header"), Some("x-amz-account-id"), "{method}");
     }
 }
 
 #[test]
-fn routes_copies_attributes_and_listings_of_uploads_and_versions() {
+fn routes_copy_attributes_and_upload_and_version_listings() {
     let (source, etag) = (
         ("x-amz-copy-source", "from/key"),
         ("x-amz-object-attributes", "ETag"),
     );
     let part = "/buck/to?partNumber=3&uploadId=up";
     let check = |method: &str, target: &str, headers: &[(&str, &str)], operation: &str| {
-        assert_eq!(understood(method, target, headers).operation.name, operation);
+        assert_eq!(parse_ok(method, target, headers).operation.name, operation);
     };
     check("PUT", "/buck/to", &[source], "CopyObject");
     check(
@@ -567,7 +567,7 @@ fn routes_copies_attributes_and_listings_of_uploads_and_versions() {
     );
     let versions = "/buck?versions=&prefix=a&delimiter=b&key-marker=c&version-id-marker=null&max-keys=5&encoding-type=url";
     check("GET", versions, &[], "ListObjectVersions");
-    check_refused(
+    assert_rejected(
         "PUT",
         part,
         &[source, ("if-match", "b")],

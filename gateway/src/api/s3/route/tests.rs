@@ -1,13 +1,13 @@
-//! The routing table against the API reference's list of actions.
+//! Checks the routing table against the list of actions in the S3 API reference.
 
 use super::*;
-use crate::api::s3::operations::Here;
+use crate::api::s3::operations::Support;
 use std::collections::BTreeMap;
 use ullage_s3_protocol::Endpoint;
 use ullage_s3_protocol::testing::parts;
 
-/// "Actions" of Amazon S3 in its API reference (not of S3 Control, Outposts,
-/// Tables or Vectors), without the four deprecated aliases.
+/// The "Actions" in the Amazon S3 API reference, excluding S3 Control, Outposts, Tables, Vectors and the four
+/// deprecated aliases.
 const API: &str = "AbortMultipartUpload CompleteMultipartUpload CopyObject CreateBucket \
     CreateBucketMetadataConfiguration CreateBucketMetadataTableConfiguration CreateMultipartUpload CreateSession \
     DeleteBucket DeleteBucketAnalyticsConfiguration DeleteBucketCors DeleteBucketEncryption \
@@ -36,11 +36,10 @@ const API: &str = "AbortMultipartUpload CompleteMultipartUpload CopyObject Creat
     UpdateObjectEncryption UploadPart UploadPartCopy WriteGetObjectResponse \
     DeleteObjectAnnotation GetObjectAnnotation ListObjectAnnotations PutObjectAnnotation";
 
-/// Requests of S3 that the list of actions does not name: browser forms and
-/// CORS preflight.
-const BESIDE_THE_LIST: &str = "PostObject PreflightBucket PreflightObject";
+/// S3 requests that are not in the list of actions: browser forms and CORS preflight.
+const UNLISTED: &str = "PostObject PreflightBucket PreflightObject";
 
-const OFFERED: &str = "ListBuckets CreateBucket HeadBucket DeleteBucket GetBucketLocation PutObject CopyObject GetObject \
+const SUPPORTED: &str = "ListBuckets CreateBucket HeadBucket DeleteBucket GetBucketLocation PutObject CopyObject GetObject \
     HeadObject DeleteObject DeleteObjects ListObjects ListObjectsV2 CreateMultipartUpload UploadPart \
     GetBucketCors PutBucketCors DeleteBucketCors PostObject PreflightBucket PreflightObject \
     GetBucketVersioning PutBucketVersioning ListObjectVersions \
@@ -64,47 +63,47 @@ const OFFERED: &str = "ListBuckets CreateBucket HeadBucket DeleteBucket GetBucke
     DeleteBucketInventoryConfiguration DeleteBucketMetricsConfiguration DeleteBucketAnalyticsConfiguration \
     DeleteBucketIntelligentTieringConfiguration";
 
-/// What other stores do not have, and what is offered of S3 Control.
-const OWN: &str = "CreateReservation GetReservation ListReservations ExtendReservation DeleteReservation ReleaseObject \
+/// Ullage's extensions, and the supported S3 Control operations.
+const EXTENSIONS: &str = "CreateReservation GetReservation ListReservations ExtendReservation DeleteReservation ReleaseObject \
     GetReleaseReceipts GetAccountPublicAccessBlock PutAccountPublicAccessBlock DeleteAccountPublicAccessBlock \
     ListTagsForResource TagResource UntagResource";
 
 #[test]
-fn every_operation_of_the_reference_stands_in_the_table_once() {
+fn table_lists_every_api_operation_exactly_once() {
     let mut seen = BTreeMap::new();
     for operation in operations() {
         *seen.entry(operation.name).or_insert(0) += 1;
     }
     let expected: BTreeMap<&str, i32> = API
         .split_whitespace()
-        .chain(BESIDE_THE_LIST.split_whitespace())
-        .chain(OWN.split_whitespace())
+        .chain(UNLISTED.split_whitespace())
+        .chain(EXTENSIONS.split_whitespace())
         .map(|name| (name, 1))
         .collect();
     assert_eq!(seen, expected);
 }
 
 #[test]
-fn exactly_the_promised_operations_are_offered() {
-    let offered = operations().filter(|operation| operation.is_offered());
-    let mut offered: Vec<&str> = offered.map(|operation| operation.name).collect();
-    let expected = OFFERED.split_whitespace().chain(OWN.split_whitespace());
+fn supports_exactly_the_expected_operations() {
+    let supported = operations().filter(|operation| operation.is_supported());
+    let mut supported: Vec<&str> = supported.map(|operation| operation.name).collect();
+    let expected = SUPPORTED.split_whitespace().chain(EXTENSIONS.split_whitespace());
     let mut expected: Vec<&str> = expected.collect();
-    // What is documented as 501 is, and nothing else.
+    // An operation returns 501 if and only if it is documented as 501.
     for operation in operations() {
         assert_eq!(
-            operation.is_offered(),
-            operation.here != Here::No,
+            operation.is_supported(),
+            operation.support != Support::No,
             "{operation:?}"
         );
     }
-    offered.sort_unstable();
+    supported.sort_unstable();
     expected.sort_unstable();
-    assert_eq!(offered, expected);
+    assert_eq!(supported, expected);
 }
 
-/// The smallest request that a row describes.
-fn smallest(route: &Route) -> http::request::Parts {
+/// Builds the minimal request that matches a route.
+fn minimal_request(route: &Route) -> http::request::Parts {
     let mut path = match route.level {
         Level::Service => "/",
         Level::Bucket => "/bucket",
@@ -112,12 +111,12 @@ fn smallest(route: &Route) -> http::request::Parts {
     };
     let mut query = route.parameters.join("&");
     let mut headers = Vec::new();
-    match route.refined {
-        Refined::No => {}
-        Refined::ByParameter(name) => query = format!("{query}&{name}"),
-        Refined::ByValue(name, value) => query = format!("{query}&{name}={value}"),
-        Refined::ByHeader(name) => headers.push((name, "x")),
-        Refined::ByControlPath(start) => {
+    match route.refinement {
+        RouteRefinement::No => {}
+        RouteRefinement::ByParameter(name) => query = format!("{query}&{name}"),
+        RouteRefinement::ByValue(name, value) => query = format!("{query}&{name}={value}"),
+        RouteRefinement::ByHeader(name) => headers.push((name, "x")),
+        RouteRefinement::ByControlPath(start) => {
             path = start;
             headers.push(("x-amz-account-id", "x"));
         }
@@ -127,9 +126,9 @@ fn smallest(route: &Route) -> http::request::Parts {
 }
 
 #[test]
-fn no_row_hides_another() {
+fn no_route_shadows_another() {
     for operation in operations() {
-        let parts = smallest(&operation.route);
+        let parts = minimal_request(&operation.route);
         let endpoint = Endpoint::default();
         let head = Head::parse(&parts, &endpoint).unwrap();
         assert_eq!(route(&head).unwrap().name, operation.name);
@@ -148,7 +147,7 @@ fn check(method: &str, target: &str, headers: &[(&str, &str)], expected: &str) {
 }
 
 #[test]
-fn requests_of_clients_find_their_operation() {
+fn routes_typical_client_requests() {
     check("GET", "/?x-id=ListBuckets", &[], "ListBuckets");
     check("GET", "/b?list-type=2&prefix=policy", &[], "ListObjectsV2");
     check("GET", "/b?prefix=a&delimiter=/", &[], "ListObjects");

@@ -3,62 +3,64 @@
 //! A copy that was lost between two vendors of a chain is sent again directly, because either of them may be the cause.
 //! Any other failed copy is only removed here, and `send.rs` replaces it at another vendor.
 
-use super::{Sending, Waiting};
-use crate::cluster::paths::{Fault, Way};
+use super::{ChunkSender, PendingCopy};
+use crate::cluster::paths::{Direction, Fault};
 use crate::data::put::leg::Leg;
 use crate::data::put::validate::ReceiptFault;
 use std::time::Duration;
 use ullage_model::ids::VendorId;
-use ullage_protocol::chunk::ChunkRefusal;
+use ullage_protocol::chunk::ChunkRejection;
 
-impl Sending<'_> {
+impl ChunkSender<'_> {
     /// Handles a hop's report that it, or the next hop, did not store its copy.
     pub(super) fn failed(
         &mut self,
-        leg: usize,
+        transfer: usize,
         vendor: VendorId,
         from: Option<VendorId>,
-        refusal: &ChunkRefusal,
+        refusal: &ChunkRejection,
     ) {
         // An aborted transfer may still report on copies that have since moved to another transfer.
-        let of_leg = |it: &Waiting| it.leg == leg && it.placement.vendor == vendor;
-        let Some(at) = self.waiting.iter().position(of_leg) else {
+        let in_transfer = |it: &PendingCopy| it.transfer == transfer && it.placement.vendor == vendor;
+        let Some(at) = self.pending.iter().position(in_transfer) else {
             return;
         };
-        let waiting = self.waiting.remove(at);
-        let came_wrong = matches!(
+        let pending = self.pending.remove(at);
+        let arrived_invalid = matches!(
             refusal,
-            ChunkRefusal::Damaged
-                | ChunkRefusal::Cut
-                | ChunkRefusal::Header(_)
-                | ChunkRefusal::Grant(_)
-                | ChunkRefusal::Link(_)
+            ChunkRejection::Damaged
+                | ChunkRejection::Cut
+                | ChunkRejection::Header(_)
+                | ChunkRejection::Grant(_)
+                | ChunkRejection::Link(_)
         );
-        if waiting.relayed && (from.is_some() || came_wrong) {
-            self.send_again(waiting, refusal);
+        if pending.relayed && (from.is_some() || arrived_invalid) {
+            self.resend_directly(pending, refusal);
         } else {
-            self.fail(waiting, from.is_none(), refusal);
+            self.fail(pending, from.is_none(), refusal);
         }
     }
 
-    /// Sends a copy again, directly, after it was lost or damaged between two vendors.
-    fn send_again(&mut self, waiting: Waiting, why: &dyn std::fmt::Display) {
-        self.tell_leg(waiting.leg, |leg| leg.lost(waiting.placement.vendor, why));
+    /// Resends a copy directly after it was lost or damaged between two vendors.
+    fn resend_directly(&mut self, pending: PendingCopy, cause: &dyn std::fmt::Display) {
+        self.update_transfer(pending.transfer, |transfer| {
+            transfer.lost(pending.placement.vendor, cause)
+        });
         let metrics = &self.engine.context.metrics;
         metrics.copies_resent.with_label_values(&["relay"]).inc();
-        self.start_leg(vec![waiting.placement]);
+        self.start_transfer(vec![pending.placement]);
     }
 
     /// Records the outcome of a hop. If that identifies a broken link, chains avoid both of its vendors for a while.
-    pub(super) fn tell_leg(&mut self, leg: usize, tell: impl FnOnce(&mut Leg)) {
-        let Some(leg) = self.legs.iter_mut().find(|it| it.number == leg) else {
+    pub(super) fn update_transfer(&mut self, transfer: usize, update: impl FnOnce(&mut Leg)) {
+        let Some(transfer) = self.transfers.iter_mut().find(|it| it.number == transfer) else {
             return;
         };
-        tell(leg);
-        let Some((from, to, reason)) = leg.broken_link() else {
+        update(transfer);
+        let Some((from, to, reason)) = transfer.broken_link() else {
             return;
         };
-        tracing::warn!(%from, %to, chunk = %self.id, reason, "a chunk did not come through between vendors");
+        tracing::warn!(%from, %to, chunk = %self.id, reason, "forwarding a chunk between vendors failed");
         let context = &self.engine.context;
         let link = [from.0.to_string(), to.0.to_string()];
         context
@@ -71,43 +73,46 @@ impl Sending<'_> {
         }
     }
 
-    pub(super) fn receipt_refused(&mut self, waiting: Waiting, fault: ReceiptFault) {
-        let vendor = waiting.placement.vendor;
+    pub(super) fn reject_receipt(&mut self, pending: PendingCopy, fault: ReceiptFault) {
+        let vendor = pending.placement.vendor;
         let metrics = &self.engine.context.metrics;
-        tracing::warn!(%vendor, chunk = %self.id, %fault, "a vendor's receipt does not count");
+        tracing::warn!(%vendor, chunk = %self.id, %fault, "rejected an invalid receipt from a vendor");
         metrics.receipts_refused.inc();
         self.last_fault = format!("{vendor}: {fault}");
-        if waiting.relayed && matches!(fault, ReceiptFault::Signature | ReceiptFault::Layout(_)) {
-            // A hop before it may have changed its receipt.
-            self.send_again(waiting, &fault);
+        if pending.relayed && matches!(fault, ReceiptFault::Signature | ReceiptFault::Layout(_)) {
+            // An earlier hop may have tampered with the receipt.
+            self.resend_directly(pending, &fault);
             return;
         }
         metrics.copies_resent.with_label_values(&["receipt"]).inc();
-        if waiting.relayed {
+        if pending.relayed {
             // The vendor signed for what it received, which an earlier hop may have changed. It now stores other data
             // under this copy ID, so the copy needs another vendor or another ID.
-            self.tell_leg(waiting.leg, |leg| leg.lost(vendor, &fault));
+            self.update_transfer(pending.transfer, |transfer| transfer.lost(vendor, &fault));
         } else {
-            self.engine.context.paths.failed(vendor, self.now(), Fault::Lied);
+            self.engine
+                .context
+                .paths
+                .failed(vendor, self.now(), Fault::InvalidData);
         }
     }
 
     /// Ends a failed transfer. The first hop is at fault unless it stored its copy; the other copies are sent again.
-    pub(super) fn fail_leg(&mut self, leg: usize, refusal: &ChunkRefusal) {
-        while let Some(at) = self.waiting.iter().position(|it| it.leg == leg) {
-            let waiting = self.waiting.remove(at);
-            if waiting.relayed {
-                self.send_again(waiting, refusal);
+    pub(super) fn fail_transfer(&mut self, transfer: usize, refusal: &ChunkRejection) {
+        while let Some(at) = self.pending.iter().position(|it| it.transfer == transfer) {
+            let pending = self.pending.remove(at);
+            if pending.relayed {
+                self.resend_directly(pending, refusal);
             } else {
-                self.fail(waiting, true, refusal);
+                self.fail(pending, true, refusal);
             }
         }
-        self.legs.retain(|it| it.number != leg);
+        self.transfers.retain(|it| it.number != transfer);
     }
 
-    pub(super) fn fail_all_waiting(&mut self, why: &str) {
-        for waiting in std::mem::take(&mut self.waiting) {
-            self.fail(waiting, true, &ChunkRefusal::Link(why.to_owned()));
+    pub(super) fn fail_all_pending(&mut self, cause: &str) {
+        for pending in std::mem::take(&mut self.pending) {
+            self.fail(pending, true, &ChunkRejection::Link(cause.to_owned()));
         }
     }
 
@@ -115,36 +120,40 @@ impl Sending<'_> {
     pub(super) fn fail_overdue(&mut self) {
         let now = self.now();
         let overdue: Vec<(usize, Duration)> = self
-            .legs
+            .transfers
             .iter_mut()
-            .filter_map(|leg| leg.is_overdue(now).then_some((leg.number, leg.silence_limit())))
+            .filter_map(|transfer| {
+                transfer
+                    .is_overdue(now)
+                    .then_some((transfer.number, transfer.silence_limit()))
+            })
             .collect();
-        let silent = ChunkRefusal::Link("nothing was heard of it in time".to_owned());
-        for (leg, silence_limit) in overdue {
-            if let Some(at) = self.waiting.iter().position(|it| it.leg == leg) {
-                let waiting = self.waiting.remove(at);
-                let (vendor, waited) = (waiting.placement.vendor, now.saturating_sub(waiting.since));
+        let silent = ChunkRejection::Link("timed out waiting for progress or a receipt".to_owned());
+        for (transfer, silence_limit) in overdue {
+            if let Some(at) = self.pending.iter().position(|it| it.transfer == transfer) {
+                let pending = self.pending.remove(at);
+                let (vendor, waited) = (pending.placement.vendor, now.saturating_sub(pending.since));
                 let paths = &self.engine.context.paths;
-                // The link may have stalled before this leg began.
-                paths.outwaited(vendor, Way::Write, now, waited.max(silence_limit));
-                paths.failed(vendor, now, Fault::Silent);
-                if waiting.relayed {
+                // The link may have stalled before this transfer began.
+                paths.timed_out(vendor, Direction::Write, now, waited.max(silence_limit));
+                paths.failed(vendor, now, Fault::Unresponsive);
+                if pending.relayed {
                     // The vendor may have responded, and an earlier hop may have dropped its report.
-                    self.tell_leg(leg, |leg| leg.lost(vendor, &silent));
+                    self.update_transfer(transfer, |transfer| transfer.lost(vendor, &silent));
                 }
-                self.fail(waiting, false, &silent);
+                self.fail(pending, false, &silent);
             }
-            self.fail_leg(leg, &silent);
+            self.fail_transfer(transfer, &silent);
         }
     }
 
-    fn fail(&mut self, mut waiting: Waiting, blamed: bool, refusal: &ChunkRefusal) {
-        let vendor = waiting.placement.vendor;
+    fn fail(&mut self, mut pending: PendingCopy, blamed: bool, refusal: &ChunkRejection) {
+        let vendor = pending.placement.vendor;
         if blamed {
-            self.tell_leg(waiting.leg, |leg| leg.failed(vendor));
+            self.update_transfer(pending.transfer, |transfer| transfer.failed(vendor));
         }
         let reason = reason(refusal);
-        tracing::debug!(%vendor, chunk = %self.id, %refusal, blamed, "a copy was not stored");
+        tracing::debug!(%vendor, chunk = %self.id, %refusal, blamed, "failed to store a copy");
         self.engine
             .context
             .metrics
@@ -154,22 +163,26 @@ impl Sending<'_> {
         self.last_fault = format!("{vendor}: {refusal}");
         if matches!(
             refusal,
-            ChunkRefusal::Overloaded | ChunkRefusal::Full { .. } | ChunkRefusal::LeaseClosed(_)
+            ChunkRejection::Overloaded | ChunkRejection::Full { .. } | ChunkRejection::LeaseClosed(_)
         ) {
-            self.refused.push(vendor);
+            self.rejected_by.push(vendor);
         }
         match refusal {
-            ChunkRefusal::Full { .. } | ChunkRefusal::Grant(_) | ChunkRefusal::LeaseClosed(_) if blamed => {
-                waiting.placement.exhausted();
+            ChunkRejection::Full { .. } | ChunkRejection::Grant(_) | ChunkRejection::LeaseClosed(_)
+                if blamed =>
+            {
+                pending.placement.exhausted();
             }
-            // Refused before a byte was taken.
-            ChunkRefusal::Overloaded | ChunkRefusal::NotReady if blamed => waiting.placement.refused(),
+            // The vendor rejected the copy before it accepted any data.
+            ChunkRejection::Overloaded | ChunkRejection::NotReady if blamed => pending.placement.rejected(),
             _ => {}
         }
         if blamed {
             let fault = match refusal {
-                ChunkRefusal::Overloaded | ChunkRefusal::NotReady | ChunkRefusal::Full { .. } => Fault::Busy,
-                ChunkRefusal::LeaseClosed(_) => Fault::Busy,
+                ChunkRejection::Overloaded | ChunkRejection::NotReady | ChunkRejection::Full { .. } => {
+                    Fault::Busy
+                }
+                ChunkRejection::LeaseClosed(_) => Fault::Busy,
                 _ => Fault::Failed,
             };
             self.engine.context.paths.failed(vendor, self.now(), fault);
@@ -177,18 +190,18 @@ impl Sending<'_> {
     }
 }
 
-fn reason(refusal: &ChunkRefusal) -> &'static str {
+fn reason(refusal: &ChunkRejection) -> &'static str {
     match refusal {
-        ChunkRefusal::Grant(_) => "grant",
-        ChunkRefusal::LeaseClosed(_) => "lease_closed",
-        ChunkRefusal::Header(_) => "header",
-        ChunkRefusal::Damaged => "damaged",
-        ChunkRefusal::Full { .. } => "full",
-        ChunkRefusal::Devices(_) => "devices",
-        ChunkRefusal::NotFound(_) | ChunkRefusal::CopyDamaged(_) => "copy",
-        ChunkRefusal::Overloaded => "overloaded",
-        ChunkRefusal::NotReady => "not_ready",
-        ChunkRefusal::Cut => "cut",
-        ChunkRefusal::Link(_) => "link",
+        ChunkRejection::Grant(_) => "grant",
+        ChunkRejection::LeaseClosed(_) => "lease_closed",
+        ChunkRejection::Header(_) => "header",
+        ChunkRejection::Damaged => "damaged",
+        ChunkRejection::Full { .. } => "full",
+        ChunkRejection::Devices(_) => "devices",
+        ChunkRejection::NotFound(_) | ChunkRejection::CopyDamaged(_) => "copy",
+        ChunkRejection::Overloaded => "overloaded",
+        ChunkRejection::NotReady => "not_ready",
+        ChunkRejection::Cut => "cut",
+        ChunkRejection::Link(_) => "link",
     }
 }

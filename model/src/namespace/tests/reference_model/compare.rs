@@ -1,17 +1,19 @@
-//! What is found under a name, and what listings show, against what must be there.
+//! Compares lookups and listings with the reference model.
 
-use super::{Kept, Model};
+use super::{Model, ModelEntry};
 use crate::checksum::Etag;
 use crate::ids::VersionName;
-use crate::namespace::lookup::{ByteRange, Found, ListRequest, ListedVersion, PageSize, VersionsRequest};
+use crate::namespace::lookup::{
+    ByteRange, ListRequest, ListedVersion, ObjectLookup, PageSize, VersionsRequest,
+};
 use crate::namespace::rows::VersionRow;
 use crate::namespace::tests::world::covered;
 use crate::namespace::{parts, query};
-use crate::query::{Answer, Query};
+use crate::query::{Query, QueryResponse};
 
 impl Model {
-    /// What is found under a name is what must be there, with all its bytes.
-    pub(super) fn compare_found(&self, key: &str, name: Option<VersionName>, kept: Option<&Kept>) {
+    /// Checks that a lookup returns the expected entry and locates all its bytes.
+    pub(super) fn compare_lookup(&self, key: &str, name: Option<VersionName>, expected: Option<&ModelEntry>) {
         let whole = ByteRange::From {
             first: 0,
             bytes: u64::MAX,
@@ -20,29 +22,29 @@ impl Model {
         let range = Some((whole, PageSize(64)));
         let found = query::object(&self.world.rows, bucket, key, name, range).expect("readable");
         let found = match found {
-            Found::Nothing => None,
-            Found::DeleteMarker(row) => Some(Kept {
+            ObjectLookup::Nothing => None,
+            ObjectLookup::DeleteMarker(row) => Some(ModelEntry {
                 name: row.name(),
                 id: row.version,
                 object: None,
             }),
-            Found::Object(found) => {
+            ObjectLookup::Object(found) => {
                 let located = covered(0, &found.spans);
                 assert!(located == found.version.bytes || found.spans.len() == 64);
                 let tags = self.tags.get(&found.version.version).cloned().unwrap_or_default();
                 assert_eq!(found.version.metadata.tags, tags);
                 self.compare_parts(&found.version);
-                Some(Kept {
+                Some(ModelEntry {
                     name: found.version.name(),
                     id: found.version.version,
                     object: Some((found.version.etag, found.version.bytes)),
                 })
             }
         };
-        assert_eq!(found.as_ref(), kept, "{key:?} {name:?}");
+        assert_eq!(found.as_ref(), expected, "{key:?} {name:?}");
     }
 
-    /// Parts follow each other and are as many as the entity tag says.
+    /// Checks that the parts are contiguous and that their number matches the ETag.
     fn compare_parts(&self, version: &VersionRow) {
         let of = match version.etag {
             Etag::Md5(_) => None,
@@ -56,11 +58,11 @@ impl Model {
             end += part.part.bytes;
         }
         assert_eq!(end, version.bytes);
-        let behind = parts::one(&self.world.rows, version, of.unwrap_or(1) + 1);
-        assert_eq!(behind.expect("readable"), None);
+        let past_end = parts::one(&self.world.rows, version, of.unwrap_or(1) + 1);
+        assert_eq!(past_end.expect("readable"), None);
     }
 
-    /// Live keys, and versions in pages of two, are listed in their order.
+    /// Checks the contents and order of the key listing, and of the version listing in pages of two.
     pub(super) fn compare_listings(&self) {
         let list = Query::List(ListRequest {
             bucket: self.world.bucket.bucket,
@@ -69,8 +71,8 @@ impl Model {
             after: None,
             limit: 1000,
         });
-        let Answer::List(page) = self.world.ask(&list) else {
-            panic!("no listing");
+        let QueryResponse::List(page) = self.world.query(&list) else {
+            panic!("expected a List response");
         };
         let listed = page
             .objects
@@ -92,33 +94,33 @@ impl Model {
                 after,
                 limit: 2,
             };
-            let Answer::Versions(page) = self.world.ask(&Query::Versions(request)) else {
-                panic!("no versions");
+            let QueryResponse::Versions(page) = self.world.query(&Query::Versions(request)) else {
+                panic!("expected a Versions response");
             };
             listed.extend(page.versions.into_iter().map(|(key, is_latest, row)| {
-                let kept = match row {
-                    ListedVersion::Object(row) => Kept {
+                let stored = match row {
+                    ListedVersion::Object(row) => ModelEntry {
                         name: row.name(),
                         id: row.version,
                         object: Some((row.etag, row.bytes)),
                     },
-                    ListedVersion::DeleteMarker(row) => Kept {
+                    ListedVersion::DeleteMarker(row) => ModelEntry {
                         name: row.name(),
                         id: row.version,
                         object: None,
                     },
                 };
-                (key, is_latest, kept)
+                (key, is_latest, stored)
             }));
             after = page.next;
             if after.is_none() {
                 break;
             }
         }
-        let kept = self.keys.iter().flat_map(|(key, versions)| {
+        let stored = self.keys.iter().flat_map(|(key, versions)| {
             let numbered = versions.iter().enumerate();
-            numbered.map(|(at, kept)| ((*key).to_owned(), at == 0, *kept))
+            numbered.map(|(at, stored)| ((*key).to_owned(), at == 0, *stored))
         });
-        assert_eq!(listed, kept.collect::<Vec<_>>());
+        assert_eq!(listed, stored.collect::<Vec<_>>());
     }
 }

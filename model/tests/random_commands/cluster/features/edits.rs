@@ -4,7 +4,7 @@ use super::key_name;
 use crate::cluster::{Cluster, ROOT};
 use proptest::prelude::{Strategy, any, prop_oneof};
 use ullage_model::command::SessionCommand;
-use ullage_model::namespace::edit::{Append, EditCommand, Rename, Renamed, fingerprint};
+use ullage_model::namespace::edit::{Append, EditCommand, Rename, RenameEntry, fingerprint};
 use ullage_model::namespace::grants::{GrantsCommand, SetObjectGrants};
 use ullage_model::namespace::request::Body;
 use ullage_model::namespace::rows::{Grantee, OWNER_GRANT, Permission, VersionEntry, VersionRow};
@@ -51,7 +51,7 @@ impl Cluster {
         let rename = Rename {
             actor: ROOT,
             bucket: self.bucket,
-            objects: vec![Renamed {
+            objects: vec![RenameEntry {
                 from: key_name(from),
                 seen: fingerprint(&old),
                 to: key_name(to),

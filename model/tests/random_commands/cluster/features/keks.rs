@@ -8,10 +8,10 @@ use std::ops::ControlFlow;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::ids::KekId;
 use ullage_model::namespace::encryption::kek::SwitchKek;
-use ullage_model::namespace::encryption::rewrap::{RewrapProgress, Rewrapped};
-use ullage_model::namespace::encryption::{EncryptionAnswer, EncryptionCommand, EncryptionQuery};
+use ullage_model::namespace::encryption::rewrap::{RewrapProgress, RewrappedPage};
+use ullage_model::namespace::encryption::{EncryptionCommand, EncryptionQuery, EncryptionResponse};
 use ullage_model::namespace::rows::WrappedKey;
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 use ullage_model::store::{Column, Direction, KeyRange, Read};
 
@@ -119,7 +119,7 @@ impl Cluster {
         let Some(mut cursor) = before.cursor.clone() else {
             return false;
         };
-        let EncryptionAnswer::ToRewrap(mut page) =
+        let EncryptionResponse::ToRewrap(mut page) =
             self.ask_of_keys(EncryptionQuery::ToRewrap(before.kek, cursor.clone()))
         else {
             panic!("no page")
@@ -138,7 +138,7 @@ impl Cluster {
                     .collect(),
             )
         });
-        let page = Rewrapped {
+        let page = RewrappedPage {
             before,
             rows: rows.collect(),
             damaged: 0,
@@ -151,7 +151,7 @@ impl Cluster {
 
     fn rotation(&self) -> Option<RewrapProgress> {
         match self.ask_of_keys(EncryptionQuery::KekStatus) {
-            EncryptionAnswer::KekStatus(status) => status.progress,
+            EncryptionResponse::KekStatus(status) => status.progress,
             other => panic!("{other:?}"),
         }
     }
@@ -160,9 +160,9 @@ impl Cluster {
         self.is_taken(at, SessionCommand::Encryption(Box::new(command)))
     }
 
-    fn ask_of_keys(&self, question: EncryptionQuery) -> EncryptionAnswer {
+    fn ask_of_keys(&self, question: EncryptionQuery) -> EncryptionResponse {
         match self.ask(&Query::Encryption(question)) {
-            Answer::Encryption(answer) => *answer,
+            QueryResponse::Encryption(answer) => *answer,
             other => panic!("{other:?}"),
         }
     }

@@ -7,7 +7,7 @@ use proptest::prelude::{Strategy, any, prop, prop_oneof};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::rows::ClassRow;
 use ullage_model::namespace::lifecycle::{
-    BucketLifecycle, Day, Expiration, Filter, LifecycleCommand, Noncurrent, Rule, SmallObjects, When,
+    ActionTime, BucketLifecycle, Day, Expiration, Filter, LifecycleCommand, Noncurrent, Rule, SmallObjects,
 };
 use ullage_model::namespace::outbox::is_pending;
 use ullage_model::namespace::rows::VersionEntry;
@@ -47,8 +47,8 @@ fn rule() -> impl Strategy<Value = Rule> {
                 prefix: key.map(key_name),
                 ..Filter::default()
             },
-            expiration: expire.map(|days| Expiration::At(When::Days(2 * days))),
-            transitions: Vec::from_iter(cool.map(|days| (When::Days(days), COLD.to_owned()))),
+            expiration: expire.map(|days| Expiration::At(ActionTime::Days(2 * days))),
+            transitions: Vec::from_iter(cool.map(|days| (ActionTime::Days(days), COLD.to_owned()))),
             noncurrent_expiration: noncurrent.map(|days| Noncurrent {
                 days: Some(days),
                 newer,

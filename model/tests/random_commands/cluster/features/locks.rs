@@ -7,7 +7,7 @@ use proptest::prelude::{Just, Strategy, any, prop, prop_oneof};
 use std::collections::BTreeMap;
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::command::SessionCommand;
-use ullage_model::fat::account::DAY_MS;
+use ullage_model::fat::ledger::DAY_MS;
 use ullage_model::ids::{VersionId, VersionName};
 use ullage_model::namespace::lock::{
     BucketLock, CLUSTER_TIME_LAG_MS, ChangeLock, LockChange, LockCommand, Period, Removal, Retention,

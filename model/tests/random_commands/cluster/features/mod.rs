@@ -11,11 +11,11 @@ use super::{Cluster, KEYS, pick};
 use proptest::prelude::{Strategy, prop_oneof};
 use std::collections::BTreeMap;
 use ullage_model::command::SessionCommand;
-use ullage_model::fat::account::DAY_MS;
+use ullage_model::fat::ledger::DAY_MS;
 use ullage_model::ids::VersionId;
-use ullage_model::namespace::lifecycle::Agenda;
+use ullage_model::namespace::lifecycle::StepPlanner;
 use ullage_model::namespace::rows::{VersionEntry, VersionRow};
-use ullage_model::query::{self, Answer, Query};
+use ullage_model::query::{self, Query, QueryResponse};
 use ullage_model::reply::Reply;
 
 /// An action of one family.
@@ -47,7 +47,7 @@ pub fn lifecycle_rules() -> impl Strategy<Value = Feature> {
 #[derive(Debug, Default)]
 pub(super) struct Features {
     rotations: u64,
-    agenda: Agenda,
+    agenda: StepPlanner,
     locks: locks::Locks,
     outbox: outbox::Outbox,
     /// As of the last check.
@@ -138,7 +138,7 @@ impl Cluster {
         !matches!(reply, Reply::Refused(_))
     }
 
-    fn ask(&self, question: &Query) -> Answer {
-        query::answer(&self.world.rows, question).unwrap()
+    fn ask(&self, question: &Query) -> QueryResponse {
+        query::evaluate(&self.world.rows, question).unwrap()
     }
 }

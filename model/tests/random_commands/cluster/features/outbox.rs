@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::{AccountId, TargetId};
 use ullage_model::namespace::outbox::{
-    Configuration, ENTRIES_PER_PAGE, Endpoint, Entry, Event, NotificationRule, OutboxAnswer, OutboxCommand,
-    OutboxQuery, Outcome, ReplicationRule, Rules, Target, TargetRow,
+    Configuration, ENTRIES_PER_PAGE, Endpoint, Entry, Event, NotificationRule, OutboxCommand, OutboxQuery,
+    OutboxResponse, Outcome, ReplicationRule, Rules, Target, TargetRow,
 };
 use ullage_model::namespace::rows::{Replica, ReplicaState, VersionEntry};
-use ullage_model::query::{Answer, Query};
+use ullage_model::query::{Query, QueryResponse};
 
 /// So few that queues are full now and then.
 const QUEUE_LIMIT: u64 = 8;
@@ -203,7 +203,7 @@ impl Cluster {
             from: 0,
             limit: ENTRIES_PER_PAGE,
         };
-        let OutboxAnswer::Entries(entries) = self.ask_outbox(question) else {
+        let OutboxResponse::Entries(entries) = self.ask_outbox(question) else {
             panic!("no entries")
         };
         assert_eq!(entries.len() as u64, target.queue.waiting);
@@ -222,7 +222,7 @@ impl Cluster {
 
     fn target(&self, kind: Kind) -> Target {
         match self.ask_outbox(OutboxQuery::Overview) {
-            OutboxAnswer::Overview(mut overview) => overview.targets.swap_remove(kind as usize),
+            OutboxResponse::Overview(mut overview) => overview.targets.swap_remove(kind as usize),
             other => panic!("{other:?}"),
         }
     }
@@ -231,9 +231,9 @@ impl Cluster {
         self.is_taken(at, SessionCommand::Outbox(Box::new(command)))
     }
 
-    fn ask_outbox(&self, question: OutboxQuery) -> OutboxAnswer {
+    fn ask_outbox(&self, question: OutboxQuery) -> OutboxResponse {
         match self.ask(&Query::Outbox(question)) {
-            Answer::Outbox(answer) => *answer,
+            QueryResponse::Outbox(answer) => *answer,
             other => panic!("{other:?}"),
         }
     }

@@ -1,6 +1,7 @@
-//! One column of one row group as a sequence of entries: levels, and a value where these say that there is one.
+//! Reads one column of one row group as a sequence of entries. Each entry has definition and repetition
+//! levels, and a value if the levels indicate one.
 
-use super::Held;
+use super::MemoryGuard;
 use super::encoding::{BYTE_STREAM_SPLIT, DELTA_BYTE_ARRAY, Dictionary, Runs, Values, prefixed, take};
 use super::pages::{Kind, LevelBytes, Page, Pages};
 use super::schema::Leaf;
@@ -11,18 +12,18 @@ use bytes::Bytes;
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Levels {
-    /// How many of the optional and repeated fields on the way to a value are there.
+    /// The number of optional and repeated fields on the value's path that are present.
     pub(super) definition: u64,
-    /// Which of the repeated fields on the way goes on with it; 0 begins a record.
+    /// Which repeated field on the value's path this entry continues. 0 starts a new record.
     pub(super) repetition: u64,
 }
 
 pub(super) struct Column<'a> {
     leaf: &'a Leaf,
     pages: Pages<'a>,
-    dictionary: Option<(Dictionary, [Held<'a>; 2])>,
+    dictionary: Option<(Dictionary, [MemoryGuard<'a>; 2])>,
     page: Option<DataPage<'a>>,
-    /// Of the next entry, if they were read already.
+    /// The levels of the next entry, if they have already been read.
     levels: Option<Levels>,
 }
 
@@ -31,7 +32,7 @@ struct DataPage<'a> {
     repetitions: Runs,
     definitions: Runs,
     values: Values,
-    _held: [Held<'a>; 2],
+    _guards: [MemoryGuard<'a>; 2],
 }
 
 impl<'a> Column<'a> {
@@ -45,13 +46,13 @@ impl<'a> Column<'a> {
         }
     }
 
-    /// The levels of the next entry, if there is one.
+    /// Returns the levels of the next entry, if there is one.
     pub(super) fn peek(&mut self) -> Result<Option<Levels>> {
         while self.levels.is_none() {
             if let Some(page) = self.page.as_mut().filter(|page| page.entries_left > 0) {
                 page.entries_left -= 1;
                 let levels = page.definitions.next().zip(page.repetitions.next());
-                let (definition, repetition) = levels.ok_or_else(|| self.damaged())?;
+                let (definition, repetition) = levels.ok_or_else(|| self.corrupt())?;
                 self.levels = Some(Levels {
                     definition,
                     repetition,
@@ -65,16 +66,16 @@ impl<'a> Column<'a> {
         Ok(self.levels)
     }
 
-    /// Takes an entry that has no value.
+    /// Consumes an entry that has no value.
     pub(super) fn skip(&mut self) -> Result<()> {
         if self.take_has_value()? {
-            Err(self.damaged())
+            Err(self.corrupt())
         } else {
             Ok(())
         }
     }
 
-    /// Takes an entry that has one.
+    /// Consumes an entry and returns its value.
     pub(super) fn value(&mut self) -> Result<Value> {
         let (has_value, leaf) = (self.take_has_value()?, self.leaf);
         let make = |bytes: &[u8]| {
@@ -82,17 +83,17 @@ impl<'a> Column<'a> {
                 return Err(too_large());
             }
             leaf.physical
-                .value(leaf.meaning, bytes)
+                .value(leaf.logical_type, bytes)
                 .ok_or_else(|| unsupported(leaf, "a value that is out of range"))
         };
         let dictionary = self.dictionary.as_ref().map(|(dictionary, _)| dictionary);
         let page = self.page.as_mut().filter(|_| has_value);
         let value = page.and_then(|page| page.values.next(leaf.physical.width(), dictionary, make));
-        value.ok_or_else(|| self.damaged())?
+        value.ok_or_else(|| self.corrupt())?
     }
 
     fn take_has_value(&mut self) -> Result<bool> {
-        let levels = self.peek()?.ok_or_else(|| self.damaged())?;
+        let levels = self.peek()?.ok_or_else(|| self.corrupt())?;
         self.levels = None;
         Ok(levels.definition == self.leaf.levels.definition)
     }
@@ -110,14 +111,17 @@ impl<'a> Column<'a> {
             } else {
                 page.entries
             };
-            let held = [page.held, memory.hold(indexed.saturating_mul(size_of::<u32>()))?];
+            let guards = [
+                page.guard,
+                memory.acquire(indexed.saturating_mul(size_of::<u32>()))?,
+            ];
             self.dictionary = Some((
-                Dictionary::new(page.bytes, indexed).ok_or_else(|| self.damaged())?,
-                held,
+                Dictionary::new(page.bytes, indexed).ok_or_else(|| self.corrupt())?,
+                guards,
             ));
             return Ok(());
         };
-        // In these two a value is put together, which may be as long as the page.
+        // These two encodings reassemble each value in a buffer, which may be as large as the page.
         let value_bytes = match encoding {
             DELTA_BYTE_ARRAY | BYTE_STREAM_SPLIT => page.bytes.len(),
             ..BYTE_STREAM_SPLIT => 0,
@@ -127,25 +131,25 @@ impl<'a> Column<'a> {
             entries_left: page.entries,
             repetitions: self.take_levels(&mut page.bytes, repetitions, leaf.levels.repetition)?,
             definitions: self.take_levels(&mut page.bytes, definitions, leaf.levels.definition)?,
-            values: Values::new(encoding, leaf.physical, page.bytes).ok_or_else(|| self.damaged())?,
-            _held: [page.held, memory.hold(value_bytes)?],
+            values: Values::new(encoding, leaf.physical, page.bytes).ok_or_else(|| self.corrupt())?,
+            _guards: [page.guard, memory.acquire(value_bytes)?],
         });
         Ok(())
     }
 
-    fn take_levels(&self, page: &mut Bytes, stored: LevelBytes, greatest: u64) -> Result<Runs> {
+    fn take_levels(&self, page: &mut Bytes, stored: LevelBytes, max_level: u64) -> Result<Runs> {
         let bytes = match stored {
             LevelBytes::Known(length) => take(page, length),
-            _ if greatest == 0 => Some(Bytes::new()),
+            _ if max_level == 0 => Some(Bytes::new()),
             LevelBytes::Prefixed => prefixed(page),
             LevelBytes::Unsupported => return Err(unsupported(self.leaf, "levels in a deprecated encoding")),
         };
-        let width = u64::BITS - greatest.leading_zeros();
-        Ok(Runs::new(bytes.ok_or_else(|| self.damaged())?, width as usize))
+        let width = u64::BITS - max_level.leading_zeros();
+        Ok(Runs::new(bytes.ok_or_else(|| self.corrupt())?, width as usize))
     }
 
-    fn damaged(&self) -> Error {
-        super::damaged(&format!("the column \"{:.64}\"", self.leaf.name))
+    fn corrupt(&self) -> Error {
+        super::corrupt(&format!("the column \"{:.64}\"", self.leaf.name))
     }
 }
 

@@ -1,7 +1,8 @@
-//! Parquet's encodings, decoded a value at a time: a run that claims billions of values takes no memory. `None` is for what is damaged.
+//! Parquet's encodings. Values are decoded one at a time, so a run that claims billions of values uses no
+//! memory. Functions return `None` for corrupt data.
 
 use super::thrift::{length, zigzag};
-use super::types::Physical;
+use super::types::PhysicalType;
 use bytes::{Buf as _, Bytes};
 
 const PLAIN: u8 = 0;
@@ -11,7 +12,7 @@ const DELTA_BINARY_PACKED: u8 = 5;
 const DELTA_LENGTH_BYTE_ARRAY: u8 = 6;
 pub(super) const DELTA_BYTE_ARRAY: u8 = 7;
 const RLE_DICTIONARY: u8 = 8;
-/// The last that is read here.
+/// The highest supported encoding number.
 pub(super) const BYTE_STREAM_SPLIT: u8 = 9;
 
 /// The values of a page.
@@ -21,14 +22,14 @@ pub(super) enum Values {
     BooleanRuns(Runs),
     Indexes(Runs),
     Deltas(Deltas),
-    /// Each is a beginning of the one before, and more bytes.
+    /// Each value is a prefix of the previous value followed by a suffix.
     Strings {
         prefixes: Option<Box<Deltas>>,
         lengths: Deltas,
         bytes: Bytes,
         last: Vec<u8>,
     },
-    /// All first bytes, then all second bytes, and so on.
+    /// The first bytes of all values, then all second bytes, and so on.
     Split {
         bytes: Bytes,
         index: usize,
@@ -36,9 +37,9 @@ pub(super) enum Values {
 }
 
 impl Values {
-    pub(super) fn new(encoding: u8, physical: Physical, mut bytes: Bytes) -> Option<Self> {
+    pub(super) fn new(encoding: u8, physical: PhysicalType, mut bytes: Bytes) -> Option<Self> {
         Some(match encoding {
-            PLAIN if physical == Physical::Boolean => Self::Booleans(Bits::new(bytes, 1)),
+            PLAIN if physical == PhysicalType::Boolean => Self::Booleans(Bits::new(bytes, 1)),
             // A page of nulls may have no bytes, whatever its encoding.
             _ if encoding == PLAIN || bytes.is_empty() => Self::Plain(bytes),
             RLE => Self::BooleanRuns(Runs::new(prefixed(&mut bytes)?, 1)),
@@ -66,7 +67,8 @@ impl Values {
         })
     }
 
-    /// What `make` makes of the plain bytes of the next value. All have `width` bytes, if that is given.
+    /// Decodes the next value and passes its plain-encoded bytes to `make`. If `width` is set, all values
+    /// have that many bytes.
     pub(super) fn next<T>(
         &mut self,
         width: Option<usize>,
@@ -110,12 +112,13 @@ impl Values {
 /// A dictionary page.
 pub(super) struct Dictionary {
     bytes: Bytes,
-    /// Where each value begins, if they differ in length.
+    /// The offset of each value, for variable-length values.
     starts: Vec<u32>,
 }
 
 impl Dictionary {
-    /// `indexed` is the number of its values if they differ in length, else 0. Each takes a `u32` of memory.
+    /// `indexed` is the number of values if they are variable-length, and 0 otherwise. Each indexed value
+    /// uses a `u32` of memory.
     pub(super) fn new(bytes: Bytes, indexed: usize) -> Option<Self> {
         let (mut rest, mut starts) = (bytes.clone(), Vec::with_capacity(indexed));
         for _ in 0..indexed {
@@ -134,7 +137,7 @@ impl Dictionary {
     }
 }
 
-/// Numbers of `width` bits, the lowest bit first.
+/// Bit-packed integers of `width` bits, least significant bit first.
 #[derive(Clone, Default)]
 pub(super) struct Bits {
     bytes: Bytes,
@@ -152,7 +155,8 @@ impl Bits {
         }
     }
 
-    /// Takes `count` numbers, or as many as there are: not all writers pad the last of a page.
+    /// Takes `count` integers, or fewer if the input ends, because not all writers pad the last group of a
+    /// page.
     fn take(bytes: &mut Bytes, count: usize, width: usize) -> Option<Self> {
         let length = count.checked_mul(width)?.div_ceil(8).min(bytes.len());
         (width <= 64).then(|| Self::new(bytes.split_to(length), width))
@@ -169,12 +173,12 @@ impl Bits {
     }
 }
 
-/// The hybrid of repeated and of bit-packed numbers. Of width 0 it is zeros without end.
+/// The RLE/bit-packing hybrid encoding. With a width of 0, it yields zeros indefinitely.
 #[derive(Default)]
 pub(super) struct Runs {
     bytes: Bytes,
     width: usize,
-    /// Numbers that are left of the run.
+    /// The number of values remaining in the current run.
     left: usize,
     repeated: Option<u64>,
     packed: Bits,
@@ -209,18 +213,19 @@ impl Runs {
     }
 }
 
-/// `DELTA_BINARY_PACKED`: a first number, then blocks of differences, each in miniblocks with a width of their own.
+/// `DELTA_BINARY_PACKED`: a first value followed by blocks of deltas. Each block consists of miniblocks,
+/// which have their own bit widths.
 #[derive(Clone, Default)]
 pub(super) struct Deltas {
     bytes: Bytes,
     miniblocks_per_block: usize,
     per_miniblock: usize,
-    /// Numbers that are left in all, and in the miniblock.
+    /// The number of values remaining in total, and in the current miniblock.
     left: usize,
     left_in_miniblock: usize,
     last: i64,
-    least_delta: i64,
-    /// Of the block's further miniblocks.
+    min_delta: i64,
+    /// The bit widths of the block's remaining miniblocks.
     widths: Bytes,
     packed: Bits,
 }
@@ -232,7 +237,7 @@ impl Deltas {
             .checked_div(miniblocks_per_block)
             .filter(|count| *count > 0)?;
         let (left, last) = (length(&mut bytes)?, zigzag(&mut bytes)?);
-        // The first number is read as a miniblock of one difference of 0.
+        // The first value is treated as a miniblock with a single delta of 0.
         Some(Self {
             bytes,
             miniblocks_per_block,
@@ -244,7 +249,7 @@ impl Deltas {
         })
     }
 
-    /// Leaves in `bytes` what follows the numbers.
+    /// Returns a decoder and advances `bytes` past the encoded values.
     fn take(bytes: &mut Bytes) -> Option<Self> {
         let deltas = Self::new(bytes.clone())?;
         let mut skipped = deltas.clone();
@@ -257,7 +262,7 @@ impl Deltas {
 
     fn next_miniblock(&mut self) -> Option<()> {
         if self.widths.is_empty() {
-            self.least_delta = zigzag(&mut self.bytes)?;
+            self.min_delta = zigzag(&mut self.bytes)?;
             self.widths = take(&mut self.bytes, self.miniblocks_per_block)?;
         }
         self.packed = Bits::take(
@@ -277,12 +282,12 @@ impl Deltas {
         self.left_in_miniblock -= 1;
         self.last = self
             .last
-            .wrapping_add(self.least_delta)
+            .wrapping_add(self.min_delta)
             .wrapping_add_unsigned(self.packed.next()?);
         Some(self.last)
     }
 
-    /// Lengths are computed in 32 bits.
+    /// Lengths use 32-bit arithmetic.
     fn next_length(&mut self) -> Option<usize> {
         usize::try_from(self.next()? & i64::from(u32::MAX)).ok()
     }
@@ -295,7 +300,7 @@ fn plain(bytes: &mut Bytes, width: Option<usize>) -> Option<Bytes> {
     }
 }
 
-/// Takes bytes that follow their length.
+/// Takes a length-prefixed byte string.
 pub(super) fn prefixed(bytes: &mut Bytes) -> Option<Bytes> {
     let length = bytes.try_get_u32_le().ok()?;
     take(bytes, length as usize)

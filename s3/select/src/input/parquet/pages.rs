@@ -1,8 +1,9 @@
-//! The pages of one column in one row group: fetched, checked and decompressed to exactly the size that was granted.
+//! Fetches, verifies and decompresses the pages of one column in one row group. A page must decompress to
+//! exactly the size that was reserved for it.
 
 use super::encoding::RLE;
 use super::thrift::Struct;
-use super::{Held, Memory, damaged};
+use super::{MemoryBudget, MemoryGuard, corrupt};
 use crate::{Code, Result};
 use bytes::{Buf as _, Bytes};
 use crc_fast::CrcAlgorithm;
@@ -21,7 +22,7 @@ const PAGE_CRC: usize = 4;
 const PAGE_V1: usize = 5;
 const PAGE_DICTIONARY: usize = 7;
 const PAGE_V2: usize = 8;
-/// In all three kinds of page.
+/// This field ID is the same in all three page types.
 const ENTRIES: usize = 1;
 const V1_ENCODING: usize = 2;
 const V1_DEFINITION_ENCODING: usize = 3;
@@ -36,10 +37,10 @@ const SNAPPY: u8 = 1;
 const GZIP: u8 = 2;
 const ZSTD: u8 = 6;
 
-/// Bytes of a page's header, which may hold its least and its greatest value.
+/// Maximum size of a page header, which may include the page's minimum and maximum values.
 const HEADER_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Where a column's pages are.
+/// The location and codec of a column chunk.
 pub(super) struct Chunk {
     pub(super) bytes: Range<u64>,
     codec: u8,
@@ -48,7 +49,7 @@ pub(super) struct Chunk {
 impl Chunk {
     pub(super) fn read(chunk: &Struct<'_>) -> Option<Self> {
         let metadata = chunk.child(CHUNK_METADATA)?;
-        // Some writers say 0 for what is not there.
+        // Some writers use 0 for an absent offset.
         let offsets = [METADATA_DATA_OFFSET, METADATA_DICTIONARY_OFFSET].map(|id| metadata.int::<u64>(id));
         let start = offsets
             .into_iter()
@@ -63,14 +64,14 @@ impl Chunk {
     }
 }
 
-/// How the levels of a data page stand before its values.
+/// How the levels that precede a data page's values are delimited.
 #[derive(Clone, Copy)]
 pub(super) enum LevelBytes {
-    /// After their length, in pages of version 1.
+    /// With a length prefix, in version 1 pages.
     Prefixed,
-    /// So many, in pages of version 2.
+    /// By this length from the header, in version 2 pages.
     Known(usize),
-    /// In the deprecated encoding `BIT_PACKED`, which writers still name where there are no levels.
+    /// The deprecated `BIT_PACKED` encoding, which writers still declare for pages without levels.
     Unsupported,
 }
 
@@ -86,10 +87,10 @@ pub(super) enum Kind {
 
 pub(super) struct Page<'a> {
     pub(super) kind: Kind,
-    /// Values and nulls that it claims to have.
+    /// The number of values and nulls according to the header.
     pub(super) entries: usize,
     pub(super) bytes: Bytes,
-    pub(super) held: Held<'a>,
+    pub(super) guard: MemoryGuard<'a>,
 }
 
 struct Header {
@@ -97,7 +98,7 @@ struct Header {
     entries: usize,
     stored_bytes: usize,
     plain_bytes: usize,
-    /// Bytes at the beginning that are not compressed.
+    /// The number of leading bytes that are not compressed.
     raw_bytes: usize,
     crc: Option<i32>,
 }
@@ -184,16 +185,16 @@ impl Header {
 }
 
 pub(super) struct Pages<'a> {
-    pub(super) memory: &'a Memory<'a>,
+    pub(super) memory: &'a MemoryBudget<'a>,
     codec: u8,
     unread: Range<u64>,
     buffered: Bytes,
-    held: Held<'a>,
-    ahead_bytes: usize,
+    guard: MemoryGuard<'a>,
+    read_ahead_bytes: usize,
 }
 
 impl<'a> Pages<'a> {
-    pub(super) fn new(chunk: &Chunk, ahead_bytes: usize, memory: &'a Memory<'a>) -> Result<Self> {
+    pub(super) fn new(chunk: &Chunk, read_ahead_bytes: usize, memory: &'a MemoryBudget<'a>) -> Result<Self> {
         if !matches!(chunk.codec, UNCOMPRESSED | SNAPPY | GZIP | ZSTD) {
             let name = match chunk.codec {
                 3 => "LZO",
@@ -210,8 +211,8 @@ impl<'a> Pages<'a> {
             codec: chunk.codec,
             unread: chunk.bytes.clone(),
             buffered: Bytes::new(),
-            held: memory.hold(0)?,
-            ahead_bytes,
+            guard: memory.acquire(0)?,
+            read_ahead_bytes,
         })
     }
 
@@ -221,17 +222,17 @@ impl<'a> Pages<'a> {
         }
         let header = self.header()?;
         if self.buffered.len() < header.stored_bytes {
-            self.fetch((header.stored_bytes - self.buffered.len()).saturating_add(self.ahead_bytes))?;
+            self.fetch((header.stored_bytes - self.buffered.len()).saturating_add(self.read_ahead_bytes))?;
         }
-        let held = self.memory.hold(header.plain_bytes)?;
+        let guard = self.memory.acquire(header.plain_bytes)?;
         let plain = self
             .buffered
             .get(..header.stored_bytes)
             .and_then(|stored| header.decompress(self.codec, stored));
-        let bytes = plain.ok_or_else(|| damaged("a page"))?.into();
+        let bytes = plain.ok_or_else(|| corrupt("a page"))?.into();
         self.buffered.advance(header.stored_bytes);
-        if header.stored_bytes > self.ahead_bytes {
-            // Lets go of the compressed page.
+        if header.stored_bytes > self.read_ahead_bytes {
+            // Frees the compressed page.
             self.fetch(0)?;
         }
         self.memory.host.advance(header.plain_bytes)?;
@@ -239,11 +240,11 @@ impl<'a> Pages<'a> {
             kind: header.kind,
             entries: header.entries,
             bytes,
-            held,
+            guard,
         }))
     }
 
-    /// Nothing says how long a header is, so more is fetched until it can be read.
+    /// Headers have no length prefix, so this fetches more data until the header can be parsed.
     fn header(&mut self) -> Result<Header> {
         loop {
             let mut rest = &self.buffered[..];
@@ -253,17 +254,17 @@ impl<'a> Pages<'a> {
                 return self.memory.host.advance(bytes).map(|()| header);
             }
             if self.unread.is_empty() || self.buffered.len() > HEADER_BYTES_MAX {
-                return Err(damaged("the header of a page"));
+                return Err(corrupt("a page header"));
             }
-            self.fetch(self.buffered.len().max(self.ahead_bytes))?;
+            self.fetch(self.buffered.len().max(self.read_ahead_bytes))?;
         }
     }
 
-    /// Makes a new buffer of what is left of the old one and up to so many bytes more.
+    /// Replaces the buffer with its unread bytes plus up to `more` newly fetched bytes.
     fn fetch(&mut self, more: usize) -> Result<()> {
         let more = more.min(usize::try_from(self.unread.end - self.unread.start).unwrap_or(usize::MAX));
-        let held = self.memory.hold(self.buffered.len().saturating_add(more))?;
-        let mut buffer = vec![0; held.bytes];
+        let guard = self.memory.acquire(self.buffered.len().saturating_add(more))?;
+        let mut buffer = vec![0; guard.bytes];
         let (old, new) = buffer.split_at_mut(self.buffered.len());
         old.copy_from_slice(&self.buffered);
         if more > 0 {
@@ -271,7 +272,7 @@ impl<'a> Pages<'a> {
             self.unread.start = range.end;
             self.memory.host.read(range).read_exact(new)?;
         }
-        (self.buffered, self.held) = (buffer.into(), held);
+        (self.buffered, self.guard) = (buffer.into(), guard);
         Ok(())
     }
 }

@@ -1,9 +1,10 @@
-//! The tree of a file's fields, and how a nested value is put together from the levels of its columns.
+//! The tree of a file's fields, and the assembly of nested values from the definition and repetition levels
+//! of their columns.
 
 use super::column::{Column, Levels};
 use super::thrift::{Struct, Structs};
-use super::types::{Meaning, Physical};
-use super::{damaged, object};
+use super::types::{LogicalType, PhysicalType};
+use super::{corrupt, object};
 use crate::limits::{DEPTH_MAX, RECORD_BYTES_MAX, RECORD_VALUES_MAX, SCHEMA_FIELDS_MAX};
 use crate::value::{Value, too_large};
 use crate::{Code, Result};
@@ -19,23 +20,23 @@ const REPEATED: u8 = 2;
 #[derive(Default)]
 pub(super) struct Schema {
     pub(super) fields: Vec<Node>,
-    /// The columns, in the order in which row groups have them.
+    /// The columns, in the order in which they appear in row groups.
     pub(super) leaves: Vec<Leaf>,
 }
 
 pub(super) struct Leaf {
     pub(super) name: Rc<str>,
-    pub(super) physical: Physical,
-    pub(super) meaning: Meaning,
-    /// The greatest that its values have.
+    pub(super) physical: PhysicalType,
+    pub(super) logical_type: LogicalType,
+    /// The maximum levels of this column's values.
     pub(super) levels: Levels,
 }
 
 pub(super) struct Node {
     pub(super) name: Rc<str>,
-    /// The columns below it; never none.
+    /// The leaf columns under this node. Never empty.
     pub(super) leaves: Range<usize>,
-    /// At which it is there, and at which it is repeated.
+    /// The definition level at which this node is present, and the repetition level at which it repeats.
     levels: Levels,
     is_repeated: bool,
     shape: Shape,
@@ -46,9 +47,9 @@ pub(super) struct Node {
 enum Shape {
     Leaf,
     Object,
-    /// A level of a list that stands for its only child.
+    /// A structural level of a list, whose value is that of its only child.
     Wrapper,
-    /// Its only child repeats a key and a value.
+    /// Its only child is a repeated key-value pair.
     Map,
 }
 
@@ -59,7 +60,7 @@ impl Schema {
             return Err(Code::ParquetParsingError
                 .error(format!("The schema has more than {SCHEMA_FIELDS_MAX} fields.")));
         }
-        let root = elements.next().ok_or_else(|| damaged("its schema"))?;
+        let root = elements.next().ok_or_else(|| corrupt("its schema"))?;
         let mut schema = Self::default();
         schema.fields = schema.children(&root, &mut elements, Levels::default(), 0)?;
         Ok(schema)
@@ -78,10 +79,10 @@ impl Schema {
         }
         let mut nodes = Vec::new();
         for _ in 0..parent.int::<usize>(ELEMENT_CHILDREN).unwrap_or(0) {
-            let element = rest.next().ok_or_else(|| damaged("its schema"))?;
+            let element = rest.next().ok_or_else(|| corrupt("its schema"))?;
             let name: Rc<str> = element
                 .text(ELEMENT_NAME)
-                .ok_or_else(|| damaged("the name of a field"))?
+                .ok_or_else(|| corrupt("the name of a field"))?
                 .into();
             let repetition = element.int(ELEMENT_REPETITION).unwrap_or(REQUIRED);
             let is_repeated = repetition == REPEATED;
@@ -89,21 +90,21 @@ impl Schema {
                 definition: above.definition + u64::from(repetition != REQUIRED),
                 repetition: above.repetition + u64::from(is_repeated),
             };
-            let (first, meaning) = (self.leaves.len(), Meaning::of(&element));
+            let (first, logical_type) = (self.leaves.len(), LogicalType::of(&element));
             let mut children = self.children(&element, rest, levels, depth + 1)?;
             if children.is_empty() {
-                // A group without fields has no column, and so no values.
-                let Some(physical) = Physical::of(&element) else {
+                // An empty group has no column and therefore no values.
+                let Some(physical) = PhysicalType::of(&element) else {
                     continue;
                 };
                 self.leaves.push(Leaf {
                     name: Rc::clone(&name),
                     physical,
-                    meaning,
+                    logical_type,
                     levels,
                 });
             }
-            let shape = shape(meaning, &mut children);
+            let shape = shape(logical_type, &mut children);
             nodes.push(Node {
                 name,
                 leaves: first..self.leaves.len(),
@@ -117,18 +118,18 @@ impl Schema {
     }
 }
 
-fn shape(meaning: Meaning, children: &mut [Node]) -> Shape {
-    match (meaning, children) {
+fn shape(logical_type: LogicalType, children: &mut [Node]) -> Shape {
+    match (logical_type, children) {
         (_, []) => Shape::Leaf,
-        (Meaning::List, [items]) if items.is_repeated => {
-            // Older writers repeat the item itself, under one of these names.
+        (LogicalType::List, [items]) if items.is_repeated => {
+            // Older writers repeat the item directly, under one of these names.
             let is_item = &*items.name == "array" || items.name.ends_with("_tuple");
             if !is_item && matches!(&items.children[..], [item] if !item.is_repeated) {
                 items.shape = Shape::Wrapper;
             }
             Shape::Wrapper
         }
-        (Meaning::Map, [pairs]) if pairs.is_repeated => match &pairs.children[..] {
+        (LogicalType::Map, [pairs]) if pairs.is_repeated => match &pairs.children[..] {
             [key, _] if key.shape == Shape::Leaf && !key.is_repeated => Shape::Map,
             _ => Shape::Wrapper,
         },
@@ -136,14 +137,14 @@ fn shape(meaning: Meaning, children: &mut [Node]) -> Shape {
     }
 }
 
-/// What a record has come to so far.
+/// The size of the record assembled so far.
 #[derive(Default)]
-pub(super) struct Size {
+pub(super) struct RecordSize {
     values: usize,
     bytes: usize,
 }
 
-impl Size {
+impl RecordSize {
     fn add(&mut self, value: Value) -> Result<Value> {
         self.values += 1;
         if let Value::Text(text) = &value {
@@ -158,8 +159,8 @@ impl Size {
 }
 
 impl Node {
-    /// Its next value, from its own columns.
-    pub(super) fn read(&self, columns: &mut [Column<'_>], size: &mut Size) -> Result<Value> {
+    /// Reads the node's next value from its own columns.
+    pub(super) fn read(&self, columns: &mut [Column<'_>], size: &mut RecordSize) -> Result<Value> {
         if self.is_repeated {
             let items = self.repeat(columns, size, Self::content)?;
             size.add(Value::List(items.into()))
@@ -170,8 +171,8 @@ impl Node {
         }
     }
 
-    /// What is absent has one entry in each of its columns.
-    fn skip_if_absent(&self, columns: &mut [Column<'_>], size: &mut Size) -> Result<bool> {
+    /// An absent node has one entry in each of its columns.
+    fn skip_if_absent(&self, columns: &mut [Column<'_>], size: &mut RecordSize) -> Result<bool> {
         if columns[0]
             .peek()?
             .is_some_and(|next| next.definition >= self.levels.definition)
@@ -185,8 +186,8 @@ impl Node {
     fn repeat<T>(
         &self,
         columns: &mut [Column<'_>],
-        size: &mut Size,
-        item: impl Fn(&Self, &mut [Column<'_>], &mut Size) -> Result<T>,
+        size: &mut RecordSize,
+        item: impl Fn(&Self, &mut [Column<'_>], &mut RecordSize) -> Result<T>,
     ) -> Result<Vec<T>> {
         let mut items = Vec::new();
         let mut has_more = !self.skip_if_absent(columns, size)?;
@@ -199,7 +200,7 @@ impl Node {
         Ok(items)
     }
 
-    fn content(&self, columns: &mut [Column<'_>], size: &mut Size) -> Result<Value> {
+    fn content(&self, columns: &mut [Column<'_>], size: &mut RecordSize) -> Result<Value> {
         let value = match self.shape {
             Shape::Leaf => columns[0].value()?,
             Shape::Object => object(self.children.iter(), columns, size)?,

@@ -1,9 +1,10 @@
-//! Thrift's compact protocol, in which footers and page headers are written. Nothing is allocated: what is nested is checked, and
-//! kept as its bytes until it is asked for. `None` is for what is absent, damaged or cut short.
+//! Thrift's compact protocol, which encodes footers and page headers. The parser does not allocate: nested
+//! values are validated and kept as byte slices until they are accessed. Functions return `None` for absent,
+//! corrupt or truncated data.
 
-/// Parquet's own structures have fewer than ten levels.
+/// Parquet's own structs are nested fewer than ten levels deep.
 const DEPTH_MAX: usize = 16;
-/// No field with a greater id is needed.
+/// The highest field ID that this reader needs.
 const FIELD_ID_MAX: usize = 15;
 
 const TRUE: u8 = 1;
@@ -21,14 +22,14 @@ const STRUCT: u8 = 12;
 enum Item<'a> {
     #[default]
     Other,
-    /// Booleans too.
+    /// Also used for booleans.
     Int(i64),
     Binary(&'a [u8]),
     Struct(&'a [u8]),
     Structs(&'a [u8]),
 }
 
-/// The fields of a structure, by their ids.
+/// The fields of a struct, indexed by ID.
 #[derive(Default)]
 pub(super) struct Struct<'a>([Item<'a>; FIELD_ID_MAX + 1]);
 
@@ -74,7 +75,7 @@ impl<'a> Struct<'a> {
         }
     }
 
-    /// The id and the content of the field that a union has.
+    /// Returns the ID and content of the field that is set in a union.
     pub(super) fn variant(&self) -> Option<(usize, Self)> {
         (1..=FIELD_ID_MAX).find_map(|id| Some((id, self.child(id)?)))
     }
@@ -87,7 +88,7 @@ impl<'a> Struct<'a> {
     }
 }
 
-/// A list of structures, all of which have been read once without fault.
+/// A list of structs that have all been validated.
 #[derive(Clone)]
 pub(super) struct Structs<'a>(&'a [u8]);
 
@@ -117,7 +118,8 @@ fn item<'a>(bytes: &mut &'a [u8], kind: u8, depth: usize) -> Option<Item<'a>> {
             } else {
                 usize::from(head >> 4)
             };
-            // In a list a boolean takes a byte. So every item takes one, and a false count runs out of them.
+            // Booleans take one byte in a list, so every item consumes input and a bogus count fails at the
+            // end of the data.
             let (kind, all) = ((head & 15).max(BYTE), *bytes);
             for _ in 0..count {
                 item(bytes, kind, depth + 1)?;
@@ -137,7 +139,7 @@ fn item<'a>(bytes: &mut &'a [u8], kind: u8, depth: usize) -> Option<Item<'a>> {
     })
 }
 
-/// Seven bits a byte, the lowest first.
+/// Reads a varint: seven bits per byte, least significant first.
 fn varint(bytes: &mut impl bytes::Buf) -> Option<u64> {
     let mut number = 0;
     for shift in (0..u64::BITS).step_by(7) {

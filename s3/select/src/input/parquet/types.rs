@@ -1,4 +1,4 @@
-//! Parquet's types, and the value that the plain bytes of each stand for.
+//! Parquet's types, and the conversion of their plain-encoded bytes to SQL values.
 
 use super::thrift::Struct;
 use crate::value::Value;
@@ -21,12 +21,12 @@ const INTEGER_IS_SIGNED: usize = 2;
 
 const JULIAN_DAY_OF_1970: i128 = 2_440_588;
 const DAY_NANOSECONDS: i128 = 86_400_000_000_000;
-/// 76 digits, the most that Arrow writes.
+/// Enough for 76 digits, the maximum that Arrow writes.
 const DECIMAL_BYTES_MAX: usize = 32;
 
 /// How a value is stored.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Physical {
+pub(super) enum PhysicalType {
     Boolean,
     Int32,
     Int64,
@@ -37,7 +37,7 @@ pub(super) enum Physical {
     FixedBytes(usize),
 }
 
-impl Physical {
+impl PhysicalType {
     pub(super) fn of(element: &Struct<'_>) -> Option<Self> {
         Some(match element.int::<u8>(ELEMENT_TYPE)? {
             0 => Self::Boolean,
@@ -52,7 +52,7 @@ impl Physical {
         })
     }
 
-    /// Bytes of each value, if all have as many.
+    /// Returns the size of each value in bytes, for fixed-width types.
     pub(super) fn width(self) -> Option<usize> {
         match self {
             Self::Boolean => Some(1),
@@ -64,35 +64,35 @@ impl Physical {
         }
     }
 
-    /// `None` if SQL has no such value.
-    pub(super) fn value(self, meaning: Meaning, bytes: &[u8]) -> Option<Value> {
+    /// Returns `None` if the value cannot be represented in SQL.
+    pub(super) fn value(self, logical_type: LogicalType, bytes: &[u8]) -> Option<Value> {
         match self {
             Self::Boolean => Some(Value::Bool(bytes != [0])),
-            Self::Int32 if meaning == Meaning::Unsigned => {
+            Self::Int32 if logical_type == LogicalType::Unsigned => {
                 Some(Value::int(u32::from_le_bytes(bytes.try_into().ok()?).into()))
             }
-            Self::Int32 => meaning.of_int(i32::from_le_bytes(bytes.try_into().ok()?).into()),
-            Self::Int64 => meaning.of_int(i64::from_le_bytes(bytes.try_into().ok()?)),
+            Self::Int32 => logical_type.of_int(i32::from_le_bytes(bytes.try_into().ok()?).into()),
+            Self::Int64 => logical_type.of_int(i64::from_le_bytes(bytes.try_into().ok()?)),
             Self::Int96 => {
                 let days = i128::from(i32::from_le_bytes(*bytes.last_chunk()?)) - JULIAN_DAY_OF_1970;
                 let nanoseconds = i128::from(i64::from_le_bytes(*bytes.first_chunk()?));
                 Timestamp::from_epoch(days * DAY_NANOSECONDS + nanoseconds, 9).map(Value::Timestamp)
             }
-            // By its digits, so that 0.1 does not become 0.10000000149011612.
+            // Convert via the decimal string, so that 0.1 does not become 0.10000000149011612.
             Self::Float => f32::from_le_bytes(bytes.try_into().ok()?)
                 .to_string()
                 .parse()
                 .ok()
                 .map(float),
             Self::Double => Some(float(f64::from_le_bytes(bytes.try_into().ok()?))),
-            Self::Bytes | Self::FixedBytes(_) => meaning.of_bytes(bytes),
+            Self::Bytes | Self::FixedBytes(_) => logical_type.of_bytes(bytes),
         }
     }
 }
 
-/// What a field is annotated with, as far as that changes its values.
+/// A field's type annotation, limited to those that affect its values.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Meaning {
+pub(super) enum LogicalType {
     Plain,
     Map,
     List,
@@ -105,7 +105,7 @@ pub(super) enum Meaning {
     Float16,
 }
 
-impl Meaning {
+impl LogicalType {
     pub(super) fn of(element: &Struct<'_>) -> Self {
         Self::logical(element).unwrap_or_else(|| match element.int::<u8>(ELEMENT_CONVERTED_TYPE) {
             Some(1 | 2) => Self::Map,
@@ -181,7 +181,7 @@ impl Meaning {
                 Some(Value::Text(groups.join("-").into()))
             }
             Self::Float16 => Some(float(half(u16::from_le_bytes(bytes.try_into().ok()?)))),
-            // Older writers do not mark their strings.
+            // Older writers do not annotate their strings.
             _ => Some(Value::Text(match std::str::from_utf8(bytes) {
                 Ok(text) => text.into(),
                 Err(_) => STANDARD.encode(bytes).into(),
@@ -190,7 +190,7 @@ impl Meaning {
     }
 }
 
-/// IEEE 754's binary16: a sign, 5 bits of exponent, 10 of fraction.
+/// Decodes IEEE 754 binary16: a sign bit, 5 exponent bits and 10 fraction bits.
 fn half(bits: u16) -> f64 {
     let size = match ((bits >> 10) & 31, bits & 1023) {
         (31, 0) => f64::INFINITY,

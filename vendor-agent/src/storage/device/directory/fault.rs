@@ -1,10 +1,10 @@
-//! What an I/O error means for a directory device: it is full, accepts no more writes, or is gone.
+//! Classifies the I/O errors of a directory device: it is full, accepts no more writes, or is offline.
 
 use super::DirectoryDevice;
-use super::roll::Active;
+use super::roll::ActiveSegment;
 use crate::error::DeviceError;
 use crate::storage::device::file_system::{is_disconnected, is_out_of_space};
-use crate::storage::device::{Fault, Purpose, data_dir, segment};
+use crate::storage::device::{Fault, WritePurpose, data_dir, segment};
 use crate::sync::lock;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -40,10 +40,10 @@ impl DirectoryDevice {
             && self.segments_path.is_dir()
     }
 
-    pub(super) fn check_writable(&self, purpose: Purpose) -> Result<(), DeviceError> {
+    pub(super) fn check_writable(&self, purpose: WritePurpose) -> Result<(), DeviceError> {
         match &*lock(&self.fault) {
             None => Ok(()),
-            Some(Fault::Full) if purpose == Purpose::Upkeep => Ok(()),
+            Some(Fault::Full) if purpose == WritePurpose::Maintenance => Ok(()),
             Some(Fault::Full) => Err(DeviceError::Full { device: self.id }),
             Some(Fault::Poisoned(reason)) => Err(DeviceError::Poisoned {
                 device: self.id,
@@ -65,7 +65,7 @@ impl DirectoryDevice {
         DeviceError::Full { device: self.id }
     }
 
-    /// Whether `error` came from a network mount that has lost its server.
+    /// Returns whether `error` came from a network mount that has lost its server.
     fn is_unreachable(&self, error: &io::Error) -> bool {
         self.file_system.is_remote()
             && (is_disconnected(error) || rustix::fs::statvfs(&self.segments_path).is_err())
@@ -98,10 +98,11 @@ impl DirectoryDevice {
         }
     }
 
-    /// Discards a batch that ran out of space in a segment that is not preallocated; NFS reports that only at the sync. The
-    /// batch counts as failed, and the file is cut back to its durable length, so no later sync vouches for those pages.
-    pub(super) fn discard_batch(&self, active: &Active) -> DeviceError {
-        let file = &active.to.file;
+    /// Discards a batch that ran out of space in a segment that is not preallocated, which NFS reports only
+    /// at the sync. The batch counts as failed, and the file is truncated to its durable length, so that no
+    /// later sync can make those pages appear durable.
+    pub(super) fn discard_batch(&self, active: &ActiveSegment) -> DeviceError {
+        let file = &active.output.file;
         match file.set_len(active.at).and_then(|()| segment::drop_cached(file)) {
             Ok(()) => self.set_full(),
             Err(error) => self.io_fault("truncate a segment file after a failed write", &error),

@@ -1,35 +1,34 @@
-//! The directory device: segment files in a directory of their own file system or a shared one. Which record
-//! means what is not known here.
+//! The directory device, which stores segment files in a directory on a dedicated or shared file system. It
+//! does not interpret records.
 //!
 //! # Layout
 //!
-//! | file | what |
+//! | file | contents |
 //! |---|---|
-//! | `ullage-device` | marker: format, device id, public key of the vendor it belongs to; made once, synced |
+//! | `ullage-device` | marker: format, device id, and the public key of the vendor that owns it; written and synced once |
 //! | `ullage-reserve` | zeros; becomes a segment for tombstones when the file system is full |
-//! | `segments/<16 hex digits>.seg` | segment with that id, a sequence of [`super::record`]s |
-//! | `segments/*.tmp` | not yet a segment: its room is taken, the one before it is not complete; removed at start |
+//! | `segments/<16 hex digits>.seg` | the segment with that id, a sequence of [`super::record`]s |
+//! | `segments/*.tmp` | a preallocated segment whose predecessor is not sealed yet; removed at startup |
 //!
-//! The segment being written is preallocated (64 MiB unless the device is nearly full) and is sealed —
-//! synced and cut to its last record — when the next record does not fit, and at every start. Only then does
-//! its successor get its name: whatever the instant of a power cut, all segments but the newest are complete.
-//! Ids only grow.
-//! Without `fallocate` the segment grows as it is written.
+//! The active segment is preallocated (64 MiB unless the device is nearly full). It is sealed, which means
+//! truncated after its last record and synced, when the next record does not fit and at every startup. Only
+//! then is its successor renamed into place, so after a power failure at any point, all segments except the
+//! newest are complete. Segment ids only increase. Without `fallocate`, a segment grows as it is written.
 
 mod fault;
 mod reserve;
 mod roll;
 mod wipe;
 
-use super::direct::Staging;
+use super::direct::StagingBuffer;
 use super::file_system::{FileSystem, is_out_of_space, sync_entries};
 use super::owner_space::{OwnerGuard, OwnerSpace};
-use super::pace::Pace;
 use super::reclaim::Reclaim;
-use super::record::{HEADER_BYTES, Record, RecordBody, is_aligned, place};
-use super::scan::{Payloads, ScanSummary, Scanned, walk};
+use super::record::{HEADER_BYTES, Record, RecordBody, is_aligned, record_span};
+use super::scan::{PayloadCheck, ScanSummary, ScannedRecord, walk};
 use super::segment::{self, Batch, FileSource};
-use super::{Device, Durable, Fault, Location, Position, Purpose, SegmentInfo, Space, Wait};
+use super::write_rate::WriteRate;
+use super::{Device, DurableBatch, Fault, Location, Position, SegmentInfo, Space, Wait, WritePurpose};
 use crate::error::{AgentError, DeviceError};
 use crate::keep_free::KeepFree;
 use crate::storage::device::data_dir;
@@ -37,7 +36,7 @@ use crate::storage::device::data_dir::DeviceMarker;
 use crate::storage::device::files::sync_directory;
 use crate::sync::{Shared, lock};
 use bytes::Bytes;
-use roll::Active;
+use roll::ActiveSegment;
 use rustix::io::{Errno, ReadWriteFlags};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
@@ -49,30 +48,31 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ullage_model::ids::{CopyId, DeviceId};
 use ullage_model::limits::SEGMENT_BYTES;
 
-/// Open files kept for reading, per device.
+/// The maximum number of files kept open for reading, per device.
 const OPEN_FILES_MAX: usize = 512;
-/// A preallocated segment on a nearly full file system is not made smaller than this.
+/// The minimum size of a preallocated segment on a nearly full file system.
 const SEGMENT_BYTES_MIN: u64 = 1024 * 1024;
 
-/// How a directory device is opened.
+/// Options for opening a directory device.
 #[derive(Clone, Debug)]
 pub struct DirectoryOptions {
-    /// Its directory; made if its parent exists and `is_new`.
+    /// The device's directory. It is created if `is_new` is set.
     pub path: PathBuf,
-    /// What its marker must say.
+    /// The expected contents of its marker.
     pub marker: DeviceMarker,
-    /// No marker is expected yet.
+    /// The device is not expected to have a marker yet.
     pub is_new: bool,
-    /// Bound on what its segments may occupy, in bytes; 0: what the file system holds, which may grow and shrink.
+    /// The limit on the total size of its segments, in bytes. 0 means the size of the file system, which may
+    /// grow and shrink.
     pub capacity: u64,
-    /// What it leaves free on its file system.
+    /// The space to leave free on its file system.
     pub keep_free: KeepFree,
-    /// Bytes of one segment; `limits::SEGMENT_BYTES` but in tests.
+    /// The size of one segment: `limits::SEGMENT_BYTES`, except in tests.
     pub segment_bytes: u64,
 }
 
 impl DirectoryOptions {
-    /// Options with segments of the usual size.
+    /// Creates options with the default segment size.
     #[must_use]
     pub fn new(path: PathBuf, marker: DeviceMarker, is_new: bool, capacity: u64) -> Self {
         Self {
@@ -86,7 +86,7 @@ impl DirectoryOptions {
     }
 }
 
-/// A directory that keeps records in segment files.
+/// A device that stores records in segment files in a directory.
 pub struct DirectoryDevice {
     id: DeviceId,
     options: DirectoryOptions,
@@ -95,36 +95,37 @@ pub struct DirectoryDevice {
     file_system: FileSystem,
     reclaim: Reclaim,
     owner: OwnerGuard,
-    /// What its file system held at the last look, in bytes.
-    measured: AtomicU64,
-    table: Shared<Table>,
-    active: Shared<Option<Active>>,
-    staging: Shared<Staging>,
-    pace: Shared<Pace>,
+    /// The size of its file system at the last query, in bytes.
+    file_system_bytes: AtomicU64,
+    table: Shared<SegmentTable>,
+    active: Shared<Option<ActiveSegment>>,
+    staging: Shared<StagingBuffer>,
+    write_rate: Shared<WriteRate>,
     files: Shared<HashMap<u64, Arc<File>>>,
     fault: Shared<Option<Fault>>,
 }
 
 #[derive(Default)]
-struct Table {
-    /// Bytes that each segment occupies; the one being written counts in full.
+struct SegmentTable {
+    /// The bytes that each segment occupies. The active segment counts with its full preallocated size.
     allocated: BTreeMap<u64, u64>,
     active: Option<u64>,
     next: u64,
-    /// The newest segment at start: its end may not have been synced before.
+    /// The newest segment at startup, whose tail may not have been synced.
     unsynced: Option<u64>,
 }
 
 impl DirectoryDevice {
-    /// Opens the device, or makes it if it is new.
+    /// Opens the device, or creates it if it is new. Nothing is written to a directory that does not belong
+    /// to this vendor.
     ///
     /// # Errors
-    /// When it is missing, belongs to another vendor, or has no `capacity` on a file system without a size. Nothing is
-    /// written to a directory that is not the vendor's.
+    /// Fails if the device is missing or belongs to another vendor, or if it has no `capacity` and its file
+    /// system reports no size.
     pub fn open(options: DirectoryOptions) -> Result<Self, AgentError> {
         let path = &options.path;
         if options.is_new {
-            data_dir::make_device(path, &options.marker)?;
+            data_dir::create_device(path, &options.marker)?;
         } else {
             data_dir::check_device(path, &options.marker)?;
         }
@@ -132,13 +133,13 @@ impl DirectoryDevice {
         match std::fs::create_dir(&segments_path) {
             Ok(()) => sync_directory(path)?,
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            Err(error) => return Err(AgentError::file("make", &segments_path)(error)),
+            Err(error) => return Err(AgentError::file("create", &segments_path)(error)),
         }
         let marker = path.join(data_dir::DEVICE_MARKER);
-        let found = std::fs::metadata(&marker).map_err(AgentError::file("look at", &marker))?;
+        let metadata = std::fs::metadata(&marker).map_err(AgentError::file("stat", &marker))?;
         let id = options.marker.device;
         let size = rustix::fs::statvfs(&segments_path)
-            .map_err(|error| AgentError::file("look at the file system of", &segments_path)(error.into()))?;
+            .map_err(|error| AgentError::file("query the file system of", &segments_path)(error.into()))?;
         if size.f_blocks == 0 && options.capacity == 0 {
             return Err(DeviceError::Unusable {
                 path: path.display().to_string(),
@@ -146,7 +147,7 @@ impl DirectoryDevice {
             }
             .into());
         }
-        // Without a size the file system's free space is unknown.
+        // If the file system reports no size, its free space is unknown too.
         let keep_free = if size.f_blocks == 0 {
             KeepFree::Bytes(0)
         } else {
@@ -161,14 +162,14 @@ impl DirectoryDevice {
             id,
             file_system,
             reclaim: Reclaim::of(file_system),
-            measured: AtomicU64::new(size.f_blocks * size.f_frsize),
-            owner: OwnerGuard::new(keep_free, found.dev()),
-            marker_inode: (found.dev(), found.ino()),
+            file_system_bytes: AtomicU64::new(size.f_blocks * size.f_frsize),
+            owner: OwnerGuard::new(keep_free, metadata.dev()),
+            marker_inode: (metadata.dev(), metadata.ino()),
             segments_path,
             table: Shared::default(),
             active: Shared::default(),
             staging: Shared::default(),
-            pace: Shared::default(),
+            write_rate: Shared::default(),
             files: Shared::default(),
             fault: Shared::default(),
             options,
@@ -177,15 +178,14 @@ impl DirectoryDevice {
         Ok(device)
     }
 
-    /// Bytes that its segments may occupy, as of the last look at its file system.
+    /// Returns the limit on the total size of the segments in bytes, as of the last query of the file system.
     fn capacity(&self) -> u64 {
         match self.options.capacity {
-            0 => self.measured.load(Ordering::Relaxed),
+            0 => self.file_system_bytes.load(Ordering::Relaxed),
             capacity => capacity,
         }
     }
 
-    /// Its directory.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.options.path
@@ -204,8 +204,8 @@ impl DirectoryDevice {
                 .and_then(|name| name.to_str())
                 .unwrap_or_default();
             if let Some(segment) = segment::parse_name(name) {
-                let found = std::fs::metadata(&path).map_err(AgentError::file("look at", &path))?;
-                table.allocated.insert(segment, self.reclaim.allocated(&found));
+                let metadata = std::fs::metadata(&path).map_err(AgentError::file("stat", &path))?;
+                table.allocated.insert(segment, self.reclaim.allocated(&metadata));
             } else if name.ends_with(".tmp") {
                 std::fs::remove_file(&path).map_err(AgentError::file("remove", &path))?;
             }
@@ -220,14 +220,14 @@ impl DirectoryDevice {
         Ok(self.reclaim.allocated(&file.metadata()?))
     }
 
-    fn remember(&self, segment: u64, file: &Arc<File>) {
+    fn cache_file(&self, segment: u64, file: &Arc<File>) {
         let mut files = lock(&self.files);
         if files.len() >= OPEN_FILES_MAX {
-            // Any half will do: a file that is wanted again costs one open.
-            let mut turn = false;
+            // Evict an arbitrary half. A file that is needed again costs only one `open`.
+            let mut keep = false;
             files.retain(|_, _| {
-                turn = !turn;
-                turn
+                keep = !keep;
+                keep
             });
         }
         files.insert(segment, Arc::clone(file));
@@ -253,19 +253,19 @@ impl DirectoryDevice {
                 }
             })?;
         let file = Arc::new(file);
-        self.remember(segment, &file);
+        self.cache_file(segment, &file);
         Ok(file)
     }
 
-    fn flush(&self, active: &mut Active, batch: Batch) -> Result<(), DeviceError> {
+    fn flush(&self, active: &mut ActiveSegment, batch: Batch) -> Result<(), DeviceError> {
         let grows = !self.file_system.preallocates;
-        match batch.write(&mut active.to, &mut lock(&self.staging)) {
+        match batch.write(&mut active.output, &mut lock(&self.staging)) {
             Ok(()) => {}
             Err(error) if grows && is_out_of_space(&error) => return Err(self.discard_batch(active)),
             Err(error) => return Err(self.write_fault("write a segment file", &error)),
         }
-        // Never retried: after a failed sync the kernel may have dropped the pages and report success.
-        match active.to.file.sync_data() {
+        // Never retry a failed sync: the kernel may have dropped the pages, and would then report success.
+        match active.output.file.sync_data() {
             Ok(()) => Ok(()),
             Err(error) if grows && is_out_of_space(&error) => Err(self.discard_batch(active)),
             Err(error) => Err(self.io_fault("sync a segment file", &error)),
@@ -274,10 +274,10 @@ impl DirectoryDevice {
 
     fn write_batch(
         &self,
-        slot: &mut Option<Active>,
+        slot: &mut Option<ActiveSegment>,
         records: &[Record],
-        purpose: Purpose,
-    ) -> Result<Durable, DeviceError> {
+        purpose: WritePurpose,
+    ) -> Result<DurableBatch, DeviceError> {
         let mut locations = Vec::with_capacity(records.len());
         let mut batch: Option<Batch> = None;
         let mut at = slot.as_ref().map_or(0, |active| active.at);
@@ -286,25 +286,25 @@ impl DirectoryDevice {
             let payload_bytes: usize = payload.iter().map(Bytes::len).sum();
             let record_bytes = (HEADER_BYTES + payload_bytes) as u64;
             let tail = match (purpose, &record.body) {
-                (Purpose::Store, _) => self.reserved_tail(),
+                (WritePurpose::Store, _) => self.reserved_tail(),
                 // Compaction must not use up the space for tombstones.
-                (Purpose::Upkeep, RecordBody::Piece(..)) => self.reserved_tail() / 2,
-                (Purpose::Upkeep, _) => 0,
+                (WritePurpose::Maintenance, RecordBody::Piece(..)) => self.reserved_tail() / 2,
+                (WritePurpose::Maintenance, _) => 0,
             };
             let fits = slot
                 .as_ref()
-                .is_some_and(|active| place(at, record_bytes).1 + tail <= active.bytes);
+                .is_some_and(|active| record_span(at, record_bytes).1 + tail <= active.bytes);
             if !fits {
-                // Its room is taken first: when there is none the present one stays usable.
+                // Allocate the next segment first, so that the current one stays usable if there is no space.
                 let next = self.prepare_segment(purpose, record_bytes)?;
                 self.roll(slot, batch.take(), at, next)?;
                 at = 0;
             }
             let Some(active) = slot.as_ref() else { continue };
-            let (offset, end) = place(at, record_bytes);
+            let (offset, end) = record_span(at, record_bytes);
             let header = record.header(active.segment, u32::try_from(payload_bytes).unwrap_or(u32::MAX));
             let batch = batch.get_or_insert_with(|| Batch::new(at));
-            batch.record((offset, end), &header, &payload, &mut lock(&self.pace));
+            batch.record((offset, end), &header, &payload, &mut lock(&self.write_rate));
             locations.push(Location {
                 segment: active.segment,
                 offset: u32::try_from(offset).unwrap_or(u32::MAX),
@@ -313,7 +313,7 @@ impl DirectoryDevice {
             at = end;
         }
         let Some(active) = slot.as_mut() else {
-            return Ok(Durable {
+            return Ok(DurableBatch {
                 locations,
                 end: Position::default(),
             });
@@ -325,7 +325,7 @@ impl DirectoryDevice {
         if !self.file_system.preallocates {
             lock(&self.table).allocated.insert(active.segment, at);
         }
-        Ok(Durable {
+        Ok(DurableBatch {
             locations,
             end: Position {
                 segment: active.segment,
@@ -338,8 +338,8 @@ impl DirectoryDevice {
         &self,
         segment: u64,
         from: u64,
-        payloads: Payloads,
-        each: &mut dyn FnMut(Scanned) -> Result<(), DeviceError>,
+        payloads: PayloadCheck,
+        each: &mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>,
     ) -> Result<ScanSummary, DeviceError> {
         let file = self.file(segment)?;
         walk(
@@ -361,7 +361,7 @@ impl Device for DirectoryDevice {
         self.id
     }
 
-    fn put_batch(&self, records: &[Record], purpose: Purpose) -> Result<Durable, DeviceError> {
+    fn put_batch(&self, records: &[Record], purpose: WritePurpose) -> Result<DurableBatch, DeviceError> {
         self.check_writable(purpose)?;
         let mut slot = lock(&self.active);
         let written = self.write_batch(&mut slot, records, purpose);
@@ -416,7 +416,7 @@ impl Device for DirectoryDevice {
             let file = self.file(location.segment)?;
             let bytes = segment::punch(&file, u64::from(location.offset), u64::from(location.bytes))
                 .map_err(|error| match Errno::from_io_error(&error) {
-                    // A hole may need a block for the list of extents; compaction gives the room back later.
+                    // Punching a hole may need a block for the extent list. Compaction frees the space later.
                     Some(Errno::NOSPC | Errno::DQUOT) => self.set_full(),
                     _ => self.io_fault("punch a hole in a segment file", &error),
                 })?;
@@ -443,13 +443,13 @@ impl Device for DirectoryDevice {
     fn scan(
         &self,
         from: Option<Position>,
-        each: &mut dyn FnMut(Scanned) -> Result<(), DeviceError>,
+        each: &mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>,
     ) -> Result<ScanSummary, DeviceError> {
         let from = from.unwrap_or_default();
         let (segments, unsynced) = {
             let mut table = lock(&self.table);
-            // The newest segments may have been removed. Their ids must not come back: what is written under one
-            // again would lie before the place up to which the index is complete.
+            // The newest segments may have been removed, but their ids must not be reused. Records in a
+            // reused id would come before the position up to which the index is complete.
             table.next = table.next.max(from.segment.saturating_add(1));
             let segments: Vec<u64> = table.allocated.range(from.segment..).map(|(id, _)| *id).collect();
             (segments, table.unsynced)
@@ -460,20 +460,21 @@ impl Device for DirectoryDevice {
             let payloads = if unsynced == Some(segment) {
                 let file = self.file(segment)?;
                 segment::drop_cached(&file).map_err(|error| self.io_fault("sync a segment file", &error))?;
-                Payloads::Verified
+                PayloadCheck::Verified
             } else {
-                Payloads::Trusted
+                PayloadCheck::Trusted
             };
             let found = self.scan_file(segment, start, payloads, each)?;
             if unsynced == Some(segment) {
-                // What was found may be in the page cache only; it counts as durable from here on.
+                // The records that were found may be only in the page cache. Seal the segment, because they
+                // count as durable from now on.
                 let file = self.file(segment)?;
                 self.seal(segment, &file, found.end)?;
                 lock(&self.table).unsynced = None;
             }
             summary.add(found);
         }
-        // After sealing, which may have freed the only space that a full file system has.
+        // Do this after sealing, which may have freed the only space on a full file system.
         self.replenish_reserve();
         Ok(summary)
     }
@@ -481,9 +482,9 @@ impl Device for DirectoryDevice {
     fn scan_segment(
         &self,
         segment: u64,
-        each: &mut dyn FnMut(Scanned) -> Result<(), DeviceError>,
+        each: &mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>,
     ) -> Result<ScanSummary, DeviceError> {
-        self.scan_file(segment, 0, Payloads::Trusted, each)
+        self.scan_file(segment, 0, PayloadCheck::Trusted, each)
     }
 
     fn remove_segment(&self, segment: u64) -> Result<(), DeviceError> {
@@ -520,7 +521,7 @@ impl Device for DirectoryDevice {
             Ok(found) if found.f_blocks == 0 => self.capacity().saturating_sub(allocated),
             Ok(found) => {
                 let size = found.f_blocks * found.f_frsize;
-                self.measured.store(size, Ordering::Relaxed);
+                self.file_system_bytes.store(size, Ordering::Relaxed);
                 found.f_bavail * found.f_frsize
             }
             Err(error) if self.file_system.is_remote() => {
@@ -530,17 +531,19 @@ impl Device for DirectoryDevice {
             Err(_) => 0,
         };
         if !matches!(*fault, Some(Fault::Gone(_))) && !self.is_in_place() {
-            tracing::error!(device = %self.id, path = %self.options.path.display(), "device is gone");
-            *fault = Some(Fault::Gone("its directory is no longer in place".to_owned()));
+            tracing::error!(device = %self.id, path = %self.options.path.display(), "device is offline: its directory was unmounted, removed or replaced");
+            *fault = Some(Fault::Gone(
+                "its directory was unmounted, removed or replaced".to_owned(),
+            ));
         }
-        let back = free > 2 * self.options.segment_bytes;
-        if *fault == Some(Fault::Full) && back {
-            tracing::info!(device = %self.id, path = %self.options.path.display(), "device has room again");
+        let has_space = free > 2 * self.options.segment_bytes;
+        if *fault == Some(Fault::Full) && has_space {
+            tracing::info!(device = %self.id, path = %self.options.path.display(), "device has free space again");
             *fault = None;
         }
         Space {
             capacity: self.capacity(),
-            whole: self.options.capacity == 0,
+            uses_whole_file_system: self.options.capacity == 0,
             file_system_free: free,
             allocated,
             share: self.marker_inode.0,
@@ -548,7 +551,7 @@ impl Device for DirectoryDevice {
                 Some(Fault::Gone(_)) => OwnerSpace::default(),
                 _ => self
                     .owner
-                    .observe(self.path(), self.measured.load(Ordering::Relaxed), free),
+                    .observe(self.path(), self.file_system_bytes.load(Ordering::Relaxed), free),
             },
             fault: fault.clone(),
         }

@@ -1,16 +1,16 @@
-//! Deleting on a full file system.
+//! Allows deletions on a full file system.
 //!
-//! A deletion writes a tombstone before it frees anything, and after a start there is no open segment to write it to. Each
-//! device therefore keeps a small file of zeros. When the file system has no space for a control record, that file is renamed
-//! and becomes the next segment, so no other program can take its blocks in between. It is created again together with the next
-//! ordinary segment.
+//! A deletion writes a tombstone before it frees anything, and after startup there is no open segment to
+//! write it to. Each device therefore keeps a small file of zeros. When the file system has no space for a
+//! control record, that file is renamed and becomes the next segment, so no other program can take its blocks
+//! in between. It is recreated together with the next ordinary segment.
 
 use super::DirectoryDevice;
-use super::roll::{Active, Prepared};
+use super::roll::{ActiveSegment, PreparedSegment};
 use crate::error::DeviceError;
 use crate::storage::device::file_system;
 use crate::storage::device::segment;
-use crate::storage::device::segment::Writable;
+use crate::storage::device::segment::WritableSegment;
 use crate::sync::lock;
 use rustix::fs::FallocateFlags;
 use std::fs::File;
@@ -18,7 +18,7 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Name of the file in the device's directory.
+/// The name of the reserve file in the device's directory.
 const RESERVE: &str = "ullage-reserve";
 
 impl DirectoryDevice {
@@ -26,7 +26,8 @@ impl DirectoryDevice {
         self.options.path.join(RESERVE)
     }
 
-    /// Creates the reserve file if it is missing, a smaller one if space is short. The device works without it, so a failure is only logged.
+    /// Creates the reserve file if it is missing, with a smaller size if space is short. The device works
+    /// without it, so a failure is only logged.
     pub(super) fn replenish_reserve(&self) {
         if self.reserve_path().exists() {
             return;
@@ -46,13 +47,13 @@ impl DirectoryDevice {
         let created = create(self.reserved_tail()).or_else(|_| create(self.reserved_tail() / 4));
         if let Err(error) = created {
             tracing::warn!(device = %self.id, %error, "cannot create the reserve file that allows deletions on a full file system");
-            // If this fails too, the next start removes the file.
+            // If this fails too, the next startup removes the file.
             let _ = std::fs::remove_file(&temporary);
         }
     }
 
     /// Turns the reserve file into the next segment. Returns `None` if there is no reserve.
-    pub(super) fn take_reserve(&self) -> Result<Option<Prepared>, DeviceError> {
+    pub(super) fn take_reserve(&self) -> Result<Option<PreparedSegment>, DeviceError> {
         let segment = {
             let mut table = lock(&self.table);
             table.next += 1;
@@ -75,16 +76,16 @@ impl DirectoryDevice {
             Err(error) => return Err(self.write_fault("use the reserve file", &error)),
         };
         tracing::warn!(device = %self.id, "the file system is full; deletions are recorded in the reserve file");
-        let to = Writable {
+        let to = WritableSegment {
             file: Arc::new(file),
             direct: None,
         };
-        let active = Active {
+        let active = ActiveSegment {
             segment,
-            to,
+            output: to,
             bytes,
             at: 0,
         };
-        Ok(Some(Prepared { path, active }))
+        Ok(Some(PreparedSegment { path, active }))
     }
 }

@@ -1,70 +1,75 @@
-//! From one segment to the next: room taken, the full one cut and synced, then the new one's name. Which records
-//! go where is the device's.
+//! Rolls over to the next segment: preallocates the new one, truncates and syncs the full one, and then
+//! renames the new one into place. The device decides which records are written where.
 
 use super::{DirectoryDevice, SEGMENT_BYTES_MIN};
 use crate::error::DeviceError;
-use crate::storage::device::Purpose;
+use crate::storage::device::WritePurpose;
 use crate::storage::device::file_system::sync_entries;
 use crate::storage::device::reclaim::Reclaim;
 use crate::storage::device::segment;
-use crate::storage::device::segment::{Batch, Writable};
+use crate::storage::device::segment::{Batch, WritableSegment};
 use crate::sync::lock;
 use rustix::io::Errno;
 use std::fs::File;
 use std::path::PathBuf;
 
-/// A segment that has its room but not yet its name.
-pub(super) struct Prepared {
+/// A segment that is preallocated but still has its temporary name.
+pub(super) struct PreparedSegment {
     pub(super) path: PathBuf,
-    pub(super) active: Active,
+    pub(super) active: ActiveSegment,
 }
 
-/// The segment being written.
-pub(super) struct Active {
+/// The segment that is being written.
+pub(super) struct ActiveSegment {
     pub(super) segment: u64,
-    pub(super) to: Writable,
-    /// Bytes it may take.
+    pub(super) output: WritableSegment,
+    /// The maximum size of the segment.
     pub(super) bytes: u64,
-    /// Where the next record goes.
+    /// The offset of the next record.
     pub(super) at: u64,
 }
 
 impl DirectoryDevice {
-    /// Bytes of the active segment that only upkeep may use, so that a full device can still be emptied.
+    /// Returns the bytes at the end of the active segment that only [`WritePurpose::Maintenance`] writes may
+    /// use, so that a full device can still be emptied.
     pub(super) fn reserved_tail(&self) -> u64 {
         (self.options.segment_bytes / 16).min(SEGMENT_BYTES_MIN)
     }
 
-    /// Takes the room of the next segment, large enough for a record of `needed` bytes.
-    pub(super) fn prepare_segment(&self, purpose: Purpose, needed: u64) -> Result<Prepared, DeviceError> {
-        let least =
+    /// Preallocates the next segment, large enough for a record of `needed` bytes.
+    pub(super) fn prepare_segment(
+        &self,
+        purpose: WritePurpose,
+        needed: u64,
+    ) -> Result<PreparedSegment, DeviceError> {
+        let min_bytes =
             (needed + self.reserved_tail() + 4096).max(SEGMENT_BYTES_MIN.min(self.options.segment_bytes));
-        let mut bytes = self.options.segment_bytes.max(least);
+        let mut bytes = self.options.segment_bytes.max(min_bytes);
         let (segment, allocated) = {
             let mut table = lock(&self.table);
             let segment = table.next;
             table.next += 1;
             (segment, table.allocated.values().sum::<u64>())
         };
-        // Compaction needs a segment to write to before it can give one back.
-        let reserve = if purpose == Purpose::Store {
+        // Compaction needs a segment to write to before it can free one.
+        let reserve = if purpose == WritePurpose::Store {
             self.options.segment_bytes
         } else {
             0
         };
-        // Earlier releases counted punched holes as free on Btrfs, so a device can start above its capacity. Only compaction gets it
-        // below again.
-        let may_exceed = purpose == Purpose::Upkeep && self.reclaim == Reclaim::RewriteSegments;
+        // A device written by an earlier release can start above its capacity, because those releases counted
+        // punched holes as free on Btrfs. Only compaction can bring it back below.
+        let may_exceed = purpose == WritePurpose::Maintenance && self.reclaim == Reclaim::RewriteSegments;
         if !may_exceed && allocated + bytes + reserve > self.capacity() {
             return Err(DeviceError::Full { device: self.id });
         }
         let allowed = self.owner.allows(&self.segments_path, bytes);
         if !allowed.map_err(|error| self.io_fault("read the free space of the file system", &error))? {
-            if purpose == Purpose::Store {
+            if purpose == WritePurpose::Store {
                 return Err(DeviceError::Full { device: self.id });
             }
-            // Deletions and compaction free space, so they may borrow a little from the owner.
-            bytes = (bytes / 8).max(least);
+            // Deletions and compaction free space, so they may borrow a little of the owner's space.
+            bytes = (bytes / 8).max(min_bytes);
         }
         let path = self
             .segments_path
@@ -75,33 +80,35 @@ impl DirectoryDevice {
             match segment::create(&path, preallocated, self.reclaim) {
                 Ok(to) => break to,
                 Err(error) => match Errno::from_io_error(&error) {
-                    Some(Errno::NOSPC | Errno::DQUOT) if purpose == Purpose::Upkeep && bytes > least => {
-                        bytes = (bytes / 2).max(least);
+                    Some(Errno::NOSPC | Errno::DQUOT)
+                        if purpose == WritePurpose::Maintenance && bytes > min_bytes =>
+                    {
+                        bytes = (bytes / 2).max(min_bytes);
                     }
                     Some(Errno::NOSPC | Errno::DQUOT) => return Err(self.set_full()),
-                    _ => return Err(self.io_fault("make a segment file", &error)),
+                    _ => return Err(self.io_fault("create a segment file", &error)),
                 },
             }
         };
         if lock(&self.fault).is_none() {
             self.replenish_reserve();
         }
-        let active = Active {
+        let active = ActiveSegment {
             segment,
-            to,
+            output: to,
             bytes,
             at: 0,
         };
-        Ok(Prepared { path, active })
+        Ok(PreparedSegment { path, active })
     }
 
-    /// Gives the next segment its name, durably.
-    fn open_segment(&self, prepared: Prepared) -> Result<Active, DeviceError> {
-        let Prepared { path, active } = prepared;
-        let named = std::fs::rename(&path, path.with_extension("seg"))
+    /// Durably renames a prepared segment into place.
+    fn open_segment(&self, prepared: PreparedSegment) -> Result<ActiveSegment, DeviceError> {
+        let PreparedSegment { path, active } = prepared;
+        let renamed = std::fs::rename(&path, path.with_extension("seg"))
             .and_then(|()| sync_entries(&self.segments_path));
-        named.map_err(|error| self.io_fault("name a segment file", &error))?;
-        self.remember(active.segment, &active.to.file);
+        renamed.map_err(|error| self.io_fault("rename a segment file", &error))?;
+        self.cache_file(active.segment, &active.output.file);
         let allocated = if self.file_system.preallocates {
             active.bytes
         } else {
@@ -113,19 +120,19 @@ impl DirectoryDevice {
         Ok(active)
     }
 
-    /// Makes the next segment the one being written, after the present one is complete on the medium.
+    /// Flushes and seals the active segment, and then makes `next` the active one.
     pub(super) fn roll(
         &self,
-        slot: &mut Option<Active>,
+        slot: &mut Option<ActiveSegment>,
         batch: Option<Batch>,
         at: u64,
-        next: Prepared,
+        next: PreparedSegment,
     ) -> Result<(), DeviceError> {
         if let Some(full) = slot.as_mut() {
             let complete = batch.map_or(Ok(()), |batch| self.flush(full, batch));
-            let complete = complete.and_then(|()| self.seal(full.segment, &full.to.file, at));
+            let complete = complete.and_then(|()| self.seal(full.segment, &full.output.file, at));
             if let Err(error) = complete {
-                // What was reserved must not stay behind; if it does, the next start removes it.
+                // Free the preallocated space. If this fails, the next startup removes the file.
                 let _ = std::fs::remove_file(&next.path);
                 return Err(error);
             }
@@ -134,7 +141,7 @@ impl DirectoryDevice {
         Ok(())
     }
 
-    /// Cuts `segment` behind its last record, durably, so that what was not used is given back.
+    /// Durably truncates `segment` after its last record, which frees the unused space.
     pub(super) fn seal(&self, segment: u64, file: &File, end: u64) -> Result<(), DeviceError> {
         let sealed = file
             .set_len(end)

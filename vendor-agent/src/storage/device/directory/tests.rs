@@ -1,4 +1,4 @@
-//! A directory device by itself: segments in order, and large records beside small ones.
+//! Tests of a directory device in isolation: the order of segments, and mixes of large and small records.
 
 use super::super::record::PieceHeader;
 use super::*;
@@ -6,18 +6,18 @@ use std::os::unix::fs::FileExt as _;
 use std::time::{Duration, Instant};
 use ullage_model::ids::{ChunkId, Digest, Epoch, LeaseId, SessionId};
 
-fn new_device(home: &Path) -> DirectoryDevice {
+fn new_device(temp_dir: &Path) -> DirectoryDevice {
     let marker = DeviceMarker {
         format: data_dir::FORMAT,
         device: DeviceId(0),
         vendor_key: String::new(),
     };
-    let mut options = DirectoryOptions::new(home.join("device"), marker, true, 1 << 30);
+    let mut options = DirectoryOptions::new(temp_dir.join("device"), marker, true, 1 << 30);
     options.segment_bytes = SEGMENT_BYTES_MIN;
     DirectoryDevice::open(options).unwrap()
 }
 
-/// A record of about 25 bytes per copy.
+/// Returns a record of about 25 bytes per copy.
 fn record(copies: usize) -> Record {
     let chunk = ChunkId {
         lease: LeaseId(u64::MAX),
@@ -40,45 +40,45 @@ fn names(device: &DirectoryDevice) -> Vec<String> {
 }
 
 #[test]
-fn a_segment_has_no_successor_before_it_is_complete_on_the_medium() {
-    let home = tempfile::tempdir().unwrap();
-    let device = new_device(home.path());
-    device.put_batch(&[record(1)], Purpose::Upkeep).unwrap();
+fn next_segment_is_not_created_until_current_one_is_sealed() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let device = new_device(temp_dir.path());
+    device.put_batch(&[record(1)], WritePurpose::Maintenance).unwrap();
     let first = segment::file_name(1);
     assert_eq!(names(&device), std::slice::from_ref(&first));
-    // The first cannot be completed any more: its file takes no writes.
+    // Make the first segment's file read-only, so that it cannot be sealed.
     let path = device.segments_path.join(&first);
-    lock(&device.active).as_mut().unwrap().to.file = Arc::new(File::open(path).unwrap());
+    lock(&device.active).as_mut().unwrap().output.file = Arc::new(File::open(path).unwrap());
     let batch: Vec<Record> = (0..8).map(|_| record(10_000)).collect();
-    let failed = device.put_batch(&batch, Purpose::Upkeep);
+    let failed = device.put_batch(&batch, WritePurpose::Maintenance);
     assert!(matches!(failed, Err(DeviceError::Poisoned { .. })), "{failed:?}");
     assert_eq!(names(&device), [first]);
 }
 
 #[test]
-fn a_btrfs_device_above_its_capacity_can_still_be_compacted() {
-    let home = tempfile::tempdir().unwrap();
-    let mut device = new_device(home.path());
+fn btrfs_device_above_capacity_can_still_be_compacted() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let mut device = new_device(temp_dir.path());
     device.reclaim = Reclaim::RewriteSegments;
     let batch: Vec<Record> = (0..12).map(|_| record(10_000)).collect();
-    device.put_batch(&batch, Purpose::Store).unwrap();
+    device.put_batch(&batch, WritePurpose::Store).unwrap();
     device.options.capacity = SEGMENT_BYTES_MIN;
-    let rejected = device.put_batch(&batch, Purpose::Store);
+    let rejected = device.put_batch(&batch, WritePurpose::Store);
     assert!(matches!(rejected, Err(DeviceError::Full { .. })), "{rejected:?}");
-    device.put_batch(&batch, Purpose::Upkeep).unwrap();
+    device.put_batch(&batch, WritePurpose::Maintenance).unwrap();
 }
 
 #[test]
-fn a_batch_goes_on_in_the_next_segment_and_leaves_nothing_unfinished() {
-    let home = tempfile::tempdir().unwrap();
-    let device = new_device(home.path());
+fn batch_spans_segments_and_leaves_no_temporary_files() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let device = new_device(temp_dir.path());
     let batch: Vec<Record> = (0..12).map(|_| record(10_000)).collect();
-    let durable = device.put_batch(&batch, Purpose::Upkeep).unwrap();
+    let durable = device.put_batch(&batch, WritePurpose::Maintenance).unwrap();
     assert!(durable.end.segment >= 3, "{durable:?}");
     let expected: Vec<String> = (1..=durable.end.segment).map(segment::file_name).collect();
     assert_eq!(names(&device), expected);
     let mut found = Vec::new();
-    let each = &mut |scanned: Scanned| {
+    let each = &mut |scanned: ScannedRecord| {
         found.push(scanned.location);
         Ok(())
     };
@@ -87,19 +87,20 @@ fn a_batch_goes_on_in_the_next_segment_and_leaves_nothing_unfinished() {
 }
 
 #[test]
-fn the_id_of_a_segment_that_the_index_has_seen_does_not_come_back() {
-    let home = tempfile::tempdir().unwrap();
-    let device = new_device(home.path());
+fn does_not_reuse_segment_id_known_to_index() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let device = new_device(temp_dir.path());
     let indexed = Position {
         segment: 6,
         offset: 800,
     };
     device.scan(Some(indexed), &mut |_| Ok(())).unwrap();
-    let durable = device.put_batch(&[record(0)], Purpose::Upkeep).unwrap();
+    let durable = device.put_batch(&[record(0)], WritePurpose::Maintenance).unwrap();
     assert_eq!(durable.end.segment, 7);
 }
 
-/// A piece of `bytes` bytes that follow from `seed`. Its checksums are nobody's concern here.
+/// Returns a piece of `bytes` pseudo-random bytes derived from `seed`. Its checksums are not valid, which
+/// does not matter here.
 fn piece(seed: u32, bytes: usize) -> (Record, Bytes) {
     let chunk = ChunkId {
         lease: LeaseId(1),
@@ -118,15 +119,15 @@ fn piece(seed: u32, bytes: usize) -> (Record, Bytes) {
         digest: Digest::default(),
         session: SessionId::default(),
     };
-    let mut word = seed;
+    let mut state = seed;
     let content: Vec<u8> = (0..bytes)
         .map(|_| {
-            word = word.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-            word.to_be_bytes()[0]
+            state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+            state.to_be_bytes()[0]
         })
         .collect();
     let content = Bytes::from(content);
-    // Slices of odd lengths, as they come from the network.
+    // Use slices of odd lengths, like those that arrive from the network.
     let slices = (0..bytes)
         .step_by(40_961)
         .map(|at| content.slice(at..bytes.min(at + 40_961)));
@@ -137,7 +138,8 @@ fn piece(seed: u32, bytes: usize) -> (Record, Bytes) {
     (record, content)
 }
 
-/// Puts batches of the given sizes, reading everything after each, and once more after a restart. Some of them must be bulk.
+/// Writes batches of the given sizes, and reads everything back after each batch and again after a restart.
+/// At least one batch must use direct I/O.
 fn put_and_read(device: DirectoryDevice, batches: &[&[usize]]) {
     let mut stored: Vec<(Location, Bytes)> = Vec::new();
     let check = |device: &DirectoryDevice, stored: &[(Location, Bytes)]| {
@@ -153,7 +155,7 @@ fn put_and_read(device: DirectoryDevice, batches: &[&[usize]]) {
             .zip(*batch)
             .map(|(seed, bytes)| piece(seed, *bytes))
             .unzip();
-        let durable = device.put_batch(&records, Purpose::Store).unwrap();
+        let durable = device.put_batch(&records, WritePurpose::Store).unwrap();
         stored.extend(durable.locations.into_iter().zip(contents));
         check(&device, &stored);
     }
@@ -166,8 +168,8 @@ fn put_and_read(device: DirectoryDevice, batches: &[&[usize]]) {
     check(&device, &stored);
 }
 
-/// Small, aligned and large ones, so that every kind follows every other, longer than what is put together for one
-/// call, and over the ends of segments.
+/// Small, aligned and large records, arranged so that every kind follows every other, some exceed the staging
+/// buffer, and batches cross segment boundaries.
 const SIZES: [&[usize]; 7] = [
     &[100],
     &[600_000, 70_000, 1_000_000],
@@ -182,63 +184,63 @@ const SIZES: [&[usize]; 7] = [
     &[70_000, 600_000],
 ];
 
-/// A device that takes all for bulk, however slowly the test goes.
-fn device_in_bulk(home: &Path) -> DirectoryDevice {
-    let device = new_device(home);
-    lock(&device.pace).count(u64::MAX, Instant::now() + Duration::from_secs(3600));
+/// Returns a device that treats all writes as bulk writes, however slowly the test runs.
+fn bulk_device(temp_dir: &Path) -> DirectoryDevice {
+    let device = new_device(temp_dir);
+    lock(&device.write_rate).count(u64::MAX, Instant::now() + Duration::from_secs(3600));
     device
 }
 
 #[test]
-fn records_go_through_the_page_cache_until_they_come_in_bulk() {
-    let home = tempfile::tempdir().unwrap();
-    let mut device = new_device(home.path());
+fn records_use_page_cache_until_write_rate_is_high() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let mut device = new_device(temp_dir.path());
     device.options.segment_bytes = 16 << 20;
-    // Its clock stands still.
-    lock(&device.pace).count(0, Instant::now() + Duration::from_secs(3600));
+    // Freeze the clock of the rate tracker.
+    lock(&device.write_rate).count(0, Instant::now() + Duration::from_secs(3600));
     device
-        .put_batch(&[piece(99, 9_000_000).0], Purpose::Store)
+        .put_batch(&[piece(99, 9_000_000).0], WritePurpose::Store)
         .unwrap();
     assert!(!lock(&device.staging).was_used());
-    // Bulk begins in the middle of one of these batches.
+    // Direct I/O starts in the middle of one of these batches.
     put_and_read(device, &SIZES);
 }
 
 #[test]
-fn records_written_past_the_page_cache_are_read_through_it() {
-    let home = tempfile::tempdir().unwrap();
-    let mut device = device_in_bulk(home.path());
+fn direct_writes_are_readable_through_page_cache() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let mut device = bulk_device(temp_dir.path());
     device.options.segment_bytes = 16 << 20;
     put_and_read(device, &SIZES);
 }
 
 #[test]
-fn where_the_file_system_refuses_the_page_cache_is_used() {
-    let home = tempfile::tempdir().unwrap();
-    let mut device = device_in_bulk(home.path());
+fn falls_back_to_page_cache_when_direct_io_is_rejected() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let mut device = bulk_device(temp_dir.path());
     device.options.segment_bytes = 16 << 20;
-    // Memory that does not begin at a border: refused by file systems that look.
-    *lock(&device.staging) = Staging::misaligned();
+    // File systems that check alignment reject this buffer.
+    *lock(&device.staging) = StagingBuffer::misaligned();
     put_and_read(device, &SIZES);
 }
 
 #[test]
-fn what_was_written_past_the_page_cache_is_not_in_it() {
-    let home = tempfile::tempdir().unwrap();
-    let device = device_in_bulk(home.path());
-    let path = home.path().join("probe");
+fn direct_writes_are_not_in_page_cache() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let device = bulk_device(temp_dir.path());
+    let path = temp_dir.path().join("probe");
     let probe = File::create(&path).unwrap();
     probe.write_all_at(&[1; 4096], 0).unwrap();
     if !matches!(crate::storage::device::direct::open(&path), Ok(Some(_))) {
-        eprintln!("SKIPPED: the file system has no way past the page cache");
+        eprintln!("SKIPPED: the file system does not support direct I/O");
         return;
     }
     let (record, content) = piece(1, 800_000);
-    let durable = device.put_batch(&[record], Purpose::Store).unwrap();
+    let durable = device.put_batch(&[record], WritePurpose::Store).unwrap();
     let location = durable.locations[0];
     let last = u64::from(location.offset) + u64::from(location.bytes) - 1;
-    let at_once = |bytes| device.read(location.segment, last, bytes, Wait::Never);
-    assert_eq!(at_once(1), Err(DeviceError::WouldWait { device: device.id }));
+    let read_cached = |bytes| device.read(location.segment, last, bytes, Wait::Never);
+    assert_eq!(read_cached(1), Err(DeviceError::WouldWait { device: device.id }));
     let read = device.read(location.segment, last, 1, Wait::ForMedium).unwrap();
     assert_eq!(read[0], content[content.len() - 1]);
 }

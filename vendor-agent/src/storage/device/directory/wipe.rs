@@ -1,13 +1,14 @@
-//! Overwriting deleted records on a file system that cannot punch holes.
+//! Overwrites deleted records on a file system that cannot punch holes.
 //!
-//! There the bytes of a deleted record stay in its segment until compaction, which may never come. Before the vendor signs a
-//! deletion receipt, the payloads are overwritten with zeros. The headers stay, so a scan still steps from record to record.
+//! On such a file system the bytes of a deleted record stay in its segment until it is compacted, which may
+//! never happen. Before the vendor signs a deletion receipt, the payloads are therefore overwritten with
+//! zeros. The headers are kept, so that a scan can still step from record to record.
 
 use super::DirectoryDevice;
 use crate::error::DeviceError;
 use crate::storage::device::record::HEADER_BYTES;
-use crate::storage::device::scan::{Payloads, ScannedBody};
-use crate::storage::device::{Location, Purpose};
+use crate::storage::device::scan::{PayloadCheck, ScannedBody};
+use crate::storage::device::{Location, WritePurpose};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
@@ -20,16 +21,16 @@ const STEP_BYTES: usize = 256 * 1024;
 impl DirectoryDevice {
     /// Durably overwrites the payload of every record of `copies` in `segment`.
     pub(super) fn overwrite(&self, segment: u64, copies: &BTreeSet<CopyId>) -> Result<(), DeviceError> {
-        self.check_writable(Purpose::Upkeep)?;
+        self.check_writable(WritePurpose::Maintenance)?;
         let mut records = Vec::new();
-        self.scan_file(segment, 0, Payloads::Trusted, &mut |found| {
+        self.scan_file(segment, 0, PayloadCheck::Trusted, &mut |found| {
             if matches!(&found.body, ScannedBody::Piece(piece) if copies.contains(&piece.copy)) {
                 records.push(found.location);
             }
             Ok(())
         })?;
-        // A descriptor of its own: the kernel reports a write-back error once per open file, and the sync here must not consume
-        // an error that the device writer has to see.
+        // Use a separate descriptor. The kernel reports a write-back error once per open file, and the sync
+        // here must not consume an error that the device writer has to see.
         let path = self.segments_path.join(super::segment::file_name(segment));
         let file = File::options().write(true).open(path);
         let file = file.map_err(|error| self.read_fault(segment, &error))?;

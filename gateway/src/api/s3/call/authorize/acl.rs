@@ -1,22 +1,24 @@
-//! What access control lists grant (Amazon S3 user guide, "Mapping of ACL permissions and access policy permissions").
+//! The permissions that access control lists (ACLs) grant (Amazon S3 user guide, "Mapping of ACL permissions
+//! and access policy permissions").
 
 use super::Caller;
 use crate::data::settings::Bucket;
 use ullage_model::namespace::rows::Metadata;
 use ullage_model::namespace::rows::{Grantee, Permission};
-use ullage_s3_policy::{Action, Principal, Reach};
-use ullage_s3_protocol::requests::needs::Need;
+use ullage_s3_policy::{Action, Principal, PrincipalMatch};
+use ullage_s3_protocol::requests::needs::RequiredPermission;
 
-/// The service principal for which the group LogDelivery stands.
+/// The service principal that the LogDelivery group represents.
 const LOG_DELIVERY: &str = "logging.s3.amazonaws.com";
 
-/// Whether this action reads an object's bytes.
+/// Returns whether this action reads an object's data.
 pub(super) fn is_read(action: Action) -> bool {
     matches!(action, Action::GetObject | Action::GetObjectVersion)
 }
 
-/// What an object's list must grant for a need. These needs are for the object's owner to allow, all others for the bucket's.
-pub(super) fn of_object(need: &Need) -> Option<Permission> {
+/// Returns the permission that an object's ACL must grant for `need`. These actions are controlled by the
+/// object's owner, and all others by the bucket's owner.
+pub(super) fn required_object_permission(need: &RequiredPermission) -> Option<Permission> {
     match need.action {
         Action::GetObject
         | Action::GetObjectVersion
@@ -28,14 +30,15 @@ pub(super) fn of_object(need: &Need) -> Option<Permission> {
     }
 }
 
-/// What a bucket's list must grant for a need.
-fn of_bucket(bucket: &Bucket, need: &Need) -> Option<Permission> {
+/// Returns the permission that a bucket's ACL must grant for `need`.
+fn required_bucket_permission(bucket: &Bucket, need: &RequiredPermission) -> Option<Permission> {
     match need.action {
         Action::ListBucket | Action::ListBucketVersions | Action::ListBucketMultipartUploads => {
             Some(Permission::Read)
         }
         Action::PutObject | Action::DeleteObject | Action::AbortMultipartUpload => Some(Permission::Write),
-        // A canned `public-read-write` is from before format level 6, and did not grant these.
+        // A bucket without an explicit ACL has at most a canned `public-read-write` from before format level
+        // 6, which does not grant these actions.
         Action::PutObjectAcl | Action::PutObjectTagging | Action::ListMultipartUploadParts
             if !need.of_existing && bucket.grants_row().list.is_some() =>
         {
@@ -47,42 +50,54 @@ fn of_bucket(bucket: &Bucket, need: &Need) -> Option<Permission> {
     }
 }
 
-/// How closely the list that is about a need names the caller. That of an object counts once the `object` is known.
-pub(super) fn reach(caller: &Caller, bucket: &Bucket, need: &Need, object: Option<&Metadata>) -> Reach {
-    let is_guest = !caller.is_anonymous() && caller.account() != Some(bucket.account());
-    if is_guest && need.action == Action::PutObjectAcl && !need.of_existing {
-        // Whom the bucket lets store an object of its own needs no further leave to give that a list.
-        return Reach::Caller;
+/// Returns how specifically the ACL that applies to `need` names the caller. An object's ACL only counts once
+/// `object` is known.
+pub(super) fn reach(
+    caller: &Caller,
+    bucket: &Bucket,
+    need: &RequiredPermission,
+    object: Option<&Metadata>,
+) -> PrincipalMatch {
+    let is_other_account = !caller.is_anonymous() && caller.account() != Some(bucket.account());
+    if is_other_account && need.action == Action::PutObjectAcl && !need.of_existing {
+        // Another account that may store an object in the bucket needs no further permission to set that
+        // object's ACL.
+        return PrincipalMatch::Caller;
     }
-    let (wanted, grants) = match (of_object(need), object, of_bucket(bucket, need)) {
-        _ if !bucket.has_acls() => return Reach::None,
-        (Some(wanted), Some(object), _) => (wanted, object.grants()),
-        (None, _, Some(wanted)) => (wanted, bucket.grants()),
-        _ => return Reach::None,
+    let (required, grants) = match (
+        required_object_permission(need),
+        object,
+        required_bucket_permission(bucket, need),
+    ) {
+        _ if !bucket.has_acls() => return PrincipalMatch::None,
+        (Some(required), Some(object), _) => (required, object.grants()),
+        (None, _, Some(required)) => (required, bucket.grants()),
+        _ => return PrincipalMatch::None,
     };
     let ignores_public = bucket.blocks(|it| it.ignore_public_acls)
         || matches!(
             need.action,
             Action::GetObjectAttributes | Action::GetObjectVersionAttributes
         );
-    let counting = grants.iter().filter(|(grantee, permission)| {
-        [wanted, Permission::FullControl].contains(permission) && !(ignores_public && grantee.is_public())
+    let effective = grants.iter().filter(|(grantee, permission)| {
+        [required, Permission::FullControl].contains(permission) && !(ignores_public && grantee.is_public())
     });
-    counting
-        .map(|(grantee, _)| names(*grantee, caller, bucket))
+    effective
+        .map(|(grantee, _)| grantee_reach(*grantee, caller, bucket))
         .max()
         .unwrap_or_default()
 }
 
-/// An owner needs no grant, so the one that it has adds nothing.
-fn names(grantee: Grantee, caller: &Caller, bucket: &Bucket) -> Reach {
+/// Returns how specifically `grantee` names the caller. An owner needs no grant, so the owner's own grant
+/// adds nothing.
+fn grantee_reach(grantee: Grantee, caller: &Caller, bucket: &Bucket) -> PrincipalMatch {
     match (grantee, caller.principal(), caller.account()) {
         (Grantee::AllUsers, ..)
         | (Grantee::AuthenticatedUsers, _, Some(_))
-        | (Grantee::LogDelivery, Principal::Service(LOG_DELIVERY), _) => Reach::Caller,
-        (Grantee::Id(user), Principal::User { .. }, _) if user == caller.actor.user => Reach::Caller,
-        (Grantee::Id(user), _, Some(account)) if user == account.root() => Reach::Account,
-        (Grantee::BucketOwner, _, Some(account)) if account == bucket.account() => Reach::Account,
-        _ => Reach::None,
+        | (Grantee::LogDelivery, Principal::Service(LOG_DELIVERY), _) => PrincipalMatch::Caller,
+        (Grantee::Id(user), Principal::User { .. }, _) if user == caller.actor.user => PrincipalMatch::Caller,
+        (Grantee::Id(user), _, Some(account)) if user == account.root() => PrincipalMatch::Account,
+        (Grantee::BucketOwner, _, Some(account)) if account == bucket.account() => PrincipalMatch::Account,
+        _ => PrincipalMatch::None,
     }
 }

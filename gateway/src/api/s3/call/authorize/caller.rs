@@ -1,6 +1,6 @@
-//! Who asks, and what policies know it as.
+//! The caller of a request, and the principal that represents it in policies.
 
-use crate::api::identity::user_now;
+use crate::api::identity::reload_user;
 use crate::api::s3::call::Call;
 use crate::data::settings::{Bucket, User};
 use std::sync::Arc;
@@ -11,13 +11,12 @@ use ullage_model::namespace::rows::{ANONYMOUS_USER, ROOT_USER};
 use ullage_s3_policy::{Identity, Principal};
 use ullage_s3_protocol::Result;
 
-/// The canonical id of the cluster's root.
+/// The canonical ID of the cluster's root.
 const ROOT_ID: &str = "0000000000000000000000000000000000000000000000000000000000000000";
 
-/// Who asks.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
-    /// The user, and the version of its settings under which it is authorized.
+    /// The user, and the version of the user's settings against which the request is authorized.
     pub(crate) actor: Actor,
     kind: CallerKind,
 }
@@ -44,12 +43,13 @@ impl Caller {
         Self::without_settings(CallerKind::Root, ROOT_USER)
     }
 
-    /// Whoever sent a request without credentials.
+    /// A client that sent no credentials.
     pub(crate) fn anonymous() -> Self {
         Self::without_settings(CallerKind::Anonymous, ANONYMOUS_USER)
     }
 
-    /// The service principal of this name, at work for the bucket `source`. It may do what the target grants it.
+    /// The named service principal, acting on behalf of the bucket `source`. It has only the permissions that
+    /// the target bucket grants it.
     pub(crate) fn service(service: &'static str, source: &Bucket) -> Self {
         let delivery = Delivery {
             service,
@@ -67,7 +67,7 @@ impl Caller {
         Self { actor, kind }
     }
 
-    /// A user who holds an access key.
+    /// A user authenticated by an access key.
     pub(crate) fn user(user: &Arc<User>) -> Self {
         Self {
             actor: user.actor(),
@@ -75,17 +75,15 @@ impl Caller {
         }
     }
 
-    /// True for the holder of the gateway's root keys.
     pub(crate) fn is_root(&self) -> bool {
         matches!(self.kind, CallerKind::Root)
     }
 
-    /// True for one without credentials.
     pub(crate) fn is_anonymous(&self) -> bool {
         matches!(self.kind, CallerKind::Anonymous)
     }
 
-    /// Its settings, if it has any.
+    /// Returns the user's settings, if the caller is a user.
     pub(crate) fn as_user(&self) -> Option<&Arc<User>> {
         match &self.kind {
             CallerKind::User(user) => Some(user),
@@ -100,12 +98,12 @@ impl Caller {
         }
     }
 
-    /// Its account; anonymous callers and services have none.
+    /// Returns the caller's account. Anonymous callers and services have none.
     pub(crate) fn account(&self) -> Option<AccountId> {
         self.principal().account()
     }
 
-    /// What policies know it as.
+    /// Returns the principal that represents the caller in policies.
     pub(crate) fn principal(&self) -> Principal<'_> {
         match &self.kind {
             CallerKind::Root => Principal::Root { id: ROOT_ID },
@@ -115,7 +113,7 @@ impl Caller {
         }
     }
 
-    /// The policies that come with it.
+    /// Returns the caller's identity-based policies.
     pub(crate) fn identity(&self) -> Identity<'_> {
         match &self.kind {
             CallerKind::User(user) => user.identity(),
@@ -125,17 +123,17 @@ impl Caller {
 }
 
 impl Call<'_> {
-    /// The caller as it is now, after its settings changed under a decision.
-    pub(crate) async fn caller_now(&self) -> Result<Caller> {
+    /// Reloads the caller after its settings changed concurrently.
+    pub(crate) async fn reload_caller(&self) -> Result<Caller> {
         match self.caller.as_user() {
-            Some(user) => Ok(Caller::user(&user_now(self.store, user).await?)),
+            Some(user) => Ok(Caller::user(&reload_user(self.store, user).await?)),
             None => Ok(self.caller.clone()),
         }
     }
 }
 
 impl crate::api::identity::Identity<'_> {
-    /// Who asks, once the signature has held.
+    /// Converts the identity to a caller. Call this only after the signature has been verified.
     pub(crate) fn caller(&self) -> Caller {
         match self {
             Self::Root(_) => Caller::root(),

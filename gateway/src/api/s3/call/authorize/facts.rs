@@ -1,7 +1,7 @@
-//! What conditions of policies may ask of a request.
+//! The values of the policy condition keys for an S3 request.
 
 use super::Authorization;
-use super::judge::Case;
+use super::evaluate::AccessCheck;
 use crate::api::s3::{reads_header, reads_parameter, route};
 use crate::proxies::Peer;
 use http::Method;
@@ -15,28 +15,28 @@ use ullage_s3_protocol::{ErrorCode, Head, S3Error};
 const ENCRYPTION: &str = "x-amz-server-side-encryption";
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// A request, as far as policies see it. Only what the connection, a trusted proxy or the signature vouches for, or what
-/// acts.
+/// The parts of a request that policies can see. They include only values that the connection, a trusted
+/// proxy or the signature vouches for, and values that actually affect the operation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestFacts<'a> {
-    /// Its head, as it came.
+    /// The request head as received.
     pub(crate) head: &'a Head<'a>,
-    /// The head that acts: the same, or the one that a form's fields come to.
-    pub(crate) acting: &'a Head<'a>,
-    /// Who sent it.
+    /// The head that the operation uses: the same as `head`, or one that was built from a form's fields.
+    pub(crate) effective_head: &'a Head<'a>,
+    /// The client that sent the request.
     pub(crate) peer: Peer,
-    /// When it came.
+    /// When the request arrived.
     pub(crate) now: UnixMs,
-    /// Where its signature stands; none of an anonymous caller.
+    /// Where the signature is in the request. `None` for an anonymous caller.
     pub(crate) scheme: Option<Scheme>,
-    /// How the signature was made; none of an anonymous caller.
+    /// The signature version. `None` for an anonymous caller.
     pub(crate) signature: Option<Version>,
-    /// Shared by all of its access decisions.
+    /// Shared by all access decisions of the request.
     pub(crate) authorization: &'a Authorization,
 }
 
 impl RequestFacts<'_> {
-    /// AccessDenied, with an explanation if the cause is the limit on policy evaluation.
+    /// Returns AccessDenied, with an explanation if the cause is the limit on policy evaluation.
     pub(super) fn denied(&self) -> S3Error {
         if !self.authorization.evaluator.is_exhausted() {
             return ErrorCode::AccessDenied.into();
@@ -49,21 +49,21 @@ impl RequestFacts<'_> {
     }
 }
 
-impl Case<'_> {
-    /// A header that acts, or the query parameter that a presigner made of it. One that stands twice is refused by
-    /// whoever reads it.
+impl AccessCheck<'_> {
+    /// Returns a header of the effective head, or the query parameter that a presigner turned it into. A
+    /// duplicate is rejected by the code that reads the header.
     fn amz(&self, name: &'static str) -> Fact<'_> {
-        Fact::of(self.request.acting.amz(name).ok().flatten())
+        Fact::of(self.request.effective_head.amz(name).ok().flatten())
     }
 
-    /// A header of what is done. Where it is ignored, it opens nothing either.
-    fn acting(&self, name: &'static str) -> Fact<'_> {
-        self.acting_with(name, name)
+    /// Returns a header only if the operation reads it. An ignored header must not satisfy a condition.
+    fn effective_header(&self, name: &'static str) -> Fact<'_> {
+        self.effective_header_with(name, name)
     }
 
-    /// The same of a header that is read wherever `companion` is.
-    fn acting_with(&self, companion: &str, name: &'static str) -> Fact<'_> {
-        let head = self.request.acting;
+    /// Like `effective_header`, for a header that is read by every operation that reads `companion`.
+    fn effective_header_with(&self, companion: &str, name: &'static str) -> Fact<'_> {
+        let head = self.request.effective_head;
         match self.amz(name) {
             Fact::One(value)
                 if !value.is_empty() && (reads_header(head, companion) || reads_header(head, name)) =>
@@ -74,9 +74,9 @@ impl Case<'_> {
         }
     }
 
-    /// A conditional header of a write.
+    /// Returns a conditional header of a write.
     fn condition(&self, name: &'static str) -> Fact<'_> {
-        let head = self.request.acting;
+        let head = self.request.effective_head;
         let value = head.list_header(name).ok().flatten();
         Fact::of(
             value.filter(|value| {
@@ -87,7 +87,7 @@ impl Case<'_> {
 
     /// The header protects the object in the request's path, not the source of a copy or a rename.
     fn if_match(&self) -> Fact<'_> {
-        if self.need.of_existing && *self.request.acting.method() != Method::DELETE {
+        if self.need.of_existing && *self.request.effective_head.method() != Method::DELETE {
             return Fact::of(self.need.details.if_match.as_deref());
         }
         self.condition("if-match")
@@ -110,7 +110,7 @@ impl Case<'_> {
         }
     }
 
-    /// A tag of the object that the need is about, if it is about one that is there.
+    /// Returns a tag of the existing object that the permission concerns, if there is one.
     fn existing_tag(&self, name: &str) -> Fact<'_> {
         match self.object {
             _ if !self.need.of_existing || !self.need.action.knows_object_tags() => Fact::Absent,
@@ -123,34 +123,38 @@ impl Case<'_> {
         Fact::of(self.request.head.header(name).ok().flatten())
     }
 
-    /// A parameter of a listing. Where it is ignored, it opens nothing either.
+    /// Returns a listing parameter only if the operation reads it. An ignored parameter must not satisfy a
+    /// condition.
     fn listing(&self, name: &str) -> Fact<'_> {
         let lists = matches!(
             self.need.action,
             Action::ListBucket | Action::ListBucketVersions | Action::ListBucketMultipartUploads
         );
         let head = self.request.head;
-        let counts = lists && self.need.key.is_none() && reads_parameter(head, name);
-        Fact::of(head.parameter(name).ok().flatten().filter(|_| counts))
+        let applies = lists && self.need.key.is_none() && reads_parameter(head, name);
+        Fact::of(head.parameter(name).ok().flatten().filter(|_| applies))
     }
 
-    /// What a new object or bucket is asked to have; `None` for other keys. An upload says it once, when it begins.
+    /// Returns an option that is requested for a new object or bucket, or `None` if `key` is not such an
+    /// option. A multipart upload sends its options only once, at the start.
     fn option(&self, key: &ConditionKey) -> Option<Fact<'_>> {
         let details = &self.need.details;
         let retention = details.retention;
         Some(match key {
-            ConditionKey::Acl => self.acting(ACL_HEADER),
-            ConditionKey::GrantRead => self.acting_with(ACL_HEADER, "x-amz-grant-read"),
-            ConditionKey::GrantWrite => self.acting_with(ACL_HEADER, "x-amz-grant-write"),
-            ConditionKey::GrantReadAcp => self.acting_with(ACL_HEADER, "x-amz-grant-read-acp"),
-            ConditionKey::GrantWriteAcp => self.acting_with(ACL_HEADER, "x-amz-grant-write-acp"),
-            ConditionKey::GrantFullControl => self.acting_with(ACL_HEADER, "x-amz-grant-full-control"),
-            ConditionKey::StorageClass => self.acting("x-amz-storage-class"),
-            ConditionKey::ServerSideEncryption => self.acting(ENCRYPTION),
-            ConditionKey::CustomerAlgorithm => {
-                self.acting_with(ENCRYPTION, "x-amz-server-side-encryption-customer-algorithm")
+            ConditionKey::Acl => self.effective_header(ACL_HEADER),
+            ConditionKey::GrantRead => self.effective_header_with(ACL_HEADER, "x-amz-grant-read"),
+            ConditionKey::GrantWrite => self.effective_header_with(ACL_HEADER, "x-amz-grant-write"),
+            ConditionKey::GrantReadAcp => self.effective_header_with(ACL_HEADER, "x-amz-grant-read-acp"),
+            ConditionKey::GrantWriteAcp => self.effective_header_with(ACL_HEADER, "x-amz-grant-write-acp"),
+            ConditionKey::GrantFullControl => {
+                self.effective_header_with(ACL_HEADER, "x-amz-grant-full-control")
             }
-            ConditionKey::WebsiteRedirect => self.acting("x-amz-website-redirect-location"),
+            ConditionKey::StorageClass => self.effective_header("x-amz-storage-class"),
+            ConditionKey::ServerSideEncryption => self.effective_header(ENCRYPTION),
+            ConditionKey::CustomerAlgorithm => {
+                self.effective_header_with(ENCRYPTION, "x-amz-server-side-encryption-customer-algorithm")
+            }
+            ConditionKey::WebsiteRedirect => self.effective_header("x-amz-website-redirect-location"),
             ConditionKey::RequestObjectTag(name) if self.need.key.is_some() => Fact::tag(&details.tags, name),
             ConditionKey::RequestObjectTagKeys if self.need.key.is_some() => tag_keys(&details.tags),
             ConditionKey::LockMode => Fact::of(retention.map(|it| match it.mode {
@@ -159,8 +163,8 @@ impl Case<'_> {
             })),
             ConditionKey::LockRetainUntil => Fact::of(retention.map(|it| UnixMs(it.until.0).iso8601())),
             ConditionKey::LockRemainingDays => {
-                let left_ms = retention.map(|it| it.until.0.saturating_sub(self.request.now.0));
-                Fact::of(left_ms.map(|ms| ms.div_ceil(DAY_MS).to_string()))
+                let remaining_ms = retention.map(|it| it.until.0.saturating_sub(self.request.now.0));
+                Fact::of(remaining_ms.map(|ms| ms.div_ceil(DAY_MS).to_string()))
             }
             ConditionKey::LockLegalHold => {
                 Fact::of(details.legal_hold.map(|is_on| if is_on { "ON" } else { "OFF" }))
@@ -169,8 +173,8 @@ impl Case<'_> {
         })
     }
 
-    /// Who asks, and how it has signed.
-    fn of_caller(&self, key: &ConditionKey) -> Fact<'_> {
+    /// Returns the condition keys that describe the caller and its signature.
+    fn caller_fact(&self, key: &ConditionKey) -> Fact<'_> {
         let (user, delivery) = (self.caller.as_user(), self.caller.as_delivery());
         match key {
             ConditionKey::PrincipalTag(name) => {
@@ -195,9 +199,10 @@ impl Case<'_> {
             }
             ConditionKey::TlsVersion => Fact::of(self.request.peer.tls_version),
             ConditionKey::ContentSha256 => match (self.amz("x-amz-content-sha256"), self.request.scheme) {
-                // What is signed beforehand does not know its payload, whether it says so or not.
+                // A request that is signed in advance has an unsigned payload, whether or not it declares
+                // that.
                 (Fact::Absent, Some(Scheme::Presigned | Scheme::Form)) => Fact::text("UNSIGNED-PAYLOAD"),
-                (said, _) => said,
+                (declared, _) => declared,
             },
             ConditionKey::SignatureVersion => Fact::of(self.request.signature.map(|version| match version {
                 Version::Two => "AWS",
@@ -232,7 +237,7 @@ fn tag_keys(tags: &[(String, String)]) -> Fact<'_> {
     Fact::set(tags.iter().map(|(key, _)| key.as_str()))
 }
 
-impl Facts for Case<'_> {
+impl Facts for AccessCheck<'_> {
     fn fact(&self, key: &ConditionKey) -> Fact<'_> {
         if let Some(option) = self.option(key) {
             return if self.continues_upload {
@@ -263,9 +268,9 @@ impl Facts for Case<'_> {
             ConditionKey::MaxKeys => self.listing("max-keys"),
             ConditionKey::VersionId => Fact::of(details.version.as_deref()),
             ConditionKey::CopySource => Fact::of(details.copy_source.as_deref()),
-            ConditionKey::MetadataDirective => self.acting("x-amz-metadata-directive"),
+            ConditionKey::MetadataDirective => self.effective_header("x-amz-metadata-directive"),
             ConditionKey::LocationConstraint => Fact::of(details.location.as_deref()),
-            ConditionKey::ObjectOwnership => self.acting(OWNERSHIP_HEADER),
+            ConditionKey::ObjectOwnership => self.effective_header(OWNERSHIP_HEADER),
             ConditionKey::RequestTag(name)
                 if self.need.key.is_none() && self.need.action != Action::UntagResource =>
             {
@@ -279,10 +284,10 @@ impl Facts for Case<'_> {
             ConditionKey::ObjectCreation if self.need.action == Action::PutObject => {
                 let prepares = ["uploads", "partNumber"]
                     .into_iter()
-                    .any(|name| reads_parameter(self.request.acting, name));
+                    .any(|name| reads_parameter(self.request.effective_head, name));
                 Fact::text((!prepares).to_string())
             }
-            _ => self.of_caller(key),
+            _ => self.caller_fact(key),
         }
     }
 

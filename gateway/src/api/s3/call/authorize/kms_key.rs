@@ -6,7 +6,7 @@
 //! it has chosen the encryption, before it reads the body. Policies without such a condition record nothing and cost no lookup.
 
 use super::Caller;
-use super::judge::{Case, Verdict};
+use super::evaluate::{AccessCheck, Verdict};
 use crate::api::s3::call::Call;
 use crate::data::settings::Bucket;
 use crate::s3_errors::s3_error;
@@ -17,7 +17,7 @@ use ullage_model::namespace::rows::ObjectEncryption;
 use ullage_model::rejection::EncryptionProblem;
 use ullage_s3_policy::{Action, Evaluator};
 use ullage_s3_protocol::Result;
-use ullage_s3_protocol::requests::needs::Need;
+use ullage_s3_protocol::requests::needs::RequiredPermission;
 use ullage_s3_protocol::sse::kms;
 
 /// The state that all access decisions of one request share.
@@ -25,23 +25,23 @@ use ullage_s3_protocol::sse::kms;
 pub(crate) struct Authorization {
     pub(super) evaluator: Evaluator,
     /// Provisionally allowed, until the KMS key is known.
-    deferred: Mutex<Vec<(Caller, Need)>>,
+    deferred: Mutex<Vec<(Caller, RequiredPermission)>>,
 }
 
 impl Authorization {
-    fn deferred(&self) -> MutexGuard<'_, Vec<(Caller, Need)>> {
+    fn deferred(&self) -> MutexGuard<'_, Vec<(Caller, RequiredPermission)>> {
         self.deferred.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Replaces an earlier record of the same need, whose caller may have outdated policies.
-    pub(super) fn defer(&self, caller: &Caller, need: &Need) {
+    pub(super) fn defer(&self, caller: &Caller, need: &RequiredPermission) {
         let mut deferred = self.deferred();
         deferred.retain(|(_, earlier)| earlier != need);
         deferred.push((caller.clone(), need.clone()));
     }
 
     /// Removes and returns the deferred needs of one object, or of all.
-    fn take(&self, object: Option<&str>) -> Vec<(Caller, Need)> {
+    fn take(&self, object: Option<&str>) -> Vec<(Caller, RequiredPermission)> {
         self.deferred()
             .extract_if(.., |(_, need)| object.is_none() || need.key.as_deref() == object)
             .collect()
@@ -49,16 +49,16 @@ impl Authorization {
 }
 
 impl Call<'_> {
-    /// Whether a decision is waiting for [`Call::check_kms_key`].
+    /// Returns whether a decision is waiting for [`Call::check_kms_key`].
     pub(crate) fn awaits_kms_key(&self) -> bool {
         !self.request.authorization.deferred().is_empty()
     }
 
-    /// Completes the decisions that depend on the KMS key, given the encryption that the data is stored with. A request that
-    /// writes several objects names one of them in `object`.
+    /// Completes the decisions that depend on the KMS key, given the encryption that the data is stored with.
+    /// A request that writes several objects names one of them in `object`.
     ///
     /// # Errors
-    /// AccessDenied; that the metadata service does not respond.
+    /// AccessDenied. Also fails if the metadata service does not respond.
     pub(crate) async fn check_kms_key(
         &self,
         bucket: &Bucket,
@@ -72,14 +72,15 @@ impl Call<'_> {
         Box::pin(self.decide_deferred(bucket, deferred, encryption, None)).await
     }
 
-    /// The same for a request that adds to a multipart upload or completes it. Does nothing for other requests.
+    /// Like [`Call::check_kms_key`], for a request that adds to a multipart upload or completes it. Does
+    /// nothing for other requests.
     pub(super) async fn check_kms_key_of_upload(&self, bucket: &Bucket) -> Result<()> {
         if !self.awaits_kms_key() {
             return Ok(());
         }
         Box::pin(async {
             // Without the upload, the operation fails with NoSuchUpload.
-            let Some(upload) = self.named_upload(bucket).await? else {
+            let Some(upload) = self.requested_upload(bucket).await? else {
                 return Ok(());
             };
             let deferred = self.request.authorization.take(None);
@@ -93,7 +94,7 @@ impl Call<'_> {
     async fn decide_deferred(
         &self,
         bucket: &Bucket,
-        deferred: Vec<(Caller, Need)>,
+        deferred: Vec<(Caller, RequiredPermission)>,
         encryption: Option<&ObjectEncryption>,
         upload_creator: Option<UserId>,
     ) -> Result<()> {
@@ -107,14 +108,14 @@ impl Call<'_> {
             }
             Some(ObjectEncryption::Customer { .. }) | None => Vec::new(),
         };
-        let is_allowed = |(caller, need): &(Caller, Need)| {
-            let case = Case {
+        let is_allowed = |(caller, need): &(Caller, RequiredPermission)| {
+            let case = AccessCheck {
                 kms_key: Some(&names),
                 continues_upload: upload_creator == Some(caller.actor.user)
                     && need.action == Action::PutObject,
-                ..self.case(caller, Some(bucket), need)
+                ..self.access_check(caller, Some(bucket), need)
             };
-            case.judge() == Verdict::Allowed
+            case.evaluate() == Verdict::Allowed
         };
         match deferred.iter().all(is_allowed) {
             true => Ok(()),

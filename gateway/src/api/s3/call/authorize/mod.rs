@@ -1,16 +1,18 @@
-//! The one place where it is decided who may do what.
+//! Authorization of S3 requests. All S3 access decisions are made here.
 //!
-//! An operation is one or more actions on buckets and objects ([`Need`]). Each is judged by the caller's policies, the
-//! bucket's policy and the bucket's access control list, in the order of [`ullage_s3_policy`]; whose an object is, what its own list
-//! grants, and what policies make of its tags, is known when the object is ([`ObjectPermission`]). The cluster's root may do everything.
+//! An operation requires one or more actions on buckets and objects ([`RequiredPermission`]). Each is
+//! evaluated against the caller's policies, the bucket policy and the bucket's ACL, in the order defined by
+//! [`ullage_s3_policy`]. An object's owner, ACL and tags are only known once the object has been found, so
+//! [`ObjectPermission`] completes those checks later. The cluster's root may do everything.
 //!
-//! Handlers get a bucket's row by no other way than [`Call::bucket`] and its kin, which judge under the very row they
-//! answer: a command that names the row's version is refused if anything of it changed since.
+//! Handlers can obtain a bucket's row only through [`Call::bucket`] and related methods, which authorize
+//! against the same row that they return. A command that carries the row's version is rejected if the row has
+//! changed since, and the request is then authorized again, up to a retry limit.
 
 mod acl;
 mod caller;
+mod evaluate;
 mod facts;
-mod judge;
 mod kms_key;
 mod object_permission;
 
@@ -26,7 +28,7 @@ use crate::data::settings::Bucket;
 use crate::error::Error;
 use crate::limits::STALE_SETTINGS_RETRIES;
 use crate::s3_errors::s3_error;
-use judge::{Case, Verdict};
+use evaluate::{AccessCheck, Verdict};
 use std::future::Future;
 use std::sync::Arc;
 use ullage_model::ids::AccountId;
@@ -36,37 +38,42 @@ use ullage_model::rejection::Rejection;
 use ullage_s3_policy::{Action, Principal};
 use ullage_s3_protocol::convert::parse_upload_id;
 use ullage_s3_protocol::owners::check_owner;
-use ullage_s3_protocol::requests::needs::{Need, Needs};
+use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions};
 use ullage_s3_protocol::{ErrorCode, Result, S3Error};
 
-/// What was found out about a call before its body was read.
+/// The result of authorizing a request before its body was read.
 #[derive(Debug)]
 pub(crate) struct Admission {
-    /// The bucket under whose settings it was admitted.
+    /// The bucket settings against which the request was authorized.
     pub(crate) bucket: Arc<Bucket>,
-    /// See [`Case::continues_upload`].
+    /// See [`AccessCheck::continues_upload`].
     continues_upload: bool,
 }
 
 impl Call<'_> {
-    /// What the operation needs, as far as its head says it.
-    pub(crate) fn needs(&self) -> &[Need] {
+    /// Returns the required permissions that are known from the request head.
+    pub(crate) fn needs(&self) -> &[RequiredPermission] {
         match &self.needs {
-            Needs::Of(needs) => needs,
-            Needs::ByHandler => &[],
+            RequiredPermissions::Of(needs) => needs,
+            RequiredPermissions::ByHandler => &[],
         }
     }
 
-    /// What the operation needs but for reading an object, which [`Call::source`] judges.
-    fn writes(&self) -> Vec<&Need> {
+    /// Returns the required permissions other than reading an object, which [`Call::source`] evaluates.
+    fn writes(&self) -> Vec<&RequiredPermission> {
         let needs = self.needs().iter();
         needs.filter(|need| !acl::is_read(need.action)).collect()
     }
 
-    /// One need, before its object is known.
-    fn case<'c>(&'c self, caller: &'c Caller, bucket: Option<&'c Bucket>, need: &'c Need) -> Case<'c> {
+    /// Builds the check for one required permission, before its object is known.
+    fn access_check<'c>(
+        &'c self,
+        caller: &'c Caller,
+        bucket: Option<&'c Bucket>,
+        need: &'c RequiredPermission,
+    ) -> AccessCheck<'c> {
         let continues_upload = self.admitted.get().is_some_and(|it| it.continues_upload);
-        Case {
+        AccessCheck {
             request: &self.request,
             region: self.region,
             caller,
@@ -78,23 +85,25 @@ impl Call<'_> {
         }
     }
 
-    /// Judges all of `needs` that concern this bucket.
+    /// Evaluates all of `needs` that concern this bucket.
     ///
     /// # Errors
-    /// AccessDenied, also if nothing was asked of the bucket: then nobody thought about it.
+    /// AccessDenied, also if none of them concerns the bucket, because that means that a check was
+    /// overlooked.
     fn authorize<'n>(
         &self,
         caller: &Caller,
         bucket: &Bucket,
-        needs: impl IntoIterator<Item = &'n Need>,
+        needs: impl IntoIterator<Item = &'n RequiredPermission>,
     ) -> Result<()> {
-        match self.judge_all(caller, bucket, needs) {
+        match self.evaluate_all(caller, bucket, needs) {
             Verdict::Allowed => Ok(()),
-            Verdict::ByObject | Verdict::Denied => Err(self.request.denied()),
+            Verdict::DependsOnObject | Verdict::Denied => Err(self.request.denied()),
         }
     }
 
-    /// As [`Call::authorize`] for all that the operation needs. Under the very settings of the admission that is known.
+    /// Like [`Call::authorize`], for all permissions that the operation requires. Skips the evaluation if the
+    /// settings are unchanged since admission.
     fn authorize_all(&self, caller: &Caller, bucket: &Arc<Bucket>) -> Result<()> {
         if self.was_admitted(caller, bucket) {
             return Ok(());
@@ -102,31 +111,31 @@ impl Call<'_> {
         self.authorize(caller, bucket, self.needs())
     }
 
-    /// Whether this caller was allowed everything when it was admitted, and nothing changed since: a judgement depends on
-    /// nothing but the request, the caller's settings and the bucket's.
+    /// Returns whether this caller was fully authorized at admission and nothing has changed since. A
+    /// decision depends only on the request, the caller's settings and the bucket's settings.
     fn was_admitted(&self, caller: &Caller, bucket: &Arc<Bucket>) -> bool {
         let admitted = self.admitted.get().filter(|it| !it.continues_upload);
         caller.actor == self.caller.actor
             && admitted.is_some_and(|admitted| Arc::ptr_eq(&admitted.bucket, bucket))
     }
 
-    fn judge_all<'n>(
+    fn evaluate_all<'n>(
         &self,
         caller: &Caller,
         bucket: &Bucket,
-        needs: impl IntoIterator<Item = &'n Need>,
+        needs: impl IntoIterator<Item = &'n RequiredPermission>,
     ) -> Verdict {
-        let of_bucket = needs.into_iter().filter(|need| need.bucket == bucket.row.name);
-        let verdicts = of_bucket.map(|need| self.case(caller, Some(bucket), need).judge());
+        let bucket_needs = needs.into_iter().filter(|need| need.bucket == bucket.row.name);
+        let verdicts = bucket_needs.map(|need| self.access_check(caller, Some(bucket), need).evaluate());
         verdicts.max().unwrap_or(Verdict::Denied)
     }
 
-    /// The bucket of this name, whoever asks.
+    /// Looks up a bucket without authorizing the caller.
     ///
     /// # Errors
-    /// NoSuchBucket; AccessDenied for another owner's than the client expects.
+    /// NoSuchBucket; AccessDenied if the bucket's owner is not the one that the client expects.
     async fn look_up(&self, name: &str, expected_owner: Option<&str>) -> Result<Arc<Bucket>> {
-        let found = self.store.directory().bucket(name).await;
+        let found = self.store.settings_cache().bucket(name).await;
         let bucket = found.map_err(|error| match error {
             Error::Rejected(Rejection::NoSuchBucket) => no_such_bucket(name),
             other => s3_error(other),
@@ -135,7 +144,7 @@ impl Call<'_> {
         Ok(bucket)
     }
 
-    /// The bucket of this name, if the caller may do there what the operation does.
+    /// Looks up a bucket and authorizes the operation on it.
     ///
     /// # Errors
     /// NoSuchBucket; AccessDenied.
@@ -146,16 +155,17 @@ impl Call<'_> {
         Ok(bucket)
     }
 
-    /// Refuses early where there is no such bucket, for operations whose needs their documents say.
+    /// Fails early if the bucket does not exist. Used by operations whose required permissions depend on the
+    /// request body.
     ///
     /// # Errors
-    /// NoSuchBucket; AccessDenied for another owner's than the client expects.
+    /// NoSuchBucket; AccessDenied if the bucket's owner is not the one that the client expects.
     pub(crate) async fn require_bucket(&self, name: &str) -> Result<()> {
         self.look_up(name, self.expected_owner.as_deref()).await.map(drop)
     }
 
-    /// Refuses early what is refused anyway: before a body is asked for. What is allowed here is judged again if the
-    /// settings are others by the time that the command names them.
+    /// Rejects a request that is certain to be denied, before its body is read. A request that passes is
+    /// authorized again if the settings have changed by the time its command is submitted.
     ///
     /// # Errors
     /// NoSuchBucket; AccessDenied.
@@ -164,18 +174,18 @@ impl Call<'_> {
             return Ok(());
         };
         if first.bucket.is_empty() {
-            return self.admit_to_service();
+            return self.admit_without_bucket();
         }
         let bucket = self
             .look_up(&first.bucket, self.expected_owner.as_deref())
             .await?;
-        let continues_upload = match self.judge_all(&self.caller, &bucket, self.needs()) {
+        let continues_upload = match self.evaluate_all(&self.caller, &bucket, self.needs()) {
             Verdict::Allowed => false,
-            Verdict::ByObject => return Ok(()),
+            Verdict::DependsOnObject => return Ok(()),
             Verdict::Denied if Box::pin(self.continues_own_upload(&bucket, first)).await? => true,
             Verdict::Denied => return Err(self.request.denied()),
         };
-        // A call is admitted once.
+        // A request is admitted only once.
         let _ = self.admitted.set(Admission {
             bucket,
             continues_upload,
@@ -183,26 +193,27 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// Whether `need` is to add to an upload that the caller began, or to complete it, and lacks only what a client says once, at
-    /// the beginning: an encryption, a list, tags. Else a policy that demands one of them would allow no large object.
-    async fn continues_own_upload(&self, bucket: &Bucket, need: &Need) -> Result<bool> {
-        let case = Case {
+    /// Returns whether `need` adds to or completes a multipart upload that the caller started, and was denied
+    /// only for lack of options that a client sends once, at the start: encryption, an ACL or tags. Without
+    /// this exception, a policy that requires one of them would block all multipart uploads.
+    async fn continues_own_upload(&self, bucket: &Bucket, need: &RequiredPermission) -> Result<bool> {
+        let case = AccessCheck {
             continues_upload: true,
-            ..self.case(&self.caller, Some(bucket), need)
+            ..self.access_check(&self.caller, Some(bucket), need)
         };
         if need.action != Action::PutObject
-            || !reads_parameter(self.request.acting, "uploadId")
-            || case.judge() != Verdict::Allowed
+            || !reads_parameter(self.request.effective_head, "uploadId")
+            || case.evaluate() != Verdict::Allowed
         {
             return Ok(false);
         }
-        let upload = self.named_upload(bucket).await?;
+        let upload = self.requested_upload(bucket).await?;
         Ok(upload.is_some_and(|row| row.creator == self.caller.actor.user))
     }
 
-    /// The multipart upload that the request is about, if it names one that exists.
-    async fn named_upload(&self, bucket: &Bucket) -> Result<Option<UploadRow>> {
-        let head = self.request.acting;
+    /// Returns the multipart upload that the request names, if it exists.
+    async fn requested_upload(&self, bucket: &Bucket) -> Result<Option<UploadRow>> {
+        let head = self.request.effective_head;
         if !reads_parameter(head, "uploadId") {
             return Ok(None);
         }
@@ -216,43 +227,49 @@ impl Call<'_> {
         row.await.map_err(s3_error)
     }
 
-    /// Judges what concerns no bucket.
+    /// Authorizes an operation that does not concern a bucket.
     ///
     /// # Errors
-    /// AccessDenied; to anonymous callers always.
-    fn admit_to_service(&self) -> Result<()> {
+    /// AccessDenied, which anonymous callers always get.
+    fn admit_without_bucket(&self) -> Result<()> {
         self.require_identity()?;
-        let allowed = |need| self.case(&self.caller, None, need).judge() == Verdict::Allowed;
+        let allowed = |need| self.access_check(&self.caller, None, need).evaluate() == Verdict::Allowed;
         match self.needs().iter().all(allowed) {
             true => Ok(()),
             false => Err(self.request.denied()),
         }
     }
 
-    /// Judges a need that showed only while the operation was done.
+    /// Requires a permission that only turned out to be necessary while the operation was running.
     ///
     /// # Errors
     /// AccessDenied.
-    pub(crate) fn require(&self, caller: &Caller, bucket: &Bucket, need: &Need) -> Result<()> {
+    pub(crate) fn require(&self, caller: &Caller, bucket: &Bucket, need: &RequiredPermission) -> Result<()> {
         self.authorize(caller, bucket, [need])
     }
 
-    /// As [`Call::require`], of an action that needs no grant.
+    /// Like [`Call::require`], for an action that does not have to be allowed explicitly.
     ///
     /// # Errors
-    /// AccessDenied if a statement denies it.
-    pub(crate) fn require_not_denied(&self, caller: &Caller, bucket: &Bucket, need: &Need) -> Result<()> {
-        if self.case(caller, Some(bucket), need).is_denied() {
+    /// AccessDenied if a statement denies the action.
+    pub(crate) fn require_not_denied(
+        &self,
+        caller: &Caller,
+        bucket: &Bucket,
+        need: &RequiredPermission,
+    ) -> Result<()> {
+        if self.access_check(caller, Some(bucket), need).is_denied() {
             return Err(self.request.denied());
         }
         Ok(())
     }
 
-    /// Whether the caller may do this too, in whichever bucket.
+    /// Returns whether the caller also has this permission, which may concern any bucket.
     ///
     /// # Errors
-    /// NoSuchBucket; AccessDenied if the limit on policy evaluation is reached, so that no listing is silently incomplete.
-    pub(crate) async fn may(&self, need: &Need) -> Result<bool> {
+    /// NoSuchBucket; AccessDenied if the limit on policy evaluation is reached, so that no listing is
+    /// silently incomplete.
+    pub(crate) async fn may(&self, need: &RequiredPermission) -> Result<bool> {
         let bucket = self.look_up(&need.bucket, None).await?;
         match self.authorize(&self.caller, &bucket, [need]) {
             Err(error) if self.request.authorization.evaluator.is_exhausted() => Err(error),
@@ -260,15 +277,14 @@ impl Call<'_> {
         }
     }
 
-    /// Whether the caller may list a bucket: who may not is not told which buckets and keys there are.
+    /// Returns whether the caller may list a bucket. Callers that may not must not learn which buckets and
+    /// keys exist.
     pub(crate) async fn may_list(&self, name: &str) -> Result<bool> {
-        self.may(&Need::bucket(Action::ListBucket, name)).await
+        self.may(&RequiredPermission::bucket(Action::ListBucket, name))
+            .await
     }
 
-    /// Refuses anonymous callers, before their body is asked for.
-    ///
-    /// # Errors
-    /// AccessDenied.
+    /// Rejects anonymous callers with AccessDenied, before their body is read.
     pub(crate) fn require_identity(&self) -> Result<()> {
         if self.caller.is_anonymous() {
             Err(self.request.denied())
@@ -277,14 +293,15 @@ impl Call<'_> {
         }
     }
 
-    /// Whether the caller may see all buckets of its account, or only those that it may list.
+    /// Returns true if the caller may see all buckets of its account, and false if it may only see those that
+    /// it can list.
     ///
     /// # Errors
-    /// AccessDenied for who may not see all, unless it is a user of the first account.
+    /// AccessDenied if the caller may not see all buckets and is not a user of the first account.
     pub(crate) fn may_see_all_buckets(&self) -> Result<bool> {
-        let need = Need::bucket(Action::ListAllMyBuckets, "");
+        let need = RequiredPermission::bucket(Action::ListAllMyBuckets, "");
         match (
-            self.case(&self.caller, None, &need).judge(),
+            self.access_check(&self.caller, None, &need).evaluate(),
             self.caller.principal(),
         ) {
             (Verdict::Allowed, _) => Ok(true),
@@ -299,15 +316,15 @@ impl Call<'_> {
         }
     }
 
-    /// `error`, or AccessDenied in place of "there is no such object" for a caller who may not list the buckets that
-    /// the operation is about.
-    pub(crate) async fn without_absence(&self, error: S3Error) -> S3Error {
-        self.without_absence_from(self.needs(), error).await
+    /// Returns `error`, but replaces "no such object" errors with AccessDenied if the caller may not list the
+    /// operation's buckets.
+    pub(crate) async fn hide_not_found(&self, error: S3Error) -> S3Error {
+        self.hide_not_found_for(self.needs(), error).await
     }
 
-    /// As [`Call::without_absence`], for needs that the handler found.
-    pub(crate) async fn without_absence_from(&self, needs: &[Need], error: S3Error) -> S3Error {
-        // MethodNotAllowed: what was asked for is a delete marker.
+    /// Like [`Call::hide_not_found`], for permissions that the handler determined.
+    pub(crate) async fn hide_not_found_for(&self, needs: &[RequiredPermission], error: S3Error) -> S3Error {
+        // MethodNotAllowed means that the requested version is a delete marker.
         let absent = [
             ErrorCode::NoSuchKey,
             ErrorCode::NoSuchVersion,
@@ -318,10 +335,10 @@ impl Call<'_> {
         }
         // A copy or a rename names two objects. Its error is about the source if it names a key or a version, and otherwise
         // about an If-Match on the destination.
-        let is_of_source = error.code() != ErrorCode::NoSuchKey || error.detail("Key").is_some();
+        let is_about_source = error.code() != ErrorCode::NoSuchKey || error.detail("Key").is_some();
         let has_both = needs.iter().any(|it| it.of_existing) && needs.iter().any(|it| !it.of_existing);
         for need in needs {
-            if (!has_both || need.of_existing == is_of_source)
+            if (!has_both || need.of_existing == is_about_source)
                 && let Err(denied) = self.require_may_list(need).await
             {
                 return denied;
@@ -335,8 +352,8 @@ impl Call<'_> {
     ///
     /// # Errors
     /// NoSuchBucket; AccessDenied.
-    pub(crate) async fn require_may_list(&self, need: &Need) -> Result<()> {
-        let mut list = Need::bucket(Action::ListBucket, &need.bucket);
+    pub(crate) async fn require_may_list(&self, need: &RequiredPermission) -> Result<()> {
+        let mut list = RequiredPermission::bucket(Action::ListBucket, &need.bucket);
         list.details.prefix = need.key.clone().or_else(|| need.details.prefix.clone());
         match self.may(&list).await? {
             true => Ok(()),
@@ -344,30 +361,32 @@ impl Call<'_> {
         }
     }
 
-    /// Looks up and authorizes again, after the settings of the caller or of the bucket changed under a
-    /// decision.
+    /// Reloads the caller and the bucket and authorizes again, after the settings of either one changed
+    /// concurrently.
     ///
     /// # Errors
-    /// As the request itself would have been refused.
-    pub(crate) async fn decide_anew(&self, bucket: &str) -> Result<(Caller, Arc<Bucket>)> {
-        let caller = self.caller_now().await?;
+    /// The errors with which a new request would be rejected.
+    pub(crate) async fn reauthorize(&self, bucket: &str) -> Result<(Caller, Arc<Bucket>)> {
+        let caller = self.reload_caller().await?;
         let bucket = self.look_up(bucket, self.expected_owner.as_deref()).await?;
         self.authorize(&caller, &bucket, self.writes())?;
         self.check_kms_key_of_upload(&bucket).await?;
         Ok((caller, bucket))
     }
 
-    /// As [`Call::decided`], for making a bucket: `needs` are judged without one.
-    pub(crate) async fn decided_without_bucket<T, F>(
+    /// Like [`Call::run_authorized`], for creating a bucket: `needs` are evaluated without a bucket.
+    pub(crate) async fn run_authorized_without_bucket<T, F>(
         &self,
-        needs: &[Need],
+        needs: &[RequiredPermission],
         act: impl Fn(Actor) -> F,
     ) -> std::result::Result<T, PutError<S3Error>>
     where
         F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
     {
         let allowed = |caller: &Caller| {
-            let verdicts = needs.iter().map(|need| self.case(caller, None, need).judge());
+            let verdicts = needs
+                .iter()
+                .map(|need| self.access_check(caller, None, need).evaluate());
             let is_allowed = verdicts.fold(!needs.is_empty(), |all, it| all && it == Verdict::Allowed);
             is_allowed
                 .then_some(caller.actor)
@@ -379,17 +398,18 @@ impl Call<'_> {
                 Err(PutError::Failed(Error::StaleSettings)) => {}
                 other => return other,
             }
-            let caller = self.caller_now().await.map_err(PutError::Refused)?;
+            let caller = self.reload_caller().await.map_err(PutError::Refused)?;
             actor = allowed(&caller)?;
         }
         act(actor).await
     }
 
-    /// Lets `act` decide under the present settings, and again when they changed under it, within bounds.
+    /// Authorizes the operation against the current settings and runs `act`. Retries a limited number of
+    /// times if the settings change concurrently.
     ///
     /// # Errors
-    /// What `act` fails with, and what looking up the bucket does.
-    pub(crate) async fn decided<T, F>(
+    /// Any error from the bucket lookup, from authorization or from `act`.
+    pub(crate) async fn run_authorized<T, F>(
         &self,
         bucket: &str,
         act: impl Fn(Actor, Arc<Bucket>) -> F,
@@ -397,28 +417,29 @@ impl Call<'_> {
     where
         F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
     {
-        let judged = |caller: &Caller, bucket: &Arc<Bucket>| self.authorize_all(caller, bucket);
-        self.under_settings(bucket, judged, |caller, bucket, ()| act(caller.actor, bucket))
+        let authorize = |caller: &Caller, bucket: &Arc<Bucket>| self.authorize_all(caller, bucket);
+        self.with_current_settings(bucket, authorize, |caller, bucket, ()| act(caller.actor, bucket))
             .await
     }
 
-    /// As [`Call::decided`], with needs that only the body or the store tells.
-    pub(crate) async fn decided_needing<T, F>(
+    /// Like [`Call::run_authorized`], for permissions that depend on the request body or on stored data.
+    pub(crate) async fn run_authorized_for<T, F>(
         &self,
         bucket: &str,
-        needs: &[Need],
+        needs: &[RequiredPermission],
         act: impl Fn(Actor, Arc<Bucket>) -> F,
     ) -> std::result::Result<T, PutError<S3Error>>
     where
         F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
     {
-        let judged = |caller: &Caller, bucket: &Arc<Bucket>| self.authorize(caller, bucket, needs);
-        self.under_settings(bucket, judged, |caller, bucket, ()| act(caller.actor, bucket))
+        let authorize = |caller: &Caller, bucket: &Arc<Bucket>| self.authorize(caller, bucket, needs);
+        self.with_current_settings(bucket, authorize, |caller, bucket, ()| act(caller.actor, bucket))
             .await
     }
 
-    /// As [`Call::decided`], for writes that also read elsewhere: `act` needs to know who asks.
-    pub(crate) async fn decided_as<T, F>(
+    /// Like [`Call::run_authorized`], for writes that also read another object, so that `act` needs the
+    /// caller.
+    pub(crate) async fn run_authorized_as<T, F>(
         &self,
         bucket: &str,
         act: impl Fn(Caller, Arc<Bucket>) -> F,
@@ -427,16 +448,16 @@ impl Call<'_> {
         F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
     {
         let writes = self.writes();
-        let judged =
+        let authorize =
             |caller: &Caller, bucket: &Arc<Bucket>| self.authorize(caller, bucket, writes.iter().copied());
-        self.under_settings(bucket, judged, |caller, bucket, ()| act(caller, bucket))
+        self.with_current_settings(bucket, authorize, |caller, bucket, ()| act(caller, bucket))
             .await
     }
 
-    async fn under_settings<T, J, F>(
+    async fn with_current_settings<T, J, F>(
         &self,
         bucket: &str,
-        judged: impl Fn(&Caller, &Arc<Bucket>) -> Result<J>,
+        authorize: impl Fn(&Caller, &Arc<Bucket>) -> Result<J>,
         act: impl Fn(Caller, Arc<Bucket>, J) -> F,
     ) -> std::result::Result<T, PutError<S3Error>>
     where
@@ -450,15 +471,15 @@ impl Call<'_> {
                 .look_up(bucket, expected_owner)
                 .await
                 .map_err(PutError::Refused)?;
-            let judgement = judged(&caller, &row).map_err(PutError::Refused)?;
+            let authorization = authorize(&caller, &row).map_err(PutError::Refused)?;
             self.check_kms_key_of_upload(&row)
                 .await
                 .map_err(PutError::Refused)?;
-            match act(caller, row, judgement).await {
+            match act(caller, row, authorization).await {
                 Err(PutError::Failed(Error::StaleSettings)) if tries < STALE_SETTINGS_RETRIES => tries += 1,
                 other => return other,
             }
-            caller = self.caller_now().await.map_err(PutError::Refused)?;
+            caller = self.reload_caller().await.map_err(PutError::Refused)?;
         }
     }
 }

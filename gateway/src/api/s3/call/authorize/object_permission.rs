@@ -1,7 +1,7 @@
-//! Leave to do something with an object that is there, as far as it can be given before the object is known: it may be
-//! another account's, its own access control list may grant it, and policies may ask for its tags.
+//! Authorization of actions on an existing object. The decision cannot be completed until the object has been
+//! found: it may belong to another account, its ACL may grant access, and policies may test its tags.
 
-use super::judge::{Case, Verdict};
+use super::evaluate::{AccessCheck, Verdict};
 use super::{Caller, RequestFacts, acl};
 use crate::api::s3::call::Call;
 use crate::data::get::{Lookup, ObjectName};
@@ -11,29 +11,29 @@ use crate::error::Error;
 use std::future::Future;
 use std::sync::Arc;
 use ullage_model::ids::VersionName;
-use ullage_model::namespace::request::{Actor, Seen};
+use ullage_model::namespace::request::{Actor, ObservedVersion};
 use ullage_model::namespace::rows::{Metadata, VersionRow};
 use ullage_model::rejection::Rejection;
-use ullage_s3_protocol::requests::needs::Need;
+use ullage_s3_protocol::requests::needs::RequiredPermission;
 use ullage_s3_protocol::{Result, S3Error};
 
-/// Leave to do something with an object that is there: complete only when its own access control list and its tags
-/// are known.
+/// A partial authorization for an existing object. It is complete only after it has been checked against the
+/// object's ACL and tags.
 #[derive(Debug)]
-#[must_use = "what was found must be checked before it is answered or changed"]
+#[must_use = "the object must be checked against this permission before it is returned or changed"]
 pub(crate) struct ObjectPermission<'a> {
     request: RequestFacts<'a>,
     region: &'a str,
     caller: Caller,
     bucket: Arc<Bucket>,
-    /// What depends on the object.
-    needs: Vec<Need>,
-    /// What is allowed if the object is of the bucket's account.
-    allowed: Vec<Need>,
+    /// The required permissions whose verdict depends on the object.
+    needs: Vec<RequiredPermission>,
+    /// The required permissions that are allowed if the object belongs to the bucket's account.
+    allowed: Vec<RequiredPermission>,
 }
 
 impl ObjectPermission<'_> {
-    /// Checks an object that was found.
+    /// Completes the authorization for the object that was found.
     ///
     /// # Errors
     /// AccessDenied.
@@ -44,7 +44,7 @@ impl ObjectPermission<'_> {
             .iter()
             .chain(self.allowed.iter().filter(|_| is_foreign));
         let allows = |need| {
-            let case = Case {
+            let case = AccessCheck {
                 request: &self.request,
                 region: self.region,
                 caller: &self.caller,
@@ -54,7 +54,7 @@ impl ObjectPermission<'_> {
                 continues_upload: false,
                 kms_key: None,
             };
-            case.judge() == Verdict::Allowed
+            case.evaluate() == Verdict::Allowed
         };
         if needs.all(allows) {
             Ok(())
@@ -63,7 +63,7 @@ impl ObjectPermission<'_> {
         }
     }
 
-    /// `found`, if it may be read or is nothing that could.
+    /// Returns `found` if the caller may read it, or if the lookup found no object.
     ///
     /// # Errors
     /// AccessDenied.
@@ -80,7 +80,7 @@ impl ObjectPermission<'_> {
 }
 
 impl<'a> Call<'a> {
-    /// The bucket of a copy's source and leave to read there.
+    /// Returns the source bucket of a copy, and the permission to read from it.
     ///
     /// # Errors
     /// NoSuchBucket; AccessDenied.
@@ -96,37 +96,37 @@ impl<'a> Call<'a> {
         Ok((bucket, permission))
     }
 
-    /// Leave to do all of `needs` that concern this bucket, if the object agrees.
+    /// Evaluates all of `needs` that concern this bucket, as far as that is possible without the object.
     fn permission<'n>(
         &self,
         caller: &Caller,
         bucket: &Arc<Bucket>,
-        needs: impl IntoIterator<Item = &'n Need>,
+        needs: impl IntoIterator<Item = &'n RequiredPermission>,
     ) -> Result<ObjectPermission<'a>> {
-        let (mut allowed, mut open) = (Vec::new(), Vec::new());
+        let (mut allowed, mut undecided) = (Vec::new(), Vec::new());
         for need in needs.into_iter().filter(|need| need.bucket == bucket.row.name) {
-            match self.case(caller, Some(bucket), need).judge() {
+            match self.access_check(caller, Some(bucket), need).evaluate() {
                 Verdict::Allowed => allowed.push(need.clone()),
-                Verdict::ByObject => open.push(need.clone()),
+                Verdict::DependsOnObject => undecided.push(need.clone()),
                 Verdict::Denied => return Err(self.request.denied()),
             }
         }
-        // If nothing was asked of the bucket, then nobody thought about it.
-        if allowed.is_empty() && open.is_empty() {
+        // If none of them concerns the bucket, a check was overlooked, so deny the request.
+        if allowed.is_empty() && undecided.is_empty() {
             return Err(self.request.denied());
         }
         Ok(ObjectPermission {
-            needs: open,
+            needs: undecided,
             ..self.permission_of(caller, bucket, allowed)
         })
     }
 
-    /// Leave that depends on nothing but whose the object is.
+    /// Builds a permission that depends only on who owns the object.
     fn permission_of(
         &self,
         caller: &Caller,
         bucket: &Arc<Bucket>,
-        allowed: Vec<Need>,
+        allowed: Vec<RequiredPermission>,
     ) -> ObjectPermission<'a> {
         ObjectPermission {
             request: self.request,
@@ -138,22 +138,23 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// As [`Call::require`], of an object that was found.
+    /// Like [`Call::require`], for an object that has been found.
     ///
     /// # Errors
     /// AccessDenied.
-    pub(crate) fn require_of(
+    pub(crate) fn require_on_object(
         &self,
         caller: &Caller,
         bucket: &Arc<Bucket>,
-        need: &Need,
+        need: &RequiredPermission,
         object: &Metadata,
     ) -> Result<()> {
         self.permission(caller, bucket, [need])?.check(object)
     }
 
-    /// As [`Call::decided`], for reads of an object: what was read must pass the [`ObjectPermission`].
-    pub(crate) async fn decided_read<T, F>(
+    /// Like [`Call::run_authorized`], for reading an object. `act` must check the object against the
+    /// [`ObjectPermission`].
+    pub(crate) async fn run_authorized_read<T, F>(
         &self,
         bucket: &str,
         act: impl Fn(Arc<Bucket>, ObjectPermission<'a>) -> F,
@@ -161,59 +162,62 @@ impl<'a> Call<'a> {
     where
         F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
     {
-        let judged = |caller: &Caller, bucket: &Arc<Bucket>| {
+        let authorize = |caller: &Caller, bucket: &Arc<Bucket>| {
             if self.was_admitted(caller, bucket) {
                 return Ok(self.permission_of(caller, bucket, self.needs().to_vec()));
             }
             self.permission(caller, bucket, self.needs())
         };
-        self.under_settings(bucket, judged, |_, bucket, permission| act(bucket, permission))
+        self.with_current_settings(bucket, authorize, |_, bucket, permission| act(bucket, permission))
             .await
     }
 
-    /// As [`Call::decided_needing`], for changes of an object that is there: `act` is given what was seen of it, which
-    /// its command must name, where the decision depends on that.
-    pub(crate) async fn decided_change<T, F>(
+    /// Like [`Call::run_authorized_for`], for changing an existing object. If the decision depends on the
+    /// object, `act` receives the version and tags that were checked, and must include them in its command.
+    pub(crate) async fn run_authorized_change<T, F>(
         &self,
         bucket: &str,
         (key, version): (&str, Option<VersionName>),
-        needs: &[Need],
-        act: impl Fn(Actor, Arc<Bucket>, Option<Seen>) -> F,
+        needs: &[RequiredPermission],
+        act: impl Fn(Actor, Arc<Bucket>, Option<ObservedVersion>) -> F,
     ) -> std::result::Result<T, PutError<S3Error>>
     where
         F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
     {
-        let judged = |caller: &Caller, bucket: &Arc<Bucket>| self.permission(caller, bucket, needs);
+        let authorize = |caller: &Caller, bucket: &Arc<Bucket>| self.permission(caller, bucket, needs);
         let act = &act;
-        self.under_settings(bucket, judged, |caller, bucket, permission| async move {
-            let seen = if permission.needs.is_empty() {
+        self.with_current_settings(bucket, authorize, |caller, bucket, permission| async move {
+            let observed = if permission.needs.is_empty() {
                 None
             } else {
-                Some(seen(&self.see((key, version), &permission).await?))
+                Some(observed_state(
+                    &self.find_and_check((key, version), &permission).await?,
+                ))
             };
-            act(caller.actor, bucket, seen).await
+            act(caller.actor, bucket, observed).await
         })
         .await
     }
 
-    /// As [`Call::decided_change`], for what the object's owner must allow: `act` is given the version too.
-    pub(crate) async fn decided_by_owner<T, F>(
+    /// Like [`Call::run_authorized_change`], for actions that the object's owner controls. `act` also
+    /// receives the version.
+    pub(crate) async fn run_authorized_by_owner<T, F>(
         &self,
         bucket: &str,
         name: (&str, Option<VersionName>),
-        act: impl Fn(Actor, Arc<Bucket>, VersionRow, Option<Seen>) -> F,
+        act: impl Fn(Actor, Arc<Bucket>, VersionRow, Option<ObservedVersion>) -> F,
     ) -> std::result::Result<T, PutError<S3Error>>
     where
         F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
     {
-        let judged = |caller: &Caller, bucket: &Arc<Bucket>| self.permission(caller, bucket, self.needs());
+        let authorize = |caller: &Caller, bucket: &Arc<Bucket>| self.permission(caller, bucket, self.needs());
         let act = &act;
-        self.under_settings(bucket, judged, |caller, bucket, permission| async move {
-            let is_open = !permission.needs.is_empty();
-            let version = match self.see(name, &permission).await {
-                // What is not there grants nothing.
+        self.with_current_settings(bucket, authorize, |caller, bucket, permission| async move {
+            let depends_on_object = !permission.needs.is_empty();
+            let version = match self.find_and_check(name, &permission).await {
+                // An object that does not exist grants no permissions.
                 Err(PutError::Failed(Error::Rejected(Rejection::NoSuchKey | Rejection::NoSuchVersion)))
-                    if is_open =>
+                    if depends_on_object =>
                 {
                     permission
                         .check(&Metadata::default())
@@ -225,14 +229,15 @@ impl<'a> Call<'a> {
                 }
                 found => found?,
             };
-            let seen = (is_open || version.metadata.stored_for().is_some()).then(|| seen(&version));
-            act(caller.actor, bucket, version, seen).await
+            let observed = (depends_on_object || version.metadata.stored_for().is_some())
+                .then(|| observed_state(&version));
+            act(caller.actor, bucket, version, observed).await
         })
         .await
     }
 
-    /// The object, if it passes.
-    async fn see(
+    /// Looks up the object and checks it against `permission`.
+    async fn find_and_check(
         &self,
         (key, version): (&str, Option<VersionName>),
         permission: &ObjectPermission<'_>,
@@ -243,7 +248,7 @@ impl<'a> Call<'a> {
             version,
             request_id: self.request_id,
         };
-        let refused = match (self.store.head(&permission.bucket, &name).await?, version) {
+        let rejection = match (self.store.head(&permission.bucket, &name).await?, version) {
             (Lookup::Found(found), _) => {
                 let version = found.version;
                 permission.check(&version.metadata).map_err(PutError::Refused)?;
@@ -253,12 +258,12 @@ impl<'a> Call<'a> {
             (Lookup::Nothing, Some(_)) => Rejection::NoSuchVersion,
             (Lookup::DeleteMarker(_), Some(_)) => Rejection::DeleteMarker,
         };
-        Err(Error::Rejected(refused).into())
+        Err(Error::Rejected(rejection).into())
     }
 }
 
-fn seen(version: &VersionRow) -> Seen {
-    Seen {
+fn observed_state(version: &VersionRow) -> ObservedVersion {
+    ObservedVersion {
         version: version.version,
         tags: version.metadata.tags.clone(),
     }

@@ -1,4 +1,4 @@
-//! Which KMS keys a caller may store objects with.
+//! Determines which KMS keys a caller may encrypt objects with.
 
 use crate::api::s3::call::Call;
 use crate::data::settings::Bucket;
@@ -12,17 +12,18 @@ use ullage_model::rejection::EncryptionProblem;
 use ullage_s3_protocol::sse::kms::{arn, parse_name};
 use ullage_s3_protocol::{Result, S3Error};
 
-/// SSE-KMS as a request or a bucket asks for it.
-pub(super) struct AskedKms<'a> {
+/// The SSE-KMS settings from a request or from a bucket's default encryption.
+pub(super) struct RequestedKms<'a> {
     pub(super) name: &'a str,
-    /// In whose account an alias is looked up.
+    /// The user who named the key. An alias is resolved in this user's account.
     pub(super) named_by: UserId,
     pub(super) context: &'a str,
     pub(super) bucket_key: bool,
 }
 
-impl AskedKms<'_> {
-    /// Wraps an object's key. Keys of other accounts than the bucket's and that of whoever named them are not found.
+impl RequestedKms<'_> {
+    /// Wraps an object key. The KMS key must belong to the bucket's account or to the account of `named_by`;
+    /// any other is reported as not found.
     pub(super) async fn wrap(
         &self,
         call: &Call<'_>,
@@ -32,7 +33,11 @@ impl AskedKms<'_> {
         let accounts = [self.named_by, bucket.creator].map(AccountId::of);
         let found = match parse_name(self.name, AccountId::of(self.named_by)) {
             KmsKeyName::Alias(account, _) if !accounts.contains(&account) => None,
-            name => call.store.kms_key_to_use(&name).await.map_err(s3_error)?,
+            name => call
+                .store
+                .kms_key_or_create_default(&name)
+                .await
+                .map_err(s3_error)?,
         };
         let found = found
             .filter(|found| accounts.contains(&found.key.account))
@@ -40,7 +45,8 @@ impl AskedKms<'_> {
         Ok(KmsEncryption {
             key: found.key.id,
             version: found.key.version,
-            // S3 has no bare names. Clients of stores that do expect theirs back.
+            // S3 does not accept bare key names. Clients of stores that do accept them expect the same name
+            // in the response.
             name: if self.name == found.key.alias {
                 self.name.to_owned()
             } else {
@@ -50,7 +56,7 @@ impl AskedKms<'_> {
             bucket_key: self.bucket_key,
             object_key: call
                 .store
-                .wrap_by_kms(&found, key, self.context)
+                .wrap_with_kms(&found, key, self.context)
                 .map_err(s3_error)?,
         })
     }

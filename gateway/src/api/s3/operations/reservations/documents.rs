@@ -1,10 +1,9 @@
-//! Answers about reservations: the provisional FAT as a document.
+//! XML responses for the reservation operations, which show the provisional FAT.
 
 use crate::api::reservations::Reservation;
 use ullage_s3_protocol::Reply;
 use ullage_s3_protocol::xml::XmlWriter;
 
-/// One reservation.
 pub(crate) fn reservation(reservation: &Reservation) -> Reply {
     let mut xml = XmlWriter::new();
     xml.root("Reservation");
@@ -13,7 +12,6 @@ pub(crate) fn reservation(reservation: &Reservation) -> Reply {
     Reply::xml(xml.finish())
 }
 
-/// Several.
 pub(crate) fn reservation_list(reservations: &[Reservation]) -> Reply {
     let mut xml = XmlWriter::with_capacity(256 + reservations.len() * 1024);
     xml.root("ListReservationsResult");
@@ -39,13 +37,13 @@ fn write(xml: &mut XmlWriter, reservation: &Reservation) {
     }
     xml.text("Created", &reservation.created);
     xml.text("Until", &reservation.until);
-    for kept in &reservation.vendors {
+    for vendor in &reservation.vendors {
         xml.open("Vendor");
-        xml.number("Id", kept.vendor);
-        xml.text("Name", &kept.name);
-        xml.text("DeviceClass", &kept.device_class);
-        xml.number("Reserved", kept.reserved);
-        xml.number("Leased", kept.leased);
+        xml.number("Id", vendor.vendor);
+        xml.text("Name", &vendor.name);
+        xml.text("DeviceClass", &vendor.device_class);
+        xml.number("Reserved", vendor.reserved);
+        xml.number("Leased", vendor.leased);
         xml.close("Vendor");
     }
 }

@@ -1,6 +1,7 @@
-//! The answer of a select as an event stream (Amazon S3 API reference, "Appendix: SelectObjectContent Response").
+//! Encodes the response to a select as an event stream (Amazon S3 API reference, "Appendix:
+//! SelectObjectContent Response").
 
-use super::worker::Running;
+use super::worker::RunningSelect;
 use crate::limits::READ_LIFE;
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -12,29 +13,31 @@ use ullage_s3_protocol::event_stream::{event, failure};
 use ullage_s3_protocol::xml::XmlWriter;
 use ullage_s3_protocol::{ErrorCode, Result, S3Error};
 
-/// How long a select may run. It bounds what an object costs that unpacks to far more than its size.
-const SELECT_LIFE: Duration = Duration::from_secs(45 * 60);
+/// The maximum run time of a select. It limits the cost of an object that decompresses to far more than its
+/// stored size.
+const SELECT_TIMEOUT: Duration = Duration::from_secs(45 * 60);
 const _: () = assert!(
-    SELECT_LIFE.as_secs() < READ_LIFE.as_secs(),
-    "a select ends before its read is cut"
+    SELECT_TIMEOUT.as_secs() < READ_LIFE.as_secs(),
+    "a select must time out before its read does"
 );
 
-/// The messages, with a sign of life every `pulse`.
+/// Returns the stream of messages, with a keepalive every `keepalive_interval`.
 ///
 /// # Errors
-/// What the select fails with before its first message, so that it has its HTTP status. Later errors are the last message.
+/// An error before the first message is returned, so that it gets its own HTTP status. A later error is sent
+/// as the last message.
 pub(super) async fn stream(
-    running: Running,
-    pulse: Duration,
-    tells_progress: bool,
+    running: RunningSelect,
+    keepalive_interval: Duration,
+    reports_progress: bool,
 ) -> Result<BoxStream<'static, Bytes>> {
     let now = Instant::now();
     let events = Events {
         running,
-        tells_progress,
-        pulse,
-        next_pulse: now + pulse,
-        deadline: now + SELECT_LIFE,
+        reports_progress,
+        keepalive_interval,
+        next_keepalive: now + keepalive_interval,
+        deadline: now + SELECT_TIMEOUT,
         returned: 0,
     };
     let (first, events) = events.next().await?;
@@ -50,52 +53,58 @@ pub(super) async fn stream(
 }
 
 struct Events {
-    running: Running,
-    tells_progress: bool,
-    pulse: Duration,
-    next_pulse: Instant,
+    running: RunningSelect,
+    reports_progress: bool,
+    keepalive_interval: Duration,
+    next_keepalive: Instant,
     deadline: Instant,
-    /// Bytes of records so far.
+    /// Bytes of records sent so far.
     returned: u64,
 }
 
 impl Events {
-    /// The next messages, and itself unless they are the last.
+    /// Returns the next messages, and `self` unless they are the last.
     async fn next(mut self) -> Result<(Vec<u8>, Option<Self>)> {
         if Instant::now() > self.deadline {
-            let message = "The select takes too long. Divide it with ScanRange, or use smaller objects.";
+            let message =
+                "The select exceeded its time limit. Split it up with ScanRange, or use smaller objects.";
             return Err(S3Error::new(ErrorCode::RequestTimeout, message));
         }
-        let mut messages = match timeout_at(self.next_pulse, self.running.next()).await {
+        let mut messages = match timeout_at(self.next_keepalive, self.running.next()).await {
             Ok(Ok(Some(records))) => {
                 self.returned += records.len() as u64;
                 event("Records", Some("application/octet-stream"), &records)
             }
             Ok(Ok(None)) => {
                 return Ok((
-                    [self.progress(), self.numbers("Stats"), event("End", None, &[])].concat(),
+                    [
+                        self.progress(),
+                        self.counters_event("Stats"),
+                        event("End", None, &[]),
+                    ]
+                    .concat(),
                     None,
                 ));
             }
             Ok(Err(error)) => return Err(error),
             Err(_elapsed) => event("Cont", None, &[]),
         };
-        if Instant::now() >= self.next_pulse {
-            self.next_pulse = Instant::now() + self.pulse;
+        if Instant::now() >= self.next_keepalive {
+            self.next_keepalive = Instant::now() + self.keepalive_interval;
             messages.extend(self.progress());
         }
         Ok((messages, Some(self)))
     }
 
     fn progress(&self) -> Vec<u8> {
-        if self.tells_progress {
-            self.numbers("Progress")
+        if self.reports_progress {
+            self.counters_event("Progress")
         } else {
             Vec::new()
         }
     }
 
-    fn numbers(&self, name: &'static str) -> Vec<u8> {
+    fn counters_event(&self, name: &'static str) -> Vec<u8> {
         let counters = &self.running.counters;
         let mut xml = XmlWriter::new();
         xml.open(name);

@@ -1,6 +1,7 @@
-//! The document of a select. Clients write words in any case, and empty elements for what they leave open.
+//! Parses the XML body of a select. Clients send keywords in any case, and empty elements for options that
+//! they leave unset.
 
-use super::refusal;
+use super::select_error;
 use ullage_s3_protocol::xml::Element;
 use ullage_s3_protocol::{Result, S3Error};
 use ullage_s3_select::Code;
@@ -8,16 +9,16 @@ use ullage_s3_select::options::{
     Compression, CsvDialect, CsvInput, Format, Header, Output, Request, ScanRange,
 };
 
-/// Characters of a delimiter: enough for CRLF.
+/// The maximum length of a delimiter, enough for CRLF.
 const DELIMITER_CHARACTERS_MAX: usize = 2;
 
-/// The select, and whether its progress is to be told.
+/// Returns the request, and whether the client wants progress events.
 pub(super) fn read(document: &[u8]) -> Result<(Request, bool)> {
-    // The second is the name in Amazon's examples, which some clients send.
+    // Amazon's examples use `SelectRequest`, and some clients send it.
     let root = Element::parse(document, "SelectObjectContentRequest")
         .or_else(|error| Element::parse(document, "SelectRequest").map_err(|_| error))?;
-    let expression = given(&root, "Expression")?.ok_or_else(|| missing("Expression"))?;
-    word(
+    let expression = non_empty_text(&root, "Expression")?.ok_or_else(|| missing("Expression"))?;
+    keyword(
         &root,
         "ExpressionType",
         &[("SQL", ())],
@@ -34,7 +35,7 @@ pub(super) fn read(document: &[u8]) -> Result<(Request, bool)> {
     let request = Request {
         expression: expression.to_owned(),
         format: format(input)?,
-        compression: word(
+        compression: keyword(
             input,
             "CompressionType",
             &compressions,
@@ -44,7 +45,7 @@ pub(super) fn read(document: &[u8]) -> Result<(Request, bool)> {
         range: root.child("ScanRange")?.map(scan_range).transpose()?,
         output: output(required("OutputSerialization")?)?,
     };
-    check_together(&request)?;
+    check_option_combination(&request)?;
     let progress = root.child("RequestProgress")?;
     Ok((
         request,
@@ -52,19 +53,20 @@ pub(super) fn read(document: &[u8]) -> Result<(Request, bool)> {
     ))
 }
 
-fn check_together(request: &Request) -> Result<()> {
+fn check_option_combination(request: &Request) -> Result<()> {
     let can_be_split = match &request.format {
         Format::Parquet if request.compression.is_some() => {
-            let message = "Parquet compresses its columns itself: CompressionType must be NONE.";
-            return Err(refusal(Code::InvalidCompressionFormat.error(message)));
+            let message =
+                "CompressionType must be NONE for Parquet, which compresses its columns internally.";
+            return Err(select_error(Code::InvalidCompressionFormat.error(message)));
         }
         Format::Csv(csv) => !csv.quoted_record_delimiter,
         Format::JsonDocument => false,
         Format::JsonLines | Format::Parquet => true,
     };
     if request.range.is_some() && (!can_be_split || request.compression.is_some()) {
-        let message = "ScanRange is for Parquet, JSON LINES and CSV without AllowQuotedRecordDelimiter, with CompressionType NONE.";
-        return Err(refusal(Code::UnsupportedScanRangeInput.error(message)));
+        let message = "ScanRange requires CompressionType NONE and is supported only for Parquet, JSON LINES, and CSV without AllowQuotedRecordDelimiter.";
+        return Err(select_error(Code::UnsupportedScanRangeInput.error(message)));
     }
     Ok(())
 }
@@ -79,14 +81,14 @@ fn format(input: &Element) -> Result<Format> {
     Ok(match chosen.name.as_str() {
         "CSV" => Format::Csv(CsvInput {
             dialect: dialect(chosen)?,
-            header: word(chosen, "FileHeaderInfo", &headers, Code::InvalidFileHeaderInfo)?
+            header: keyword(chosen, "FileHeaderInfo", &headers, Code::InvalidFileHeaderInfo)?
                 .unwrap_or(Header::None),
             comment: character(chosen, "Comments", Some('#'))?,
             quoted_record_delimiter: flag(chosen, "AllowQuotedRecordDelimiter")?,
         }),
         "JSON" => {
             let types = [("DOCUMENT", Format::JsonDocument), ("LINES", Format::JsonLines)];
-            word(chosen, "Type", &types, Code::InvalidJsonType)?.unwrap_or(Format::JsonDocument)
+            keyword(chosen, "Type", &types, Code::InvalidJsonType)?.unwrap_or(Format::JsonDocument)
         }
         _ => Format::Parquet,
     })
@@ -102,7 +104,7 @@ fn output(output: &Element) -> Result<Output> {
     let quoting = [("ALWAYS", true), ("ASNEEDED", false)];
     Ok(Output::Csv {
         dialect: dialect(chosen)?,
-        always_quote: word(chosen, "QuoteFields", &quoting, Code::InvalidQuoteFields)?.unwrap_or(false),
+        always_quote: keyword(chosen, "QuoteFields", &quoting, Code::InvalidQuoteFields)?.unwrap_or(false),
     })
 }
 
@@ -116,26 +118,26 @@ fn dialect(csv: &Element) -> Result<CsvDialect> {
 }
 
 fn scan_range(range: &Element) -> Result<ScanRange> {
-    let wrong = || {
+    let invalid_range = || {
         invalid(
-            "ScanRange needs Start, End or both: numbers of bytes from 0, with Start not after End."
+            "ScanRange requires Start, End or both. They must be non-negative byte offsets, and Start must not be greater than End."
                 .to_owned(),
         )
     };
     let offset = |name| {
-        given(range, name)?
-            .map(|text| text.trim().parse::<u64>().map_err(|_| wrong()))
+        non_empty_text(range, name)?
+            .map(|text| text.trim().parse::<u64>().map_err(|_| invalid_range()))
             .transpose()
     };
     match (offset("Start")?, offset("End")?) {
         (Some(first), None) => Ok(ScanRange::Between(first, u64::MAX)),
         (Some(first), Some(last)) if first <= last => Ok(ScanRange::Between(first, last)),
         (None, Some(count)) => Ok(ScanRange::Last(count)),
-        _ => Err(wrong()),
+        _ => Err(invalid_range()),
     }
 }
 
-/// The one child that has one of these names.
+/// Returns the only child that has one of these names.
 fn choice<'a>(parent: &'a Element, names: &[&str]) -> Result<&'a Element> {
     let mut chosen = parent
         .children
@@ -146,40 +148,40 @@ fn choice<'a>(parent: &'a Element, names: &[&str]) -> Result<&'a Element> {
         (None, _) => Code::MissingRequiredParameter,
         _ => Code::ObjectSerializationConflict,
     };
-    Err(refusal(code.error(format!(
-        "{} needs exactly one of {}.",
+    Err(select_error(code.error(format!(
+        "{} must contain exactly one of {}.",
         parent.name,
         names.join(", ")
     ))))
 }
 
-fn given<'a>(parent: &'a Element, name: &'static str) -> Result<Option<&'a str>> {
+fn non_empty_text<'a>(parent: &'a Element, name: &'static str) -> Result<Option<&'a str>> {
     Ok(parent.text_of(name)?.filter(|text| !text.is_empty()))
 }
 
-fn word<T: Clone>(
+fn keyword<T: Clone>(
     parent: &Element,
     name: &'static str,
-    words: &[(&str, T)],
+    keywords: &[(&str, T)],
     code: Code,
 ) -> Result<Option<T>> {
-    let Some(text) = given(parent, name)? else {
+    let Some(text) = non_empty_text(parent, name)? else {
         return Ok(None);
     };
-    let found = words
+    let found = keywords
         .iter()
-        .find(|(word, _)| word.eq_ignore_ascii_case(text.trim()));
-    found.map(|(_, meant)| Some(meant.clone())).ok_or_else(|| {
-        let words: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
-        refusal(code.error(format!(
+        .find(|(keyword, _)| keyword.eq_ignore_ascii_case(text.trim()));
+    found.map(|(_, value)| Some(value.clone())).ok_or_else(|| {
+        let keywords: Vec<&str> = keywords.iter().map(|(keyword, _)| *keyword).collect();
+        select_error(code.error(format!(
             "{name} must be {}, not '{text:.64}'.",
-            words.join(" or ")
+            keywords.join(" or ")
         )))
     })
 }
 
 fn flag(parent: &Element, name: &'static str) -> Result<bool> {
-    Ok(word(
+    Ok(keyword(
         parent,
         name,
         &[("TRUE", true), ("FALSE", false)],
@@ -187,22 +189,22 @@ fn flag(parent: &Element, name: &'static str) -> Result<bool> {
     )? == Some(true))
 }
 
-/// Amazon's examples spell line ends and tabs with a backslash.
+/// Amazon's examples write line endings and tabs as backslash escapes.
 fn delimiter(parent: &Element, name: &'static str, default: &str) -> Result<String> {
-    let text = given(parent, name)?.unwrap_or(default);
+    let text = non_empty_text(parent, name)?.unwrap_or(default);
     let text = text
         .replace("\\n", "\n")
         .replace("\\r", "\r")
         .replace("\\t", "\t");
     if text.chars().count() > DELIMITER_CHARACTERS_MAX {
         return Err(invalid(format!(
-            "{name} has more than {DELIMITER_CHARACTERS_MAX} characters."
+            "{name} must not be longer than {DELIMITER_CHARACTERS_MAX} characters."
         )));
     }
     Ok(text)
 }
 
-/// An empty element says that there is no such character.
+/// An empty element means that no such character is used.
 fn character(parent: &Element, name: &'static str, default: Option<char>) -> Result<Option<char>> {
     match parent.text_of(name)? {
         None => Ok(default),
@@ -215,9 +217,11 @@ fn character(parent: &Element, name: &'static str, default: Option<char>) -> Res
 }
 
 fn missing(name: &str) -> S3Error {
-    refusal(Code::MissingRequiredParameter.error(format!("The request lacks {name}.")))
+    select_error(
+        Code::MissingRequiredParameter.error(format!("The request is missing the required element {name}.")),
+    )
 }
 
 fn invalid(message: String) -> S3Error {
-    refusal(Code::InvalidRequestParameter.error(message))
+    select_error(Code::InvalidRequestParameter.error(message))
 }

@@ -1,6 +1,7 @@
-//! A select on a thread that may block, between the object's bytes and the answer. It ends when nobody waits for its records.
+//! Runs a select on a blocking thread, which reads the object's data and produces records for the response.
+//! The select stops when the receiver of its records is dropped.
 
-use super::refusal;
+use super::select_error;
 use crate::api::context::ApiContext;
 use crate::api::limits::SELECT_PAGE_MEMORY;
 use crate::api::select_slots::Slot;
@@ -23,27 +24,28 @@ use ullage_s3_select::{Code, Host};
 
 const _: () = assert!(
     PARQUET_MEMORY_MAX as u64 <= SELECT_PAGE_MEMORY,
-    "a select that runs alone gets all that it may ask for"
+    "a select that runs alone must be able to reserve its maximum page memory"
 );
 
-/// Bytes so far.
+/// Bytes read so far.
 #[derive(Default)]
 pub(super) struct Counters {
-    /// As they are in the object.
+    /// As stored in the object.
     pub(super) scanned: AtomicU64,
     /// After decompression.
     pub(super) processed: AtomicU64,
 }
 
-/// A select that runs until this is dropped.
-pub(super) struct Running {
+/// A running select. Dropping this cancels it.
+pub(super) struct RunningSelect {
     pub(super) counters: Arc<Counters>,
     records: mpsc::Receiver<Vec<u8>>,
     outcome: JoinHandle<Result<()>>,
 }
 
-impl Running {
-    /// The next records. It may be cancelled, but not called again after `None` or an error.
+impl RunningSelect {
+    /// Returns the next records. Cancel-safe, but must not be called again after it has returned `None` or an
+    /// error.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<u8>>> {
         if let Some(records) = self.records.recv().await {
             return Ok(Some(records));
@@ -52,15 +54,15 @@ impl Running {
             Ok(outcome) => outcome.map(|()| None),
             Err(error) if error.is_cancelled() => Err(ErrorCode::ServiceUnavailable.into()),
             Err(error) => {
-                error!(%error, "a select panicked");
+                error!(%error, "S3 Select worker panicked");
                 Err(ErrorCode::InternalError.into())
             }
         }
     }
 }
 
-/// `slot` is held until the thread is free again.
-pub(super) fn start(shared: &ApiContext, request: Request, object: Object, slot: Slot) -> Running {
+/// `slot` is held until the thread finishes.
+pub(super) fn start(shared: &ApiContext, request: Request, object: Object, slot: Slot) -> RunningSelect {
     let (sender, records) = mpsc::channel(1);
     let counters = Arc::<Counters>::default();
     let worker = Worker {
@@ -73,9 +75,9 @@ pub(super) fn start(shared: &ApiContext, request: Request, object: Object, slot:
     let now_ms = shared.clock.wall().0;
     let outcome = tokio::task::spawn_blocking(move || {
         let outcome = ullage_s3_select::run(&request, now_ms, &worker);
-        worker.failure.take().map_or(outcome.map_err(refusal), Err)
+        worker.failure.take().map_or(outcome.map_err(select_error), Err)
     });
-    Running {
+    RunningSelect {
         counters,
         records,
         outcome,
@@ -87,17 +89,18 @@ struct Worker {
     records: mpsc::Sender<Vec<u8>>,
     counters: Arc<Counters>,
     slot: Slot,
-    /// What went wrong on this side: the answer, whatever a parser makes of it.
+    /// The first error on the gateway's side. It is returned to the client instead of any parser error that
+    /// it causes.
     failure: RefCell<Option<S3Error>>,
 }
 
 impl Worker {
     fn fail(&self, error: S3Error) -> ullage_s3_select::Error {
         self.failure.borrow_mut().get_or_insert(error);
-        Code::InternalError.error("The select was ended.")
+        Code::InternalError.error("The select was aborted.")
     }
 
-    /// The client has left, or the gateway stops.
+    /// Returns the error for when the client has disconnected or the gateway is shutting down.
     fn abandoned(&self) -> ullage_s3_select::Error {
         self.fail(ErrorCode::ServiceUnavailable.into())
     }
@@ -109,13 +112,13 @@ impl Host for Worker {
     }
 
     fn read(&self, range: Range<u64>) -> Box<dyn Read + '_> {
-        let left = range.end.saturating_sub(range.start);
-        let stream = self.object.clone().read(range.start, left);
+        let remaining = range.end.saturating_sub(range.start);
+        let stream = self.object.clone().read(range.start, remaining);
         let (sender, pieces) = mpsc::channel(1);
         let records = self.records.clone();
         tokio::spawn(async move {
             tokio::select! {
-                () = pass_on(stream, &sender) => {}
+                () = forward(stream, &sender) => {}
                 () = sender.closed() => {}
                 () = records.closed() => {}
             }
@@ -124,7 +127,7 @@ impl Host for Worker {
             worker: self,
             pieces,
             piece: Bytes::new(),
-            left,
+            remaining,
         })
     }
 
@@ -145,7 +148,7 @@ impl Host for Worker {
         }
         Err(self.fail(S3Error::new(
             ErrorCode::SlowDown,
-            "Other selects hold the memory for Parquet pages. Try again.",
+            "The memory for Parquet pages is in use by other selects. Try again later.",
         )))
     }
 
@@ -156,26 +159,27 @@ impl Host for Worker {
 
 type Piece = std::result::Result<Bytes, Error>;
 
-async fn pass_on(mut stream: ObjectStream, pieces: &mpsc::Sender<Piece>) {
-    while let Ok(room) = pieces.reserve().await
+async fn forward(mut stream: ObjectStream, pieces: &mpsc::Sender<Piece>) {
+    while let Ok(permit) = pieces.reserve().await
         && let Some(piece) = stream.next().await.transpose()
     {
-        room.send(piece);
+        permit.send(piece);
     }
 }
 
-/// A range of the object. It ends only where the range does: bytes that stay away are an error.
+/// Reads a range of the object. A stream that ends before the range does is an error, not end of file.
 struct RangeReader<'a> {
     worker: &'a Worker,
     pieces: mpsc::Receiver<Piece>,
     piece: Bytes,
-    left: u64,
+    remaining: u64,
 }
 
 impl Read for RangeReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.piece.is_empty() && self.left > 0 {
-            // While memory is scarce, the next piece comes only when the last is dropped.
+        while self.piece.is_empty() && self.remaining > 0 {
+            // Drop the previous buffer first: when memory is scarce, the next one cannot arrive until it is
+            // released.
             self.piece = Bytes::new();
             let piece = self
                 .pieces
@@ -185,7 +189,7 @@ impl Read for RangeReader<'_> {
         }
         let bytes = buffer.len().min(self.piece.len());
         self.piece.copy_to_slice(&mut buffer[..bytes]);
-        self.left -= bytes as u64;
+        self.remaining -= bytes as u64;
         self.worker
             .counters
             .scanned

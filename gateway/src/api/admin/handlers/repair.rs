@@ -1,0 +1,142 @@
+//! Repair and rebalancing, and the operator's plans for vendors: drain, maintenance and removal.
+
+use crate::api::admin::call::{Call, Handler, handler};
+use crate::api::admin::error::{AdminError, Result};
+use crate::api::audit::{AUDIT, AuditLine};
+use tracing::info;
+use ullage_admin_api::repair::{
+    CancelVendorPlan, DrainVendor, GetRepairOverview, RemoveVendor, RepairOverview, SetLostAfter,
+    StartMaintenance, VendorPlanOptions, VendorPlanStatus,
+};
+use ullage_model::cluster_time::{ClusterTime, WallTime};
+use ullage_model::fat::rows::{SpaceRow, VendorRow, VendorState};
+use ullage_model::ids::VendorId;
+use ullage_model::units::format_bytes;
+
+pub(super) const HANDLERS: &[Handler] = &[
+    handler!(GetRepairOverview => overview),
+    handler!(DrainVendor => drain),
+    handler!(CancelVendorPlan => cancel),
+    handler!(StartMaintenance => start_maintenance),
+    handler!(SetLostAfter => set_lost_after),
+    handler!(RemoveVendor => remove),
+];
+
+/// A change to a vendor's plan. The audit log shows the variant's name.
+#[derive(Clone, Copy, Debug)]
+enum PlanChange {
+    Drain,
+    Cancel,
+    Maintenance,
+    LostAfter,
+    Remove,
+}
+
+async fn overview(call: &Call, _: GetRepairOverview) -> Result<RepairOverview> {
+    let vendors = call.store.vendors().await?;
+    let now = call.store.status().await?.cluster_time;
+    build_overview(call, vendors, now).await
+}
+
+/// A variant for callers that have already read the vendors and the cluster time.
+pub(super) async fn build_overview(
+    call: &Call,
+    vendors: Vec<(VendorRow, Vec<(String, SpaceRow)>)>,
+    now: ClusterTime,
+) -> Result<RepairOverview> {
+    let reply = call.store.upkeep().await?;
+    let standings = call.store.audit_standings().await?;
+    Ok(RepairOverview::new(
+        reply,
+        vendors,
+        &standings,
+        (now, WallTime(call.now.0)),
+    ))
+}
+
+async fn drain(call: &Call, request: DrainVendor) -> Result<VendorPlanStatus> {
+    change_plan(call, request.vendor, PlanChange::Drain, request.body).await
+}
+
+async fn cancel(call: &Call, request: CancelVendorPlan) -> Result<VendorPlanStatus> {
+    change_plan(call, request.vendor, PlanChange::Cancel, request.body).await
+}
+
+async fn start_maintenance(call: &Call, request: StartMaintenance) -> Result<VendorPlanStatus> {
+    change_plan(call, request.vendor, PlanChange::Maintenance, request.body).await
+}
+
+async fn set_lost_after(call: &Call, request: SetLostAfter) -> Result<VendorPlanStatus> {
+    change_plan(call, request.vendor, PlanChange::LostAfter, request.body).await
+}
+
+async fn remove(call: &Call, request: RemoveVendor) -> Result<VendorPlanStatus> {
+    change_plan(call, request.vendor, PlanChange::Remove, request.body).await
+}
+
+async fn change_plan(
+    call: &Call,
+    vendor: VendorId,
+    change: PlanChange,
+    options: VendorPlanOptions,
+) -> Result<VendorPlanStatus> {
+    let line = AuditLine::new(|outcome| {
+        info!(target: AUDIT, user = call.name, vendor = vendor.0, of = %vendor, change = ?change, ?options, outcome, "vendor plan change");
+    });
+    let apply = async {
+        let store = &call.store;
+        let for_ms = options
+            .for_ms
+            .ok_or_else(|| AdminError::invalid("`for_ms` is required"));
+        match change {
+            PlanChange::Drain => store.drain_vendor(vendor, true, options.forced).await?,
+            PlanChange::Cancel => {
+                store.drain_vendor(vendor, false, false).await?;
+                store.maintain_vendor(vendor, 0).await?;
+            }
+            PlanChange::Maintenance => store.maintain_vendor(vendor, for_ms?).await?,
+            PlanChange::LostAfter => store.set_lost_after(vendor, for_ms?).await?,
+            PlanChange::Remove => {
+                if !options.forced {
+                    check_safe_to_remove(call, vendor).await?;
+                }
+                store.revoke_vendor(vendor).await?;
+            }
+        }
+        Ok(())
+    };
+    line.during(apply, |error: &AdminError| error.code).await?;
+    let vendors = overview(call, GetRepairOverview {}).await?.vendors;
+    let status = vendors.into_iter().find(|it| it.vendor == vendor.0);
+    status.ok_or_else(|| AdminError::not_found(format!("there is no vendor {}", vendor.0)))
+}
+
+/// Rejects the removal of a vendor that is online and holds copies, or that holds the only readable copy of
+/// any chunk.
+async fn check_safe_to_remove(call: &Call, vendor: VendorId) -> Result<()> {
+    let vendors = call.store.vendors().await?;
+    let Some((row, spaces)) = vendors.into_iter().find(|(row, _)| row.vendor == vendor) else {
+        return Ok(());
+    };
+    let used: u64 = spaces.iter().map(|(_, space)| space.used).sum();
+    if row.state == VendorState::Healthy && used > 0 {
+        return Err(AdminError::conflict(format!(
+            "{} is online and still stores {} of copies: drain it first, or force its removal",
+            row.name,
+            format_bytes(used)
+        )));
+    }
+    let (mut sole, mut after) = call.store.sole_copies(vendor, None).await?;
+    while after.is_some() {
+        let (found, next) = call.store.sole_copies(vendor, after).await?;
+        (sole, after) = (sole + found, next);
+    }
+    if sole > 0 {
+        return Err(AdminError::conflict(format!(
+            "{sole} chunks have no other copy that is currently readable and would be lost with {}: \
+             bring it or the other vendors back online first, or force its removal",
+            row.name
+        )));
+    }
+    Ok(())
+}

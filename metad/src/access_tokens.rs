@@ -1,0 +1,143 @@
+//! Access tokens: short-lived tokens, signed with this node's key, that authorize one session to perform one
+//! action at one vendor.
+
+use crate::error::Error;
+use bytes::Bytes;
+use ed25519_dalek::{Signer, SigningKey};
+use std::collections::HashMap;
+use std::fs::{self, OpenOptions};
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+use ullage_model::cluster_time::ClusterTime;
+use ullage_model::codec;
+use ullage_model::ids::{ClusterId, Epoch, SessionId, VendorId};
+use ullage_model::limits::ACCESS_TOKEN_TTL_MS;
+use ullage_model::signature::{PublicKey, Signature};
+use ullage_protocol::chunk::{ACCESS_TOKEN_CONTEXT, AccessToken, AccessTokenBody, TokenAction};
+use ullage_transport::fsync;
+
+/// A cached read token is replaced after this time, which is half of its lifetime.
+const READ_TOKEN_REUSE_MS: u64 = ACCESS_TOKEN_TTL_MS / 2;
+/// The capacity of the read token cache. A full cache is cleared, and tokens are signed again on demand.
+const READ_TOKENS_MAX: usize = 65_536;
+
+/// The session and vendor for which a token is issued, and the time of issue.
+#[derive(Clone, Copy, Debug)]
+pub struct TokenScope {
+    pub cluster: ClusterId,
+    pub session: SessionId,
+    pub vendor: VendorId,
+    /// The current cluster time.
+    pub now: ClusterTime,
+}
+
+pub struct AccessTokenSigner {
+    key: SigningKey,
+    read: Mutex<HashMap<(SessionId, VendorId), (ClusterTime, AccessToken)>>,
+}
+
+impl std::fmt::Debug for AccessTokenSigner {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("AccessTokenSigner")
+            .field("issuer", &self.issuer())
+            .finish_non_exhaustive()
+    }
+}
+
+impl AccessTokenSigner {
+    /// Loads the key from `directory`, or creates it from `seed` on the first start.
+    ///
+    /// # Errors
+    /// Fails if the key file cannot be read or written, or does not contain a key.
+    pub fn open(directory: &Path, seed: [u8; 32]) -> Result<Self, Error> {
+        let path = directory.join("grant-key");
+        let bytes = match fs::read(&path) {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                write_key(&path, &seed)?;
+                seed.to_vec()
+            }
+            Err(error) => return Err(Error::io("read", &path)(error)),
+        };
+        let bytes: [u8; 32] = bytes
+            .try_into()
+            .map_err(|_| Error::damaged(&path, "the access token signing key must be 32 bytes long"))?;
+        let key = SigningKey::from_bytes(&bytes);
+        Ok(Self {
+            key,
+            read: Mutex::default(),
+        })
+    }
+
+    /// Returns the public key.
+    #[must_use]
+    pub fn issuer(&self) -> PublicKey {
+        PublicKey(self.key.verifying_key().to_bytes())
+    }
+
+    /// Signs a token for `action` that is valid for [`ACCESS_TOKEN_TTL_MS`] from `to.now`.
+    #[must_use]
+    pub fn sign(&self, to: TokenScope, action: TokenAction) -> AccessToken {
+        let TokenScope {
+            cluster,
+            session,
+            vendor,
+            now,
+        } = to;
+        let epoch = Epoch::of(session.0);
+        let deadline = now.plus(ACCESS_TOKEN_TTL_MS);
+        let body = codec::encode(&AccessTokenBody {
+            cluster,
+            epoch,
+            session,
+            vendor,
+            action,
+            deadline,
+        });
+        let signature = self.key.sign(&[ACCESS_TOKEN_CONTEXT, &body].concat());
+        AccessToken {
+            body,
+            issuer: self.issuer(),
+            signature: Signature(Bytes::copy_from_slice(&signature.to_bytes())),
+        }
+    }
+
+    /// Returns a read token. Each token is cached and reused for half of its lifetime.
+    #[must_use]
+    pub fn read(&self, to: TokenScope) -> AccessToken {
+        let TokenScope {
+            session, vendor, now, ..
+        } = to;
+        let mut signed = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((until, token)) = signed.get(&(session, vendor))
+            && *until > now
+        {
+            return token.clone();
+        }
+        if signed.len() >= READ_TOKENS_MAX {
+            signed.clear();
+        }
+        let token = self.sign(to, TokenAction::Read);
+        signed.insert((session, vendor), (now.plus(READ_TOKEN_REUSE_MS), token.clone()));
+        token
+    }
+}
+
+fn write_key(path: &Path, seed: &[u8; 32]) -> Result<(), Error> {
+    let temporary = path.with_extension("new");
+    let write = || {
+        let mut file = OpenOptions::new()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(&temporary)?;
+        file.write_all(seed)?;
+        file.sync_all()?;
+        fs::rename(&temporary, path)?;
+        fsync::parent_of(path)
+    };
+    write().map_err(Error::io("write", path))
+}

@@ -1,0 +1,128 @@
+//! The background tasks of every member. They track the leader and the other members' addresses, finish
+//! interrupted membership changes on the leader, record the format level in the data directory, and
+//! quarantine the directory if its content is found to be wrong.
+
+use super::core::Core;
+use super::status::Leadership;
+use crate::store::offload;
+use openraft::async_runtime::WatchReceiver;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use ullage_model::codec::FORMAT_LEVEL;
+use ullage_model::fat::query;
+
+/// How often the tasks check for an unfinished membership change or a new format level.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How often the state database is checked for reads that found corruption.
+const CORRUPTION_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Publishes and counts leader changes, and keeps the members' addresses up to date.
+pub(super) async fn watch_leader(core: Arc<Core>, sender: watch::Sender<Leadership>) {
+    let mut server = core.server.clone();
+    let mut last_leader = None;
+    loop {
+        if let Some(leads) = core.term_and_leader()
+            && last_leader.replace(leads).is_some_and(|before| before != leads)
+        {
+            core.metrics.leader_changes.inc();
+        }
+        if let Some(link) = &core.link {
+            let (newest, committed) = core.memberships();
+            link.update_membership(&newest, &committed);
+        }
+        let now = core.leadership();
+        sender.send_if_modified(|published| {
+            let changed = *published != now;
+            if changed {
+                *published = now;
+            }
+            changed
+        });
+        if server.changed().await.is_err() {
+            sender.send_modify(|published| {
+                published.leader = None;
+                published.leads = false;
+            });
+            return;
+        }
+        drop(server.borrow_and_update());
+    }
+}
+
+/// Finishes interrupted membership changes while this node is the leader.
+pub(super) async fn finish_membership_changes(core: Arc<Core>) {
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        if !core.leads() || core.membership().get_joint_config().len() < 2 {
+            continue;
+        }
+        if let Err(error) = core.finish_change().await {
+            tracing::info!(%error, "cannot finish an interrupted membership change yet; retrying");
+        }
+    }
+}
+
+/// Records a raised format level in the data directory, so that a release that does not support it rejects
+/// the directory before writing to it.
+pub(super) async fn mark_format(core: Arc<Core>) {
+    let mut marked = 0;
+    while marked < FORMAT_LEVEL {
+        let row = query::cluster(&**core.states.current());
+        let level = row.ok().flatten().map_or(0, |row| row.format_level);
+        if level > marked {
+            let data = Arc::clone(&core.data);
+            let result = offload(data.blocks(), move || data.raise_format(level)).await;
+            match result.and_then(|result| result) {
+                Ok(()) => marked = level,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot record the format level in the data directory; retrying")
+                }
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Stops this replica permanently and quarantines its data directory once its state is found to be diverged
+/// or corrupt.
+pub(super) async fn quarantine_on_failure(core: Arc<Core>) {
+    let reason = tokio::select! {
+        reason = core.health.wait_untrusted() => reason,
+        reason = wait_for_corruption(&core) => {
+            core.health.mark_untrusted(reason.clone());
+            reason
+        }
+    };
+    tracing::error!(
+        reason,
+        node = format!("{:016x}", core.me.node),
+        "this replica's data cannot be trusted; stopping it and quarantining its data directory"
+    );
+    core.quarantine(&reason).await;
+    if let Err(error) = core.raft.shutdown().await {
+        tracing::error!(%error, "the Raft task did not shut down cleanly");
+    }
+}
+
+/// Waits until a read of the state database finds corruption.
+async fn wait_for_corruption(core: &Core) -> String {
+    loop {
+        tokio::time::sleep(CORRUPTION_POLL_INTERVAL).await;
+        if let Some(reason) = core.states.current().corruption() {
+            return format!("the state database is corrupt: {reason}");
+        }
+    }
+}
+
+impl Core {
+    /// Durably marks the data directory as quarantined.
+    pub(super) async fn quarantine(&self, reason: &str) {
+        let (data, reason) = (Arc::clone(&self.data), reason.to_owned());
+        let result = offload(self.data.blocks(), move || data.quarantine(&reason)).await;
+        if let Err(error) = result.and_then(|result| result) {
+            tracing::error!(%error, "cannot quarantine the data directory");
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Reports the status of repair and rebalancing to operators.
+
+use super::unavailable;
+use crate::node::Metad;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use ullage_model::fat::chunks::REPAIR_LEVEL;
+use ullage_model::fat::lost_after::{self, LostAfter, Timeouts};
+use ullage_model::fat::query;
+use ullage_model::fat::rows::{Health, VendorPlan};
+use ullage_model::ids::VendorId;
+use ullage_model::store::{Read, StoreError};
+use ullage_model::traffic::TrafficReport;
+use ullage_protocol::metad::MetadError;
+use ullage_protocol::repair::{RepairStatusReply, VendorRepairStatus};
+
+/// Number of queued chunks that are searched for the one that has been under-replicated the longest.
+const OLDEST_SEARCH_LIMIT: usize = 1000;
+
+impl Metad {
+    /// Returns the chunk counts by health, the vendors' plans and the moves.
+    ///
+    /// # Errors
+    /// Fails if this node is not the leader, or the state cannot be read.
+    pub async fn repair_status(&self) -> Result<RepairStatusReply, MetadError> {
+        let leadership = self.leading().await?;
+        leadership.health.warmed_up().await;
+        let state = self.stale();
+        let rows = state.snapshot();
+        let now = self.clock().now();
+        let dead = Duration::from_millis(self.config().dead_ms);
+        let drained = query::vendor_plans(&rows).map_err(unavailable)?.into_iter();
+        let drained = drained.filter(|(_, plan)| plan.drain.is_some()).count() as u64;
+        let releases = query::vendor_releases(&rows).map_err(unavailable)?;
+        let vendor_status = |(vendor, plan): (VendorId, VendorPlan)| {
+            let seen = leadership.soft.vendor(vendor).unwrap_or_default();
+            let moves = leadership.moves.lock();
+            VendorRepairStatus {
+                vendor,
+                plan,
+                bytes_per_second: match plan.drain {
+                    // Other vendors also send copies of a draining vendor's chunks.
+                    Some(_) => moves.tally.drain_rate(now) / drained.max(1),
+                    None => moves.tally.rate(vendor, now),
+                },
+                in_flight: moves.of_vendor(vendor).0 as u64,
+                scrub: seen.scrub,
+                strain: seen.offload_request.map(|request| request.why),
+                release: releases.get(&vendor).cloned().unwrap_or_default(),
+                leaving: leadership
+                    .soft
+                    .shutdowns
+                    .last_decision(vendor)
+                    .filter(|_| now.saturating_sub(seen.at) < dead),
+                quarantined: seen.quarantined,
+            }
+        };
+        let read = || -> Result<RepairStatusReply, StoreError> {
+            let level = query::cluster(&rows)?.map_or(0, |row| row.format_level);
+            let mut vendors = Vec::new();
+            for row in query::vendor_rows(&rows)? {
+                vendors.push((row.vendor, query::vendor_plan(&rows, row.vendor)?));
+            }
+            let counts = query::chunk_counts(&rows)?;
+            // A separate statement, so that the lock is released before the health checks take it.
+            let waiting = leadership.moves.lock().waiting.clone();
+            Ok(RepairStatusReply {
+                chunks: (level >= REPAIR_LEVEL).then_some(counts),
+                surveying: query::placement_scan(&rows)?.is_some(),
+                vendors: vendors.into_iter().map(vendor_status).collect(),
+                moves: leadership.moves.done(),
+                waiting: waiting.into_iter().collect(),
+                oldest_ms: oldest_under_replicated_ms(&rows)?,
+                backup: query::backup_time(&rows)?,
+                health: Some(crate::health::bounded(self.evaluate_health(&leadership, &rows)?)),
+                space: leadership.soft.space.report(),
+                scrubs: leadership.soft.scrub_reports(),
+                traffic: leadership
+                    .soft
+                    .traffic(|report| *report != TrafficReport::default()),
+                lost_after: own_timeouts(&rows, self.config().vendor_timeouts())?,
+            })
+        };
+        let reply = read().map_err(unavailable)?;
+        // If this node has stepped down in the meantime, it does not know which metadata nodes respond.
+        if self.group.leader_term() != Some(leadership.term) {
+            return Err(self.not_leader().into());
+        }
+        Ok(reply)
+    }
+}
+
+/// Returns the vendors that have their own lost-after timeout.
+fn own_timeouts(rows: &impl Read, timeouts: Timeouts) -> Result<Vec<(VendorId, LostAfter)>, StoreError> {
+    let now = query::cluster_time(rows)?;
+    let mut found = Vec::new();
+    for row in query::vendor_rows(rows)? {
+        let plan = query::vendor_plan(rows, row.vendor)?;
+        let setting = lost_after::get(rows, (&row, &plan), timeouts, now)?;
+        found.extend(setting.map(|setting| (row.vendor, setting)));
+    }
+    Ok(found)
+}
+
+/// Returns the longest time that a chunk at the front of the repair queue has been under-replicated, in
+/// milliseconds.
+pub(super) fn oldest_under_replicated_ms(rows: &impl Read) -> Result<Option<u64>, StoreError> {
+    let now = query::cluster_time(rows)?;
+    let mut since = BTreeSet::new();
+    for health in [Health::Lost, Health::Last, Health::Degraded] {
+        let queued = query::unhealthy(rows, health, None, OLDEST_SEARCH_LIMIT)?;
+        since.extend(queued.into_iter().map(|(_, row)| row.since));
+    }
+    Ok(since.first().map(|since| now.since(*since)))
+}

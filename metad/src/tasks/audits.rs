@@ -1,0 +1,176 @@
+//! Schedules storage audits and commits their outcomes.
+//!
+//! A vendor could claim to store copies that it has lost or discarded. The leader therefore challenges each
+//! vendor at random times to prove that it has a random part of a random copy, so that the vendor cannot
+//! prepare for the challenge. The order is sent in a heartbeat response, and the proof arrives with a later
+//! heartbeat, where the `audits` module of `leader` verifies it. This task commits each outcome with
+//! `Command::NoteAudit`, and orders a scrub after a wrong proof.
+//!
+//! A vendor has at most one open audit. An audit that times out counts as slow, and one whose vendor goes
+//! offline is inconclusive. A vendor that still owes the proof for an earlier audit is challenged for the
+//! same copy again. Vendors that are revoked, declared lost or in maintenance are not audited. The schedule
+//! is not replicated, so a new leader picks new times.
+
+use super::{Task, TaskAction, TaskContext};
+use crate::error::Error;
+use crate::leader::audits::{FinishedAudit, OpenAudit};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use ullage_model::command::Command;
+use ullage_model::fat::audit::AUDITS_LEVEL;
+use ullage_model::fat::query;
+use ullage_model::fat::rows::{AuditOutcome, ChunkRow, VendorRow, VendorState};
+use ullage_model::ids::{CopyId, VendorId};
+use ullage_model::reply::Reply;
+use ullage_model::store::{Read, StoreError};
+use ullage_model::units;
+use ullage_protocol::audit::AuditOrder;
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+/// The maximum number of random picks to find a readable copy.
+const PICK_ATTEMPTS: usize = 8;
+
+/// Chooses the copies to audit and commits the outcomes.
+#[derive(Debug, Default)]
+pub(super) struct AuditScheduler {
+    /// The time of each vendor's next audit, by the leader's clock.
+    due: BTreeMap<VendorId, Duration>,
+}
+
+impl Task for AuditScheduler {
+    fn next(&mut self, context: &TaskContext<'_>) -> Result<TaskAction, Error> {
+        let audits = &context.leadership.audits;
+        if let Some(finished) = audits.take_finished() {
+            let FinishedAudit {
+                vendor,
+                copy,
+                outcome,
+            } = finished;
+            if outcome == AuditOutcome::Wrong {
+                context.leadership.soft.scrubs.damage_found(vendor, [copy]);
+            }
+            return Ok(TaskAction::Propose(Command::NoteAudit {
+                vendor,
+                copy,
+                outcome,
+            }));
+        }
+        let state = context.metad.stale();
+        let rows = state.snapshot();
+        let level = query::cluster(&rows)?.map_or(0, |row| row.format_level);
+        let per_day = context.metad.config().audits_per_day;
+        if level < AUDITS_LEVEL || per_day == 0 {
+            return Ok(TaskAction::Idle);
+        }
+        let vendors = query::vendor_rows(&rows)?;
+        self.due
+            .retain(|vendor, _| vendors.iter().any(|row| row.vendor == *vendor));
+        let mut any_ended = false;
+        for row in &vendors {
+            any_ended |= self.poll_vendor(context, &rows, row, DAY / per_day)?;
+        }
+        // Run again to commit the outcomes of the audits that just ended.
+        Ok(if any_ended {
+            TaskAction::Continue
+        } else {
+            TaskAction::Idle
+        })
+    }
+
+    fn handle_reply(&mut self, _context: &TaskContext<'_>, reply: Reply) -> bool {
+        if let Reply::Refused(reason) = reply {
+            // The vendor was revoked in the meantime.
+            tracing::debug!(%reason, "audit outcome was rejected and is ignored");
+        }
+        true
+    }
+}
+
+impl AuditScheduler {
+    /// Starts the vendor's next audit if it is due, or ends an open audit that will get no response. Returns
+    /// true if an audit ended.
+    fn poll_vendor(
+        &mut self,
+        context: &TaskContext<'_>,
+        rows: &impl Read,
+        row: &VendorRow,
+        interval: Duration,
+    ) -> Result<bool, Error> {
+        let (metad, audits, vendor) = (context.metad, &context.leadership.audits, row.vendor);
+        let now = metad.clock().now();
+        let is_online = row.state == VendorState::Healthy;
+        if let Some(open) = audits.open(vendor) {
+            // The order and the response each travel with a heartbeat, so the link's allowance counts twice.
+            let report = context.leadership.soft.vendor(vendor);
+            let link_allowance = 2 * report.map_or(Duration::ZERO, |report| report.allowance);
+            let has_timed_out = now.saturating_sub(open.since)
+                >= Duration::from_millis(metad.config().audit_timeout_ms) + link_allowance;
+            let outcome = match is_online {
+                true if !has_timed_out => return Ok(false),
+                true => AuditOutcome::Slow,
+                // The vendor went offline after the challenge. It will be challenged again.
+                false => AuditOutcome::CannotTell,
+            };
+            audits.end(vendor, &open, outcome);
+            return Ok(true);
+        }
+        // Randomize the interval around its mean, so that the vendor cannot predict its next audit.
+        let mut next = || now + interval.mul_f64(2.0 * metad.random() as f64 / u64::MAX as f64);
+        if *self.due.entry(vendor).or_insert_with(&mut next) > now {
+            return Ok(false);
+        }
+        self.due.insert(vendor, next());
+        let plan = query::vendor_plan(rows, vendor)?;
+        let is_expected_online = !plan.given_up && !plan.in_maintenance(query::cluster_time(rows)?);
+        let supports_audits = audits.supports_audits(vendor);
+        if row.state == VendorState::Revoked || !is_expected_online || is_online && supports_audits.is_none()
+        {
+            return Ok(false);
+        }
+        let Some((copy, chunk)) = choose_copy(rows, vendor, &|| metad.random())? else {
+            return Ok(false);
+        };
+        let stored_bytes = units::stored_bytes(chunk.plaintext_bytes);
+        let open = OpenAudit {
+            order: AuditOrder {
+                nonce: metad.random(),
+                copy,
+                stored_bytes,
+                at: metad.random() % stored_bytes.max(1),
+            },
+            digest: chunk.digest,
+            since: now,
+        };
+        match (is_online, supports_audits) {
+            (false, _) => audits.end(vendor, &open, AuditOutcome::Offline),
+            // Record only once that the vendor does not support audits.
+            (true, Some(false)) if query::standing(rows, vendor)?.no_part.is_some() => return Ok(false),
+            (true, Some(false)) => audits.end(vendor, &open, AuditOutcome::NoPart),
+            (true, _) => audits.begin(vendor, open),
+        }
+        Ok(!is_online || supports_audits == Some(false))
+    }
+}
+
+/// Chooses the copy to audit: the one for which `vendor` still owes a proof, or else a random one.
+fn choose_copy(
+    rows: &impl Read,
+    vendor: VendorId,
+    random: &dyn Fn() -> u64,
+) -> Result<Option<(CopyId, ChunkRow)>, StoreError> {
+    let is_readable = |(copy, chunk): &(CopyId, ChunkRow)| {
+        let mut copies = chunk.copies.iter();
+        copies.any(|it| it.vendor == vendor && it.lease == copy.lease && it.state.is_readable())
+    };
+    if let Some(owed) = query::challenged_copy(rows, vendor)?.filter(is_readable) {
+        return Ok(Some(owed));
+    }
+    for _ in 0..PICK_ATTEMPTS {
+        match query::random_copy(rows, vendor, random)? {
+            Some(picked) if is_readable(&picked) => return Ok(Some(picked)),
+            Some(_) => {}
+            None => break,
+        }
+    }
+    Ok(None)
+}

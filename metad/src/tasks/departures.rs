@@ -1,0 +1,42 @@
+//! Handles vendors whose owners have requested to leave: starts their drains, and removes them when they are
+//! empty.
+
+use super::{Task, TaskAction, TaskContext};
+use crate::error::Error;
+use std::time::Duration;
+use ullage_model::command::Command;
+use ullage_model::fat::departure::{self, DepartureChange};
+use ullage_model::fat::rows::VendorState;
+
+/// A departure can wait for weeks, and evaluating it reads all vendors and classes.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct Departures {
+    next_poll: Duration,
+}
+
+impl Task for Departures {
+    fn next(&mut self, context: &TaskContext<'_>) -> Result<TaskAction, Error> {
+        let now = context.metad.clock().now();
+        if now < self.next_poll {
+            return Ok(TaskAction::Idle);
+        }
+        let state = context.metad.stale();
+        let rows = state.snapshot();
+        for row in departure::pending(&rows)? {
+            let vendor = row.vendor;
+            // After a restore, a quarantined copy may be the last one of its chunk. Only heartbeats report them.
+            let may_keep_quarantined = match context.leadership.soft.last_heartbeat(vendor) {
+                Some(report) => report.quarantined.copies > 0,
+                None => row.state != VendorState::Dead,
+            };
+            if !may_keep_quarantined && departure::can_advance(&rows, &row)? {
+                let change = DepartureChange::Advance;
+                return Ok(TaskAction::Propose(Command::ChangeDeparture { vendor, change }));
+            }
+        }
+        self.next_poll = now + POLL_INTERVAL;
+        Ok(TaskAction::Idle)
+    }
+}

@@ -1,0 +1,102 @@
+//! Maintains the member rows of the metadata nodes, and raises the format level of a new cluster.
+
+use super::{Task, TaskAction, TaskContext};
+use crate::error::Error;
+use crate::member_routes::{FORWARD_CHANNEL, PUBLISH};
+use crate::node::Metad;
+use std::time::Duration;
+use ullage_model::codec::FORMAT_LEVEL;
+use ullage_model::command::Command;
+use ullage_model::fat::query;
+use ullage_protocol::metad::{EmptyMessage, MetadError};
+use ullage_transport::client::{CallError, Target};
+use ullage_transport::identity::{Expect, Identity};
+
+/// How long a node waits for the leader to commit its member row.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Keeps the member rows in sync with the Raft membership, and raises the format level of a cluster that is
+/// new or still unused. Such a cluster has no reason to roll back. In any other cluster the operator raises
+/// the level, because that rules out a rollback to the previous release.
+#[derive(Debug)]
+pub(super) struct Members;
+
+impl Task for Members {
+    fn next(&mut self, context: &TaskContext<'_>) -> Result<TaskAction, Error> {
+        let metad = context.metad;
+        // The row gains fields when the format level is raised.
+        if let Some(command) = metad.own_row_update()? {
+            return Ok(TaskAction::Propose(command));
+        }
+        let members = metad.group.status().members;
+        let state = metad.stale();
+        let rows = query::members(&**state)?;
+        let level = query::cluster(&**state)?.map_or(FORMAT_LEVEL, |row| row.format_level);
+        let has_left = |row: &&ullage_model::fat::rows::MemberRow| {
+            row.left.is_none() && !members.contains_key(&row.node)
+        };
+        if let Some(row) = rows.iter().find(has_left) {
+            let node = row.node;
+            tracing::info!(node = format!("{node:016x}"), "metadata node left the cluster");
+            return Ok(TaskAction::Propose(Command::RemoveMember { node }));
+        }
+        let supports_level = |node: &u64| {
+            rows.iter()
+                .any(|row| row.node == *node && row.format_level >= FORMAT_LEVEL)
+        };
+        let should_raise = level < FORMAT_LEVEL
+            && metad.config().raise_first_level
+            && members.keys().all(supports_level)
+            && (metad.bootstrapped_cluster() || query::is_unused(&**state)?);
+        if should_raise {
+            tracing::info!(
+                level = FORMAT_LEVEL,
+                "raising the format level of the new cluster"
+            );
+        }
+        Ok(TaskAction::maybe(
+            should_raise.then_some(Command::RaiseFormat { to: FORMAT_LEVEL }),
+        ))
+    }
+}
+
+impl Metad {
+    /// Returns whether this process bootstrapped the cluster and the format level has not been raised yet.
+    pub fn awaits_first_level(&self) -> Result<bool, Error> {
+        let cluster = query::cluster(&**self.stale())?;
+        Ok(self.bootstrapped_cluster() && cluster.is_none_or(|row| row.format_level < FORMAT_LEVEL))
+    }
+
+    /// Sends this node's member row to the leader if the stored row is missing or out of date.
+    pub(super) async fn publish(&self) -> Result<(), Error> {
+        let Some(client) = self.client() else {
+            return Ok(());
+        };
+        let Some((leader, address)) = self.remote_leader() else {
+            return Ok(());
+        };
+        if !self.group.status().members.contains_key(&self.node()) {
+            return Ok(());
+        }
+        let Some(command) = self.own_row_update()? else {
+            return Ok(());
+        };
+        let target = Target {
+            address,
+            expect: Expect::Exactly(Identity::Metad(leader)),
+            channel: FORWARD_CHANNEL,
+        };
+        let response =
+            client.call::<_, EmptyMessage, MetadError>(&target, PUBLISH, &command, PUBLISH_TIMEOUT);
+        response.await.map(drop).map_err(|error| match error {
+            CallError::Application(MetadError::Refused(rejection)) => Error::Members {
+                reason: format!("the leader rejected this node's member record: {rejection}"),
+            },
+            error => Error::Peer {
+                action: "publish this node's member record to",
+                address: target.address.clone(),
+                reason: error.to_string(),
+            },
+        })
+    }
+}

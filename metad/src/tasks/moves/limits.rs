@@ -1,0 +1,182 @@
+//! Applies vendors' monthly traffic limits to moves, and postpones repair for vendors that are allowed to be
+//! offline for longer.
+//!
+//! Both delay repair, except for a chunk that is on its last available copy. Such a repair is *urgent*: it
+//! may use the traffic that vendors keep in reserve, and it never waits for an offline vendor.
+
+use super::send::MoveRoute;
+use super::{PlannerInputs, RESCAN_INTERVAL};
+use crate::leader::leadership::Leadership;
+use crate::leader::moves::Inner;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use ullage_model::fat::lost_after::{self, Timeouts};
+use ullage_model::fat::moves::{self, Need, Obstacle, Vendors};
+use ullage_model::fat::query;
+use ullage_model::fat::rows::{ChunkCounts, CopyRow, CopyState, Health, StoredChunk, VendorState};
+use ullage_model::ids::VendorId;
+use ullage_model::store::{Read, StoreError};
+use ullage_model::traffic::TrafficState;
+
+/// The pause between two passes grows by one second for this many postponed chunks.
+const POSTPONED_PER_SECOND: u64 = 10_000;
+/// The longest such pause. It limits the delay of a repair that the chunk counts do not reveal.
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// Returns the pause between two passes over the repair queue. It is longer while the queue holds only
+/// postponed chunks, so that the leader does not rescan them continuously, and rebalancing can run.
+pub(super) fn pause_between_passes(counts: &ChunkCounts, postponed: u64) -> Duration {
+    if counts.last > 0 || counts.misplaced > 0 || counts.degraded > postponed {
+        return RESCAN_INTERVAL;
+    }
+    Duration::from_secs(counts.degraded / POSTPONED_PER_SECOND).clamp(RESCAN_INTERVAL, PAUSE_MAX)
+}
+
+/// The constraints on moves during one planning step.
+#[derive(Debug, Default)]
+pub(super) struct Limits {
+    /// The vendors with their traffic reserves available, for urgent repair. `None` if no vendor is near its
+    /// monthly limit.
+    with_reserves: Option<Vendors>,
+    /// Offline vendors whose copies no longer count, but which have not been declared lost.
+    expected_back: BTreeSet<VendorId>,
+}
+
+impl Limits {
+    /// Reads the limits, and adds each vendor's reported traffic state to `vendors`.
+    pub(super) fn read(
+        rows: &impl Read,
+        leadership: &Leadership,
+        timeouts: Timeouts,
+        vendors: &mut Vendors,
+    ) -> Result<Self, StoreError> {
+        let mut limits = Self::default();
+        let restricted = leadership.soft.traffic_states(TrafficState::NearLimit);
+        for view in &mut vendors.all {
+            view.traffic = restricted.get(&view.row.vendor).copied().unwrap_or_default();
+            if view.plan.given_up {
+                let setting = lost_after::get(rows, (&view.row, &view.plan), timeouts, vendors.now)?;
+                if setting.is_some_and(|setting| setting.remaining_ms.is_some()) {
+                    limits.expected_back.insert(view.row.vendor);
+                }
+            }
+        }
+        if !restricted.is_empty() {
+            let mut with_reserves = vendors.clone();
+            for view in &mut with_reserves.all {
+                if view.traffic < TrafficState::Exhausted {
+                    view.traffic = TrafficState::Normal;
+                }
+            }
+            limits.with_reserves = Some(with_reserves);
+        }
+        Ok(limits)
+    }
+
+    /// Whether any repair can be postponed.
+    pub(super) fn expects_vendors_back(&self) -> bool {
+        !self.expected_back.is_empty()
+    }
+}
+
+impl<R: Read> PlannerInputs<'_, R> {
+    /// Returns the action that `chunk` needs, within the vendors' traffic limits.
+    pub(super) fn need(&self, chunk: &StoredChunk) -> Result<Need, StoreError> {
+        let need = moves::next_step(self.rows, self.vendors, chunk)?;
+        let (Need::Blocked(_), Some(with_reserves)) = (&need, &self.limits.with_reserves) else {
+            return Ok(need);
+        };
+        Ok(match moves::next_step(self.rows, with_reserves, chunk)? {
+            copy @ Need::Copy { .. } if self.is_urgent(chunk) => copy,
+            Need::Copy { .. } => Need::Blocked(Obstacle::TrafficLimit),
+            _ if self.online_copies(chunk).next().is_some() && self.available_copies(chunk) == 0 => {
+                Need::Blocked(Obstacle::TrafficLimit)
+            }
+            _ => need,
+        })
+    }
+
+    /// Whether `chunk` lacks copies and has only one on an online vendor.
+    pub(super) fn is_urgent(&self, chunk: &StoredChunk) -> bool {
+        chunk.health.lacks_copies() && self.online_copies(chunk).count() <= 1
+    }
+
+    /// Whether the repair of `chunk` can wait, because it has two available copies and the missing ones are expected back.
+    pub(super) fn is_postponed(&self, chunk: &StoredChunk) -> Result<bool, StoreError> {
+        let (copies, expected_back) = (&chunk.row.copies, &self.limits.expected_back);
+        let is_expected =
+            |copy: &&CopyRow| copy.state == CopyState::Away && expected_back.contains(&copy.vendor);
+        let expected = copies.iter().filter(is_expected).count();
+        // A drain cannot finish before its chunks have all their copies.
+        let is_draining = copies.iter().any(|copy| copy.state == CopyState::Leaving);
+        if expected == 0
+            || is_draining
+            || chunk.health != Health::Degraded
+            || self.available_copies(chunk) < 2
+        {
+            return Ok(false);
+        }
+        let good = copies.iter().filter(|copy| copy.state == CopyState::Good).count();
+        Ok(query::class(self.rows, &chunk.class)?
+            .is_some_and(|class| good + expected >= class.copies as usize))
+    }
+
+    /// Drops the sources that are near their monthly limit, as long as another source can reach a target.
+    pub(super) fn spare_limited_sources(&self, inner: &Inner, route: &mut MoveRoute) {
+        let is_unlimited = |vendor| {
+            let view = self.vendors.get(vendor);
+            view.is_some_and(|view| view.traffic == TrafficState::Normal)
+        };
+        let reaches_target = |from| {
+            route
+                .targets
+                .iter()
+                .any(|to| !inner.has_failed(from, *to, self.now))
+        };
+        if route
+            .sources
+            .iter()
+            .any(|(_, from)| is_unlimited(*from) && reaches_target(*from))
+        {
+            route.sources.retain(|(_, from)| is_unlimited(*from));
+        }
+    }
+
+    /// Returns the traffic state of each online vendor that has a readable copy of `chunk`.
+    fn online_copies(&self, chunk: &StoredChunk) -> impl Iterator<Item = TrafficState> {
+        let readable = chunk.row.copies.iter().filter(|copy| copy.state.is_readable());
+        readable
+            .filter_map(|copy| self.vendors.get(copy.vendor))
+            .filter(|view| matches!(view.row.state, VendorState::Healthy | VendorState::Stale))
+            .map(|view| view.traffic)
+    }
+
+    /// Returns the number of copies of `chunk` that clients can read.
+    fn available_copies(&self, chunk: &StoredChunk) -> usize {
+        let states = self.online_copies(chunk);
+        states.filter(|state| *state < TrafficState::AtLimit).count()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ChunkCounts, pause_between_passes};
+
+    #[test]
+    fn pause_is_long_only_while_every_queued_chunk_is_postponed() {
+        let seconds = |last, degraded, misplaced, postponed| {
+            let counts = ChunkCounts {
+                misplaced,
+                degraded,
+                last,
+                ..ChunkCounts::default()
+            };
+            pause_between_passes(&counts, postponed).as_secs()
+        };
+        assert_eq!(seconds(0, 5, 0, 5), 1);
+        assert_eq!(seconds(0, 1_000_000, 0, 1_000_000), 60);
+        assert_eq!(seconds(1, 999_999, 0, 1_000_000), 1);
+        assert_eq!(seconds(0, 1_000_001, 0, 1_000_000), 1);
+        assert_eq!(seconds(0, 1_000_000, 1, 1_000_000), 1);
+    }
+}

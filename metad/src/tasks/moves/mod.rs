@@ -1,0 +1,536 @@
+//! Plans moves: repair, offloading and rebalancing.
+//!
+//! The FAT keeps a queue of unhealthy chunks. This task scans it page by page in order of urgency (last copy,
+//! under-replicated, misplaced), and starts a move for each chunk that needs another copy, or proposes a
+//! command that drops its surplus copies. When repair has nothing more to start, the task offloads vendors
+//! that requested it, and then rebalances from full vendors to empty ones. Like a gateway, the leader writes
+//! under a session and leases, which this task opens, renews and returns. The moves in flight are tracked in
+//! the `moves` module of `leader`.
+//!
+//! A pass over the queue can take days, and must not delay more urgent work. The scan returns to the chunks
+//! on their last copy whenever their number grows, and restarts if the rate limit blocks it for long. When
+//! the vendors of a chunk are busy, the scan periodically looks a few pages ahead for chunks that other
+//! vendors can repair, and then returns to where it was. Lost chunks are skipped, because they have no copy
+//! to read.
+//!
+//! None of this state is replicated. A new leader scans the queue from the start.
+
+mod balance;
+mod limits;
+mod offloading;
+mod send;
+mod throttle;
+
+use super::{Task, TaskAction, TaskContext};
+use crate::error::Error;
+use crate::leader::moves::{IN_FLIGHT_MAX, Inner};
+use limits::{Limits, pause_between_passes};
+use send::{MoveRoute, SendOutcome};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use throttle::Throttle;
+use ullage_model::cluster_time::ClusterTime;
+use ullage_model::command::{Command, SessionCommand};
+use ullage_model::fat::chunks::{self, REPAIR_LEVEL};
+use ullage_model::fat::move_controls::{self, MoveControlsRow};
+use ullage_model::fat::moves::{Need, Obstacle, Vendors};
+use ullage_model::fat::query;
+use ullage_model::fat::rows::{ChunkLocation, Health, StoredChunk, VendorState};
+use ullage_model::ids::{LeaseId, SessionId, VendorId};
+use ullage_model::limits::{CHUNKS_PER_SCAN_STEP, LEASE_MS, SESSION_MS};
+use ullage_model::rejection::Rejection;
+use ullage_model::reply::Reply;
+use ullage_model::store::Read;
+use ullage_model::units::stored_bytes;
+
+/// The number of chunks examined per step.
+const PAGE: usize = 256;
+/// The pause after a complete pass over the queue.
+const RESCAN_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the scan looks ahead of chunks whose vendors are busy, to find chunks that can proceed in the
+/// meantime.
+const LOOKAHEAD_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of pages per health state that such a look-ahead examines.
+const LOOKAHEAD_PAGES: usize = 16;
+/// A scan that is blocked by the rate limit restarts after this long. It could otherwise last for days, and
+/// chunks that have become more urgent must not wait for its end.
+const THROTTLED_SCAN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often the leader's session is renewed.
+const SESSION_RENEWAL_INTERVAL: Duration = Duration::from_millis(SESSION_MS / 6);
+
+/// The last proposed command, which is needed to interpret its reply.
+#[derive(Debug, Default)]
+enum PendingMoveCommand {
+    #[default]
+    Nothing,
+    OpenSession,
+    RenewSession,
+    /// A renewal of this lease.
+    RenewLease(LeaseId),
+    /// A new lease with these rows, for copies of the class to one of the targets.
+    Allocate {
+        class: String,
+        rows: Vec<(VendorId, String, u64)>,
+        targets: Vec<VendorId>,
+    },
+    /// Any other command. It may be rejected if the FAT has changed.
+    Other,
+}
+
+/// The progress of the current pass over the repair queue.
+#[derive(Clone, Debug, Default)]
+struct RepairQueueScan {
+    /// The last visited chunk in each health state.
+    after: BTreeMap<Health, ChunkLocation>,
+    /// The health states whose chunks have all been visited.
+    finished: Vec<Health>,
+    /// The number of skipped chunks, by reason.
+    waiting: BTreeMap<String, u64>,
+    /// The number of chunks that were skipped because their vendors are expected back.
+    postponed: u64,
+    /// When the rate limit first blocked this pass.
+    throttled: Option<Duration>,
+    /// The number of chunks on their last copy at the previous step.
+    last_copies: u64,
+    /// The value of `waiting` before the last-copy chunks were reopened, so that no chunk is counted twice.
+    waiting_before_reopening: Option<BTreeMap<String, u64>>,
+}
+
+impl RepairQueueScan {
+    /// Records that the chunks of `health` have all been visited.
+    fn finish(&mut self, health: Health) {
+        self.after.remove(&health);
+        self.finished.push(health);
+        if let Some(waiting) = self.waiting_before_reopening.take() {
+            self.waiting = waiting;
+        }
+    }
+
+    /// Returns to the chunks on their last copy if their number has grown. The rest of the pass can take hours.
+    fn reopen_last_copies(&mut self, count: u64) {
+        let has_grown = count > std::mem::replace(&mut self.last_copies, count);
+        if has_grown && self.finished.contains(&Health::Last) {
+            self.finished.retain(|health| *health != Health::Last);
+            self.waiting_before_reopening = Some(self.waiting.clone());
+        }
+    }
+}
+
+/// Plans moves, and maintains the session and the leases that they need.
+#[derive(Debug, Default)]
+pub(super) struct MovePlanner {
+    pending: PendingMoveCommand,
+    sequence: u64,
+    renewed: Duration,
+    scan: RepairQueueScan,
+    /// During a look-ahead: the position to return to, and the number of pages examined so far.
+    lookahead: Option<(RepairQueueScan, usize)>,
+    /// When the last look-ahead ended.
+    lookahead_ended: Duration,
+    /// When the last complete pass ended.
+    pass_ended: Option<Duration>,
+    /// When the planner last found no moves in flight and none to start. This avoids reading the vendors'
+    /// rows in every round.
+    idle: Option<Duration>,
+    /// Where rebalancing continues among the copies of each vendor.
+    cursors: BTreeMap<VendorId, balance::Cursor>,
+    /// The operator's controls as of the last step.
+    controls: MoveControlsRow,
+    repair_throttle: Throttle,
+    rebalance_throttle: Throttle,
+}
+
+/// The inputs for one planning step, all from the same snapshot of the FAT.
+struct PlannerInputs<'a, R> {
+    context: &'a TaskContext<'a>,
+    rows: &'a R,
+    vendors: &'a Vendors,
+    limits: &'a Limits,
+    now: Duration,
+}
+
+/// The result of a planning step.
+enum PlanOutcome {
+    /// No more moves can start now, or none are needed.
+    Enough,
+    /// There are more chunks to examine.
+    More,
+    /// This command must be committed first.
+    Command(Box<Command>, PendingMoveCommand),
+}
+
+impl Task for MovePlanner {
+    fn next(&mut self, context: &TaskContext<'_>) -> Result<TaskAction, Error> {
+        let now = context.metad.clock().now();
+        // Lock before taking the snapshot, so that every move that is no longer in flight is reflected in the
+        // snapshot.
+        let mut inner = context.leadership.moves.lock();
+        if (self.idle).is_some_and(|idle| now.saturating_sub(idle) < RESCAN_INTERVAL) {
+            return Ok(TaskAction::Idle);
+        }
+        self.idle = None;
+        let state = context.metad.stale();
+        let rows = state.snapshot();
+        if query::cluster(&rows)?.is_none_or(|row| row.format_level < REPAIR_LEVEL) {
+            return Ok(TaskAction::Idle);
+        }
+        let mut vendors = Vendors::read(&rows)?;
+        let limits = Limits::read(
+            &rows,
+            context.leadership,
+            context.metad.config().vendor_timeouts(),
+            &mut vendors,
+        )?;
+        inner.abort_stalled(now, |vendor| {
+            let view = vendors.get(vendor);
+            view.is_some_and(|view| view.row.state == VendorState::Healthy)
+        });
+        self.apply_controls(move_controls::get(&rows)?, &mut inner, now);
+        let inputs = PlannerInputs {
+            context,
+            rows: &rows,
+            vendors: &vendors,
+            limits: &limits,
+            now,
+        };
+        let outcome = match self.keep_alive(&inner, &inputs) {
+            Some((command, pending)) => PlanOutcome::Command(Box::new(command), pending),
+            None => self.plan(&inputs, &mut inner)?,
+        };
+        let (command, pending) = match outcome {
+            PlanOutcome::Command(command, pending) => (command, pending),
+            PlanOutcome::More => return Ok(TaskAction::Continue),
+            PlanOutcome::Enough => {
+                let idle = inner.len() == 0;
+                let unused = match inner.session {
+                    Some(session) => {
+                        (inner.leases.take_unused(vendors.now, idle)).map(|lease| (session, lease))
+                    }
+                    None => None,
+                };
+                let Some((session, lease)) = unused else {
+                    self.idle = idle.then_some(now);
+                    return Ok(TaskAction::Idle);
+                };
+                let command = self.in_session(session, SessionCommand::ReturnLease { lease });
+                (Box::new(command), PendingMoveCommand::Other)
+            }
+        };
+        self.pending = pending;
+        Ok(TaskAction::Step(*command))
+    }
+
+    fn handle_reply(&mut self, context: &TaskContext<'_>, reply: Reply) -> bool {
+        let now = context.metad.clock().now();
+        let mut inner = context.leadership.moves.lock();
+        match (std::mem::take(&mut self.pending), reply) {
+            (PendingMoveCommand::OpenSession, Reply::Session(session)) => {
+                tracing::debug!(%session, "opened the leader's session for moves");
+                inner.session = Some(session);
+                inner.leases.clear();
+                (self.sequence, self.renewed) = (0, now);
+            }
+            (PendingMoveCommand::RenewLease(lease), Reply::Deadline(deadline)) => {
+                inner.leases.renewed(lease, deadline)
+            }
+            (PendingMoveCommand::RenewLease(lease), Reply::Refused(rejection)) => {
+                // Mark the lease as expired. Otherwise its renewal would be retried ahead of all other work.
+                tracing::debug!(%rejection, %lease, "lease for moves ended early");
+                inner.leases.renewed(lease, ClusterTime::default());
+                forget_ended_session(&mut inner, &rejection);
+            }
+            (PendingMoveCommand::Allocate { class, rows, .. }, Reply::Lease { lease, deadline }) => {
+                inner.leases.add(lease, class, deadline, rows);
+            }
+            (PendingMoveCommand::Allocate { class, targets, .. }, Reply::Refused(rejection)) => {
+                tracing::debug!(%rejection, class, "cannot lease space for moves");
+                inner.leases.record_rejection(&class, targets, now);
+                forget_ended_session(&mut inner, &rejection);
+            }
+            (_, Reply::Refused(rejection)) => {
+                // The FAT has changed since the snapshot, which is harmless.
+                tracing::debug!(%rejection, "move command was rejected");
+                forget_ended_session(&mut inner, &rejection);
+                return false;
+            }
+            (_, _) => {}
+        }
+        true
+    }
+}
+
+/// Forgets the session and its leases if the session has ended, because it expired or another leader opened
+/// its own.
+fn forget_ended_session(inner: &mut Inner, rejection: &Rejection) {
+    if *rejection == Rejection::SessionGone {
+        inner.session = None;
+        inner.leases.clear();
+    }
+}
+
+impl MovePlanner {
+    fn in_session(&mut self, session: SessionId, command: SessionCommand) -> Command {
+        let sequence = self.sequence;
+        self.sequence += 1;
+        Command::InSession {
+            session,
+            sequence,
+            command,
+        }
+    }
+
+    /// Returns the command that renews the session or a lease of the moves in flight, if a renewal is due.
+    fn keep_alive(
+        &mut self,
+        inner: &Inner,
+        inputs: &PlannerInputs<'_, impl Read>,
+    ) -> Option<(Command, PendingMoveCommand)> {
+        let session = inner.session.filter(|_| inner.len() > 0)?;
+        if inputs.now.saturating_sub(self.renewed) >= SESSION_RENEWAL_INTERVAL {
+            self.renewed = inputs.now;
+            let command = Command::RenewSession {
+                session,
+                acknowledged_below: self.sequence,
+                observed_index: u64::MAX,
+            };
+            return Some((command, PendingMoveCommand::RenewSession));
+        }
+        let lease = inner.leases.to_renew(inputs.vendors.now)?;
+        let renewal = SessionCommand::RenewLease {
+            lease,
+            duration_ms: 2 * LEASE_MS,
+        };
+        Some((
+            self.in_session(session, renewal),
+            PendingMoveCommand::RenewLease(lease),
+        ))
+    }
+
+    fn apply_controls(&mut self, controls: MoveControlsRow, inner: &mut Inner, now: Duration) {
+        if controls.repair != self.controls.repair {
+            // The recorded reasons for skipping chunks are out of date.
+            (self.scan, self.lookahead, self.pass_ended) = (RepairQueueScan::default(), None, None);
+            inner.waiting.clear();
+        }
+        self.controls = controls;
+        self.repair_throttle.refill(controls.repair.limit, now);
+        self.rebalance_throttle.refill(controls.rebalance.limit, now);
+    }
+
+    /// Starts moves until a command is needed or enough are in flight. Plans each kind of move in order of
+    /// urgency.
+    fn plan(
+        &mut self,
+        inputs: &PlannerInputs<'_, impl Read>,
+        inner: &mut Inner,
+    ) -> Result<PlanOutcome, Error> {
+        let mut outcome = self.plan_repair(inputs, inner)?;
+        if matches!(outcome, PlanOutcome::Enough) {
+            outcome = self.plan_offloading(inputs, inner)?;
+        }
+        if matches!(outcome, PlanOutcome::Enough) {
+            outcome = self.plan_balance(inputs, inner)?;
+        }
+        Ok(outcome)
+    }
+
+    /// Adapts the scan to changes in the queue. Returns false during the pause between two passes.
+    fn prepare_scan(
+        &mut self,
+        inputs: &PlannerInputs<'_, impl Read>,
+        inner: &mut Inner,
+    ) -> Result<bool, Error> {
+        if !inputs.limits.expects_vendors_back() {
+            // The pass that would correct these counts may last as long as the repair itself.
+            (inner.postponed, self.scan.postponed) = (0, 0);
+        }
+        let counts = query::chunk_counts(inputs.rows)?;
+        let pause = pause_between_passes(&counts, inner.postponed);
+        if (self.pass_ended).is_some_and(|pass_ended| inputs.now.saturating_sub(pass_ended) < pause) {
+            return Ok(false);
+        }
+        self.pass_ended = None;
+        // During a look-ahead, the scan position is temporary.
+        if self.lookahead.is_none() {
+            self.scan.reopen_last_copies(counts.last);
+        }
+        Ok(true)
+    }
+
+    /// Starts the moves that chunks in the queue need.
+    fn plan_repair(
+        &mut self,
+        inputs: &PlannerInputs<'_, impl Read>,
+        inner: &mut Inner,
+    ) -> Result<PlanOutcome, Error> {
+        if !self.prepare_scan(inputs, inner)? {
+            return Ok(PlanOutcome::Enough);
+        }
+        // Lost chunks cannot be repaired until one of their copies comes back online.
+        for health in [Health::Last, Health::Degraded, Health::Misplaced] {
+            if inner.len() >= IN_FLIGHT_MAX {
+                self.end_lookahead(inputs.now);
+                return Ok(PlanOutcome::Enough);
+            }
+            if self.scan.finished.contains(&health) {
+                continue;
+            }
+            let after = self.scan.after.get(&health).copied();
+            let page = query::unhealthy(inputs.rows, health, after, PAGE)?;
+            let Some((last, _)) = page.last().copied() else {
+                self.scan.finish(health);
+                continue;
+            };
+            let mut with_surplus = Vec::new();
+            let (mut busy, mut throttled, mut postponed) = (false, false, 0);
+            let waiting_before = self.scan.waiting.clone();
+            for (place, _) in page {
+                let Some(chunk) = chunks::get(inputs.rows, place)?.filter(|_| !inner.is_moving(place)) else {
+                    continue;
+                };
+                if inputs.is_postponed(&chunk)? {
+                    postponed += 1;
+                    continue;
+                }
+                match inputs.need(&chunk)? {
+                    Need::Nothing => {}
+                    Need::TrimSurplus => with_surplus.push(place),
+                    Need::DropCopy { .. } | Need::Copy { .. } if self.controls.repair.paused => {
+                        self.count_waiting("repair is paused")
+                    }
+                    Need::Copy { .. } if !self.repair_throttle.allows() => {
+                        throttled = true;
+                        break;
+                    }
+                    Need::DropCopy { copy, vendor } => {
+                        let command = Command::DropCopy { place, copy, vendor };
+                        self.scan.after.insert(health, place);
+                        return Ok(PlanOutcome::Command(Box::new(command), PendingMoveCommand::Other));
+                    }
+                    Need::Blocked(obstacle) => self.count_waiting(&obstacle.to_string()),
+                    Need::Copy {
+                        sources,
+                        targets,
+                        reason,
+                    } => {
+                        let route = MoveRoute {
+                            sources,
+                            targets,
+                            reason,
+                            instead_of: None,
+                        };
+                        match self.try_to_send(inputs, inner, (place, &chunk), route)? {
+                            Ok(is_busy) => busy |= is_busy,
+                            // The same chunk is planned again after the command.
+                            Err((command, pending)) => return Ok(PlanOutcome::Command(command, pending)),
+                        }
+                    }
+                }
+            }
+            if !with_surplus.is_empty() {
+                // The remaining chunks are found again in the next step.
+                with_surplus.truncate(CHUNKS_PER_SCAN_STEP);
+                let command = Box::new(Command::TendChunks(with_surplus));
+                return Ok(PlanOutcome::Command(command, PendingMoveCommand::Other));
+            }
+            if throttled {
+                self.wait_for_allowance(inner, waiting_before, inputs.now);
+                return Ok(PlanOutcome::Enough);
+            }
+            if busy && self.lookahead.is_none() {
+                if inputs.now.saturating_sub(self.lookahead_ended) < LOOKAHEAD_INTERVAL {
+                    // Retry these chunks after a vendor has reported the result of its moves.
+                    return Ok(PlanOutcome::Enough);
+                }
+                self.lookahead = Some((self.scan.clone(), 0));
+            }
+            self.scan.after.insert(health, last);
+            self.scan.postponed += postponed;
+            if let Some((_, pages)) = &mut self.lookahead {
+                *pages += 1;
+                if *pages >= LOOKAHEAD_PAGES {
+                    *pages = 0;
+                    self.scan.finished.push(health);
+                }
+            }
+            return Ok(PlanOutcome::More);
+        }
+        if !self.end_lookahead(inputs.now) {
+            let scan = std::mem::take(&mut self.scan);
+            (inner.waiting, inner.postponed) = (scan.waiting, scan.postponed);
+            self.pass_ended = Some(inputs.now);
+        }
+        Ok(PlanOutcome::Enough)
+    }
+
+    /// Starts a repair move. Returns whether the vendors are busy, or the command that must be committed
+    /// first.
+    fn try_to_send(
+        &mut self,
+        inputs: &PlannerInputs<'_, impl Read>,
+        inner: &mut Inner,
+        chunk: (ChunkLocation, &StoredChunk),
+        route: MoveRoute,
+    ) -> Result<Result<bool, (Box<Command>, PendingMoveCommand)>, Error> {
+        match self.send(inputs, inner, chunk, route)? {
+            SendOutcome::Started => self
+                .repair_throttle
+                .charge(stored_bytes(chunk.1.row.plaintext_bytes)),
+            SendOutcome::Busy => return Ok(Ok(true)),
+            SendOutcome::NoSpace => self.count_waiting(&Obstacle::NoSpace(Vec::new()).to_string()),
+            SendOutcome::Failed => self.count_waiting("recent transfers between their vendors failed"),
+            SendOutcome::NeedsCommand(command, pending) => return Ok(Err((command, pending))),
+        }
+        Ok(Ok(false))
+    }
+
+    /// Handles a scan that the rate limit has stopped at a page that will be read again. `waiting` holds the
+    /// counts from before that page.
+    fn wait_for_allowance(&mut self, inner: &mut Inner, waiting: BTreeMap<String, u64>, now: Duration) {
+        let counted = std::mem::replace(&mut self.scan.waiting, waiting);
+        self.end_lookahead(now);
+        if now.saturating_sub(*self.scan.throttled.get_or_insert(now)) >= THROTTLED_SCAN_TIMEOUT {
+            inner.waiting = counted;
+            self.scan = RepairQueueScan::default();
+        }
+    }
+
+    /// Ends a look-ahead, and returns to the first chunk whose vendors were busy. Returns false if no
+    /// look-ahead was running.
+    fn end_lookahead(&mut self, now: Duration) -> bool {
+        let Some((scan, _)) = self.lookahead.take() else {
+            return false;
+        };
+        (self.scan, self.lookahead_ended) = (scan, now);
+        true
+    }
+
+    fn count_waiting(&mut self, reason: &str) {
+        match self.scan.waiting.get_mut(reason) {
+            Some(chunks) => *chunks += 1,
+            None => drop(self.scan.waiting.insert(reason.to_owned(), 1)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Health, RepairQueueScan};
+
+    #[test]
+    fn new_last_copy_chunk_does_not_wait_for_end_of_pass() {
+        let mut scan = RepairQueueScan::default();
+        scan.reopen_last_copies(2);
+        scan.waiting.insert("no space".to_owned(), 2);
+        scan.finish(Health::Last);
+        for count in [2, 1] {
+            scan.reopen_last_copies(count);
+            assert_eq!(scan.finished, [Health::Last]);
+        }
+        scan.reopen_last_copies(2);
+        assert!(scan.finished.is_empty());
+        scan.waiting.insert("no space".to_owned(), 3);
+        scan.finish(Health::Last);
+        assert_eq!(scan.waiting["no space"], 2);
+    }
+}

@@ -1,0 +1,210 @@
+//! Starts one move: chooses its source and target, takes leased space on the target, and builds the order for
+//! the source.
+
+use super::{MovePlanner, PendingMoveCommand, PlannerInputs};
+use crate::access_tokens::TokenScope;
+use crate::error::Error;
+use crate::leader::moves::{Candidate, InFlight, Inner, MovePlacement, Progress};
+use ullage_model::cluster_time::ClusterTime;
+use ullage_model::command::{Command, SessionCommand};
+use ullage_model::fat::choice::{SpaceRequest, choose_rows};
+use ullage_model::fat::moves::Vendors;
+use ullage_model::fat::rows::{ChunkLocation, MoveReason, StoredChunk, VendorState};
+use ullage_model::fat::{query, selection};
+use ullage_model::ids::{CopyId, SessionId, VendorId};
+use ullage_model::limits::{LEASE_MS, MOVER_INSTANCE};
+use ullage_model::store::Read;
+use ullage_model::units::max_disk_space;
+use ullage_protocol::chunk::{ChunkHeader, Hop, TokenAction};
+use ullage_protocol::repair::SendOrder;
+
+/// The space that a new lease requests at each vendor.
+const LEASE_BYTES_PER_VENDOR: u64 = 256 * 1024 * 1024;
+
+/// The possible sources and targets of a move.
+pub(super) struct MoveRoute {
+    /// The readable copies, with their vendors.
+    pub(super) sources: Vec<(CopyId, VendorId)>,
+    /// The eligible targets, best first.
+    pub(super) targets: Vec<VendorId>,
+    pub(super) reason: MoveReason,
+    /// The vendor whose copy is deleted once the new copy is committed.
+    pub(super) instead_of: Option<VendorId>,
+}
+
+/// The result of an attempt to start a move.
+pub(super) enum SendOutcome {
+    Started,
+    /// The vendors are at their limit of moves in flight. The chunk is retried later.
+    Busy,
+    /// No target has enough space.
+    NoSpace,
+    /// Every combination of source and target has failed recently.
+    Failed,
+    /// This command must be committed first.
+    NeedsCommand(Box<Command>, PendingMoveCommand),
+}
+
+impl MovePlanner {
+    /// Starts a move if a source, a target and leased space are available.
+    pub(super) fn send(
+        &mut self,
+        inputs: &PlannerInputs<'_, impl Read>,
+        inner: &mut Inner,
+        (place, chunk): (ChunkLocation, &StoredChunk),
+        mut route: MoveRoute,
+    ) -> Result<SendOutcome, Error> {
+        if route.targets.is_empty() {
+            return Ok(SendOutcome::NoSpace);
+        }
+        inputs.spare_limited_sources(inner, &mut route);
+        let (source, targets) = match choose_endpoints(inner, &route, inputs.vendors, inputs.now) {
+            Ok(link) => link,
+            Err(send_outcome) => return Ok(send_outcome),
+        };
+        let Some(session) = inner.session else {
+            let command = Command::OpenSession {
+                gateway: "the leader, for copies on their way".to_owned(),
+                instance: MOVER_INSTANCE,
+            };
+            return Ok(SendOutcome::NeedsCommand(
+                Box::new(command),
+                PendingMoveCommand::OpenSession,
+            ));
+        };
+        let Some(class) = query::class(inputs.rows, &chunk.class)? else {
+            return Ok(SendOutcome::NoSpace);
+        };
+        let bytes_needed = max_disk_space(chunk.row.plaintext_bytes, class.pieces);
+        let time = inputs.vendors.now;
+        let Some(placed) = inner.leases.take(&class.name, &targets, bytes_needed, time) else {
+            if !inner.leases.may_request(&class.name, &targets, inputs.now) {
+                return Ok(SendOutcome::NoSpace);
+            }
+            let others = inputs.vendors.all.iter().map(|view| view.row.vendor);
+            let others: Vec<VendorId> = others.filter(|vendor| !targets.contains(vendor)).collect();
+            let choice = SpaceRequest {
+                class: &class.name,
+                bytes: LEASE_BYTES_PER_VENDOR,
+                min_bytes: bytes_needed,
+                avoid: &others,
+                for_moves: true,
+            };
+            let load = |vendor| inputs.context.leadership.load_of(vendor);
+            let Ok(chosen) = choose_rows(inputs.rows, &choice, &load)? else {
+                inner.leases.record_rejection(&class.name, targets, inputs.now);
+                return Ok(SendOutcome::NoSpace);
+            };
+            let allocate = SessionCommand::Allocate {
+                class: class.name.clone(),
+                rows: chosen.clone(),
+                duration_ms: 2 * LEASE_MS,
+            };
+            let pending = PendingMoveCommand::Allocate {
+                class: class.name,
+                rows: chosen,
+                targets,
+            };
+            let command = self.in_session(session, allocate);
+            return Ok(SendOutcome::NeedsCommand(Box::new(command), pending));
+        };
+        let order = send_order(inputs, (session, time), chunk, source.0, &placed, class.pieces);
+        inner.begin(InFlight {
+            place,
+            source,
+            selection: selection::explain_move(inputs.vendors, &class, chunk, placed.vendor),
+            placed,
+            order,
+            reason: route.reason,
+            is_urgent: inputs.is_urgent(chunk),
+            instead_of: route.instead_of,
+            since: inputs.now,
+            progress: Progress::default(),
+            is_committing: false,
+        });
+        Ok(SendOutcome::Started)
+    }
+}
+
+/// Returns the least busy of the best sources, and the targets that have a free slot and to which that source
+/// has not recently failed to send.
+fn choose_endpoints(
+    inner: &Inner,
+    route: &MoveRoute,
+    vendors: &Vendors,
+    now: std::time::Duration,
+) -> Result<((CopyId, VendorId), Vec<VendorId>), SendOutcome> {
+    let reachable = |from: VendorId| {
+        let targets = route.targets.iter().copied();
+        targets.filter(move |to| !inner.has_failed(from, *to, now))
+    };
+    let candidate = |vendor: VendorId| {
+        let view = vendors.get(vendor);
+        Candidate {
+            vendor,
+            is_online: view.is_some_and(|view| view.row.state == VendorState::Healthy),
+            is_leaving: route.instead_of == Some(vendor)
+                || view.is_some_and(|view| view.plan.drain.is_some()),
+        }
+    };
+    let holders = route.sources.iter().map(|source| source.1);
+    let mut best: Vec<Candidate> = holders
+        .filter(|from| reachable(*from).next().is_some())
+        .map(candidate)
+        .collect();
+    if best.is_empty() {
+        return Err(SendOutcome::Failed);
+    }
+    inner.links.keep_best(&mut best, now);
+    let mut sources = route.sources.clone();
+    sources.retain(|(_, from)| best.iter().any(|it| it.vendor == *from) && inner.can_send(*from, now));
+    sources.sort_by_cached_key(|(_, from)| inner.of_vendor(*from).0);
+    for source in sources {
+        let free: Vec<VendorId> = reachable(source.1)
+            .filter(|to| inner.can_receive(*to, now))
+            .collect();
+        if !free.is_empty() {
+            return Ok((source, free));
+        }
+    }
+    Err(SendOutcome::Busy)
+}
+
+/// Builds the order for the source vendor.
+fn send_order(
+    inputs: &PlannerInputs<'_, impl Read>,
+    (session, now): (SessionId, ClusterTime),
+    chunk: &StoredChunk,
+    copy: CopyId,
+    placed: &MovePlacement,
+    pieces: u32,
+) -> SendOrder {
+    let to = TokenScope {
+        cluster: inputs.context.metad.cluster(),
+        session,
+        vendor: placed.vendor,
+        now,
+    };
+    let action = TokenAction::Write {
+        lease: placed.lease,
+        bytes: 2 * LEASE_BYTES_PER_VENDOR,
+        device_class: placed.device_class.clone(),
+    };
+    let hop = Hop {
+        vendor: placed.vendor,
+        lease: placed.lease,
+        grant: inputs.context.metad.token_signer().sign(to, action),
+    };
+    SendOrder {
+        copy,
+        header: ChunkHeader {
+            owner: session,
+            chunk: chunk.row.chunk,
+            route: vec![hop],
+            pieces,
+            plaintext_bytes: chunk.row.plaintext_bytes,
+            request_id: 0,
+        },
+        digest: chunk.row.digest,
+    }
+}

@@ -1,0 +1,27 @@
+//! Advances the scans that re-evaluate chunks: the placement scan over all chunks after a class has changed,
+//! and the vendor scan over one vendor's copies after that vendor's status has changed.
+
+use super::{Task, TaskAction, TaskContext};
+use crate::error::Error;
+use ullage_model::command::Command;
+use ullage_model::fat::query;
+
+/// Proposes the next step of a running scan. Vendor scans have priority, because they find lost copies.
+#[derive(Debug)]
+pub(super) struct ChunkScans;
+
+impl Task for ChunkScans {
+    fn next(&mut self, context: &TaskContext<'_>) -> Result<TaskAction, Error> {
+        let state = context.metad.stale();
+        let rows = &**state;
+        for (vendor, plan) in query::vendor_plans(rows)? {
+            if plan.sweep.is_some() {
+                return Ok(TaskAction::Step(Command::SweepVendor { vendor }));
+            }
+        }
+        Ok(match query::placement_scan(rows)? {
+            Some(_) => TaskAction::Step(Command::SurveyChunks),
+            None => TaskAction::Idle,
+        })
+    }
+}

@@ -1,0 +1,233 @@
+//! Queries for repair and rebalancing: chunk health, vendor plans, and the comparison of a vendor's local FAT
+//! with the FAT.
+
+use super::{closed_leases, cluster, copies, deletion_orders_from, id_at_end};
+use crate::codec::{extends, follows, versioned};
+use crate::fat::query::DeletionPermit;
+use crate::fat::rows::{
+    ChunkCounts, ChunkLocation, CopyRow, CopyState, Health, MoveRecord, PlacementScanRow, Selection,
+    UnhealthyRow, VendorPlan,
+};
+use crate::fat::{chunks, keys, placement_scan};
+use crate::ids::{ChunkId, CopyId, Digest, Epoch, VendorId};
+use crate::limits::{COPIES_PER_BATCH, LIST_SCAN_ROWS_MAX, LOCATE_PAGE_CHUNKS};
+use crate::step::ReadRows;
+use crate::store::{Column, KeyRange, Read, StoreError};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+/// A chunk that has fewer readable copies than its class requires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnderReplicatedChunk {
+    /// The location of its row.
+    pub place: ChunkLocation,
+    pub chunk: ChunkId,
+}
+
+/// A cursor into the list of under-replicated chunks, which is sorted by health and then by row location.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnderReplicatedCursor {
+    /// The health of the last chunk listed.
+    pub health: Health,
+    /// The location of its row.
+    pub place: ChunkLocation,
+}
+
+/// A request to check whether the FAT and a vendor's local FAT list the same copies in a range. It covers
+/// either the copies under closed leases or those under all other leases. Copies whose deletion was ordered
+/// are always excluded.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CompareRequest {
+    pub vendor: VendorId,
+    /// The exclusive start of the range. `None` starts at the first copy.
+    pub after: Option<CopyId>,
+    /// The inclusive end of the range. `None` extends to the last copy.
+    pub until: Option<CopyId>,
+    /// The number of copies that the vendor has in the range.
+    pub copies: u64,
+    /// See [`copies_digest`].
+    pub digest: Digest,
+    /// Compares the copies under leases that are not closed, instead of those under closed leases.
+    pub open: bool,
+}
+
+/// [`CompareRequest`] before format level 4.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CompareRequest1 {
+    pub vendor: VendorId,
+    pub after: Option<CopyId>,
+    pub until: Option<CopyId>,
+    pub copies: u64,
+    pub digest: Digest,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CompareReply {
+    /// Both sides list the same copies.
+    Same,
+    /// The lists differ, and there are too many copies to return. The vendor should split the range.
+    Differs,
+    /// The lists differ, and these are the FAT's copies, at most `limits::COPIES_PER_BATCH`. The vendor
+    /// checks for the ones that it lacks and reports them lost. It requests verdicts for its copies that are
+    /// not listed.
+    These(Vec<CopyId>),
+}
+
+versioned!(CompareRequest1 as "CompareRequest", CompareReply);
+
+extends!(CompareRequest1 { vendor, after, until, copies, digest } by CompareRequest { open: false });
+
+follows!(CompareRequest after CompareRequest1, level 4);
+
+/// Returns the digest that both sides compare: BLAKE3 of the copy ids in order.
+#[must_use]
+pub fn copies_digest<'a>(copies: impl IntoIterator<Item = &'a CopyId>) -> Digest {
+    let names: Vec<u8> = copies.into_iter().flat_map(|copy| copy.to_bytes()).collect();
+    Digest::of(&names)
+}
+
+/// Returns the chunk counts by health.
+pub fn chunk_counts(rows: &dyn Read) -> Result<ChunkCounts, StoreError> {
+    Ok(rows.row(Column::System, keys::CHUNK_COUNTS)?.unwrap_or_default())
+}
+
+/// Returns the placement scan in progress, if any.
+pub fn placement_scan(rows: &dyn Read) -> Result<Option<PlacementScanRow>, StoreError> {
+    rows.row(Column::System, keys::PLACEMENT_SCAN)
+}
+
+/// Returns a vendor's plan, which is the default if none is stored.
+pub fn vendor_plan(rows: &dyn Read, vendor: VendorId) -> Result<VendorPlan, StoreError> {
+    Ok(rows
+        .row(Column::Vendors, &keys::vendor_plan(vendor))?
+        .unwrap_or_default())
+}
+
+/// Returns the vendors that have a stored plan.
+pub fn vendor_plans(rows: &dyn Read) -> Result<Vec<(VendorId, VendorPlan)>, StoreError> {
+    let found: Vec<(Bytes, VendorPlan)> =
+        rows.rows(Column::Vendors, &KeyRange::prefix(keys::VENDOR_PLANS), usize::MAX)?;
+    let named = found
+        .into_iter()
+        .map(|(key, plan)| Ok((VendorId(id_at_end(&key)?), plan)));
+    named.collect()
+}
+
+/// Returns the location of the chunk row of a copy on `vendor`.
+pub fn copy_place(
+    rows: &dyn Read,
+    vendor: VendorId,
+    copy: CopyId,
+) -> Result<Option<ChunkLocation>, StoreError> {
+    rows.row(Column::Copies, &keys::copy(vendor, copy))
+}
+
+/// Returns up to `limit` chunks with this health after `after`, sorted by row location.
+pub fn unhealthy(
+    rows: &dyn Read,
+    health: Health,
+    after: Option<ChunkLocation>,
+    limit: usize,
+) -> Result<Vec<(ChunkLocation, UnhealthyRow)>, StoreError> {
+    let mut range = KeyRange::prefix(&keys::unhealthy_of(health));
+    if let Some(after) = after {
+        range = range.from(Bound::Excluded(keys::unhealthy(health, after)));
+    }
+    let found: Vec<(Bytes, UnhealthyRow)> = rows.rows(Column::Blobs, &range, limit)?;
+    let placed = found.into_iter().map(|(key, row)| {
+        let place = key
+            .get(2..)
+            .ok_or_else(|| StoreError::Inconsistent("a short key of blobs".to_owned()))?;
+        Ok((placement_scan::parse_chunk_key(place)?, row))
+    });
+    placed.collect()
+}
+
+/// Returns under-replicated chunks that have no good copy on `vendor`, most urgent first, starting after
+/// `after`. Examines `limit` chunks, and returns where to resume if there may be more.
+pub fn under_replicated(
+    rows: &dyn Read,
+    vendor: VendorId,
+    after: Option<UnderReplicatedCursor>,
+    limit: usize,
+) -> Result<(Vec<UnderReplicatedChunk>, Option<UnderReplicatedCursor>), StoreError> {
+    let (mut found, mut left) = (Vec::new(), limit);
+    if left == 0 {
+        return Ok((found, None));
+    }
+    let is_remaining =
+        |health: &Health| health.lacks_copies() && after.is_none_or(|after| *health >= after.health);
+    for health in Health::UNHEALTHY.into_iter().filter(is_remaining) {
+        let from = after
+            .filter(|after| after.health == health)
+            .map(|after| after.place);
+        let page = unhealthy(rows, health, from, left)?;
+        left -= page.len();
+        for (place, _) in &page {
+            let is_on_vendor = |copy: &CopyRow| copy.vendor == vendor && copy.state != CopyState::Damaged;
+            let stored =
+                chunks::get(rows, *place)?.filter(|stored| !stored.row.copies.iter().any(is_on_vendor));
+            found.extend(stored.map(|stored| UnderReplicatedChunk {
+                place: *place,
+                chunk: stored.row.chunk,
+            }));
+        }
+        if left == 0 {
+            let last = page.last().map(|(place, _)| *place);
+            return Ok((found, last.map(|place| UnderReplicatedCursor { health, place })));
+        }
+    }
+    Ok((found, None))
+}
+
+/// Serves `Query::Moves`: returns the most recent moves of chunks.
+pub fn moves(rows: &dyn Read, places: &[ChunkLocation]) -> Result<Vec<Vec<MoveRecord>>, StoreError> {
+    let of =
+        |place: &ChunkLocation| Ok(chunks::get(rows, *place)?.map_or_else(Vec::new, |chunk| chunk.moves));
+    places.iter().take(LOCATE_PAGE_CHUNKS).map(of).collect()
+}
+
+/// Serves `Query::Selections`: returns how the vendors of chunks were selected.
+pub fn selections(rows: &dyn Read, places: &[ChunkLocation]) -> Result<Vec<Vec<Selection>>, StoreError> {
+    let of = |place: &ChunkLocation| {
+        Ok(chunks::get(rows, *place)?.map_or_else(Vec::new, |chunk| chunk.selections))
+    };
+    places.iter().take(LOCATE_PAGE_CHUNKS).map(of).collect()
+}
+
+/// Compares a range of a vendor's local FAT with the FAT. See [`CompareRequest`].
+pub fn compare(rows: &dyn Read, request: &CompareRequest) -> Result<CompareReply, StoreError> {
+    let vendor = request.vendor;
+    let (found, more) = copies(rows, vendor, request.after, LIST_SCAN_ROWS_MAX)?;
+    // Compare ids as bytes, which is the order of both tables.
+    let inside = |copy: &CopyId| {
+        request
+            .until
+            .is_none_or(|until| copy.to_bytes() <= until.to_bytes())
+    };
+    let reaches_end = !more || found.last().is_some_and(|(copy, _)| !inside(copy));
+    if !reaches_end {
+        return Ok(CompareReply::Differs);
+    }
+    let ordered = deletion_orders_from(rows, vendor, None, &DeletionPermit::ALL, LIST_SCAN_ROWS_MAX)?;
+    let ordered: BTreeSet<CopyId> = ordered.into_iter().map(|(_, copy)| copy).collect();
+    let (epoch, closed) = (cluster(rows)?.map(|row| row.epoch), closed_leases(rows)?);
+    // Leases from an earlier epoch count as closed, because no copies are written under them.
+    let is_closed = |copy: &CopyId| Some(Epoch::of(copy.lease.0)) != epoch || closed.is_closed(copy.lease);
+    let counted: Vec<CopyId> = found
+        .into_iter()
+        .map(|(copy, _)| copy)
+        .filter(|copy| inside(copy) && is_closed(copy) != request.open && !ordered.contains(copy))
+        .collect();
+    Ok(
+        if counted.len() as u64 == request.copies && copies_digest(&counted) == request.digest {
+            CompareReply::Same
+        } else if counted.len() > COPIES_PER_BATCH {
+            CompareReply::Differs
+        } else {
+            CompareReply::These(counted)
+        },
+    )
+}

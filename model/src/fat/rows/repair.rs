@@ -1,0 +1,255 @@
+//! Rows that drive repair and rebalancing: the health of each chunk, the queue of unhealthy chunks, and the
+//! plan for each vendor. All of them exist from format level 3 on.
+
+use super::{ChunkRow, CopyState, Selection, VendorRow, VendorState};
+use crate::cluster_time::ClusterTime;
+use crate::codec::extends;
+use crate::ids::{CopyId, VendorId};
+use serde::{Deserialize, Serialize};
+
+/// The stored form of a chunk row: the chunk together with its repair state and history.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredChunk {
+    /// The chunk and its copies.
+    pub row: ChunkRow,
+    /// The name of the class whose placement rule applies to the chunk. Empty until it is determined: see
+    /// [`PlacementScanRow`].
+    pub class: String,
+    /// The health under which the chunk is counted in [`ChunkCounts`].
+    pub health: Health,
+    /// The most recent moves, oldest first; at most `limits::MOVES_KEPT`.
+    pub moves: Vec<MoveRecord>,
+    /// How the vendors were selected: first by the write, then by the moves whose copies still exist. There
+    /// is at most one entry per copy, plus the entry for the write.
+    pub selections: Vec<Selection>,
+    /// The log index of the chunk's latest event: see [`super::EventRow`].
+    pub event: Option<u64>,
+}
+
+/// [`StoredChunk`] at format level 3.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredChunk2 {
+    pub row: ChunkRow,
+    pub class: String,
+    pub health: Health,
+    pub moves: Vec<MoveRecord>,
+}
+
+extends!(StoredChunk2 { row, class, health, moves } by StoredChunk { selections: Vec::new(), event: None });
+
+impl From<ChunkRow> for StoredChunk2 {
+    fn from(row: ChunkRow) -> Self {
+        Self {
+            row,
+            class: String::new(),
+            health: Health::Unknown,
+            moves: Vec::new(),
+        }
+    }
+}
+
+impl From<&StoredChunk2> for ChunkRow {
+    fn from(stored: &StoredChunk2) -> Self {
+        stored.row.clone()
+    }
+}
+
+impl From<ChunkRow> for StoredChunk {
+    fn from(row: ChunkRow) -> Self {
+        Self::from(StoredChunk2::from(row))
+    }
+}
+
+impl From<&StoredChunk> for ChunkRow {
+    fn from(stored: &StoredChunk) -> Self {
+        stored.row.clone()
+    }
+}
+
+/// The health of a chunk, measured against its class. The unhealthy states are ordered from most to least
+/// urgent.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Health {
+    /// Not evaluated yet, because the chunk was stored before format level 3.
+    #[default]
+    Unknown,
+    /// No copy is currently readable.
+    Lost,
+    /// Only one of several copies is still readable.
+    Last,
+    /// Under-replicated: the chunk has more than one readable copy, but fewer than its class requires.
+    Degraded,
+    /// The chunk has enough copies, but some violate its class's placement rule.
+    Misplaced,
+    /// The chunk has enough copies, and all are correctly placed.
+    Full,
+    /// The chunk is unreferenced, and its copies are being deleted.
+    Released,
+}
+
+impl Health {
+    /// The states that need repair, most urgent first. A lost chunk can only wait for a copy to come back
+    /// online.
+    pub const UNHEALTHY: [Self; 4] = [Self::Lost, Self::Last, Self::Degraded, Self::Misplaced];
+
+    /// Whether the chunk has fewer readable copies than its class requires.
+    #[must_use]
+    pub fn lacks_copies(self) -> bool {
+        matches!(self, Self::Lost | Self::Last | Self::Degraded)
+    }
+
+    /// Whether a chunk in this state needs repair.
+    #[must_use]
+    pub fn is_unhealthy(self) -> bool {
+        Self::UNHEALTHY.contains(&self)
+    }
+}
+
+/// The number of chunks in each [`Health`] state. Chunks that have not been evaluated yet are not counted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChunkCounts {
+    pub full: u64,
+    pub misplaced: u64,
+    pub degraded: u64,
+    pub last: u64,
+    pub lost: u64,
+}
+
+impl ChunkCounts {
+    /// Returns the counter for `health`, or `None` if that state is not counted.
+    pub fn of(&mut self, health: Health) -> Option<&mut u64> {
+        match health {
+            Health::Unknown | Health::Released => None,
+            Health::Full => Some(&mut self.full),
+            Health::Misplaced => Some(&mut self.misplaced),
+            Health::Degraded => Some(&mut self.degraded),
+            Health::Last => Some(&mut self.last),
+            Health::Lost => Some(&mut self.lost),
+        }
+    }
+}
+
+/// An entry in the queue of unhealthy chunks. The key contains the health, the blob and the chunk index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnhealthyRow {
+    /// When the chunk entered this state.
+    pub since: ClusterTime,
+}
+
+/// Why a copy was moved or re-replicated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum MoveReason {
+    /// Copies were missing.
+    Repair,
+    /// A vendor is being drained.
+    Drain,
+    /// The chunk's class requires a different placement.
+    Placement,
+    /// A vendor sent an offload request.
+    Relief,
+    /// Another vendor had more free space.
+    Balance,
+}
+
+impl MoveReason {
+    /// All reasons, most urgent first.
+    pub const ALL: [Self; 5] = [
+        Self::Repair,
+        Self::Drain,
+        Self::Placement,
+        Self::Relief,
+        Self::Balance,
+    ];
+
+    /// Returns the name used in output and metrics.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Repair => "repair",
+            Self::Drain => "drain",
+            Self::Placement => "placement",
+            Self::Relief => "relief",
+            Self::Balance => "balance",
+        }
+    }
+}
+
+/// One move in a chunk's history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveRecord {
+    /// When the move was committed.
+    pub at: ClusterTime,
+    /// The source vendor.
+    pub from: VendorId,
+    /// The target vendor.
+    pub to: VendorId,
+    pub why: MoveReason,
+}
+
+/// A maintenance window, during which the operator may take a vendor offline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Maintenance {
+    /// Until this time, the vendor's chunks are not re-replicated when it is unresponsive.
+    pub until: ClusterTime,
+}
+
+/// The progress of a scan over all copies on a vendor, which updates them to match the vendor's state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VendorScan {
+    /// The last copy that was processed.
+    pub after: Option<CopyId>,
+}
+
+/// The drain, maintenance and failure state of a vendor. A vendor without this row has nothing planned.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VendorPlan {
+    /// When the drain started, if the vendor is being drained.
+    pub drain: Option<ClusterTime>,
+    /// The drain continues even if it leaves chunks with fewer copies than their classes require.
+    pub forced: bool,
+    pub maintenance: Option<Maintenance>,
+    /// When the vendor was declared dead. `None` if it is online.
+    pub silent: Option<ClusterTime>,
+    /// The vendor was unresponsive for so long that it was declared lost, and its chunks are re-replicated.
+    pub given_up: bool,
+    /// The vendor scan in progress, if any.
+    pub sweep: Option<VendorScan>,
+}
+
+impl VendorPlan {
+    /// Returns the effective state of the good copies on `vendor`, which must be the vendor that this plan
+    /// belongs to.
+    #[must_use]
+    pub fn copy_state(&self, vendor: &VendorRow) -> CopyState {
+        if self.given_up || vendor.state == VendorState::Revoked {
+            CopyState::Away
+        } else if self.drain.is_some() {
+            CopyState::Leaving
+        } else {
+            CopyState::Good
+        }
+    }
+
+    /// Whether the operator allows new copies on the vendor at `now`.
+    #[must_use]
+    pub fn accepts_copies(&self, now: ClusterTime) -> bool {
+        self.drain.is_none() && !self.in_maintenance(now)
+    }
+
+    /// Whether the vendor is in a maintenance window at `now`.
+    #[must_use]
+    pub fn in_maintenance(&self, now: ClusterTime) -> bool {
+        self.maintenance.is_some_and(|it| now < it.until)
+    }
+}
+
+/// The progress of a placement scan, which evaluates every chunk against its class. A scan runs after the
+/// format level is raised to 3, and after a class changes. Chunks stored before level 3 do not record their
+/// class, so they are assigned one whose rule they satisfy, preferring `STANDARD`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlacementScanRow {
+    /// The key of the last chunk that was processed. Empty at the start.
+    pub after: Vec<u8>,
+    /// A class has changed since the scan started, so the scan restarts when it finishes.
+    pub again: bool,
+}

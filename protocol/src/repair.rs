@@ -1,0 +1,256 @@
+//! The messages for repair and rebalancing: orders to send a copy to another vendor and their results, a
+//! vendor's offload request, the comparison of a local FAT with the FAT, and the overall repair status.
+
+use crate::chunk::{ChunkHeader, ChunkRejection, SignedReceipts};
+use crate::disks::SpaceReport;
+use crate::scrub::ScrubReport;
+use serde::{Deserialize, Serialize};
+use ullage_model::cluster_time::WallTime;
+use ullage_model::codec::{extends, follows, versioned};
+use ullage_model::fat::adopt::OfferedCopy;
+use ullage_model::fat::lost_after::LostAfter;
+use ullage_model::fat::query::{UnderReplicatedChunk, UnderReplicatedCursor};
+use ullage_model::fat::rows::{ChunkCounts, MoveReason, VendorPlan};
+use ullage_model::health::HealthReport;
+use ullage_model::ids::{ClusterIncarnation, CopyId, Digest, LeaseId, VendorId};
+use ullage_model::traffic::TrafficReport;
+
+/// The leader's response to a vendor that requests approval to shut down.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ShutdownApproval {
+    /// The vendor may shut down now.
+    Now,
+    /// The vendor must wait, for the given reason, and repeat its request.
+    NotYet(String),
+}
+
+/// The leader's order to a vendor to verify its copy and send it to another vendor. The order is repeated in
+/// every heartbeat reply until the vendor reports its result.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SendOrder {
+    /// The source copy.
+    pub copy: CopyId,
+    /// The header to send before the data. Its route contains only the target vendor, and its owner is the
+    /// leader's session.
+    pub header: ChunkHeader,
+    /// The BLAKE3 digest of the chunk's stored bytes, as recorded in the FAT. Data that does not match it is
+    /// not sent.
+    pub digest: Digest,
+}
+
+/// The result of a [`SendOrder`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SendResult {
+    /// The source copy.
+    pub copy: CopyId,
+    /// The target vendor.
+    pub to: VendorId,
+    /// The lease of the new copy. Together with the chunk id, it forms the new copy's id.
+    pub lease: LeaseId,
+    /// The target's signed receipt, or the reason why there is none. A problem with the source copy is
+    /// reported as `ChunkRejection::CopyDamaged` or `NotFound`.
+    pub result: Result<SignedReceipts, ChunkRejection>,
+}
+
+/// Why a vendor wants to offload copies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum VendorPressure {
+    /// Its devices are filled beyond its high-water mark.
+    Full,
+    /// A device no longer accepts writes, and may be about to fail.
+    Device,
+    /// Its write queue is longer than it can clear in a reasonable time.
+    Queue,
+}
+
+/// A vendor's request to have copies moved to other vendors.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OffloadRequest {
+    pub why: VendorPressure,
+    /// The copies to move; at most `limits::COPIES_PER_OFFLOAD_REQUEST`. The vendor lists more once these
+    /// have been moved.
+    pub copies: Vec<CopyId>,
+}
+
+/// The copies that a vendor keeps although the FAT does not list them, because they are from an earlier
+/// epoch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuarantineUsage {
+    pub copies: u64,
+    /// The space that they use on its devices.
+    pub bytes: u64,
+}
+
+/// The progress of a vendor's scrubber.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScrubState {
+    /// The seconds since the last complete pass ended, in which every copy was verified or found damaged.
+    /// `None` if no pass has completed since the agent started.
+    pub finished_ago_s: Option<u64>,
+    /// The copies checked since then.
+    pub copies: u64,
+}
+
+/// Offers quarantined copies, and requests the next page of under-replicated chunks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OfferRequest {
+    pub vendor: VendorId,
+    /// At most `limits::COPIES_PER_BATCH`.
+    pub offered: Vec<OfferedCopy>,
+    /// Only chunks after this one. `None` starts from the beginning.
+    pub after: Option<UnderReplicatedCursor>,
+}
+
+/// The reply to an [`OfferRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OfferReply {
+    /// The incarnation of the FAT that was queried. The vendor uses the reply only if this is the incarnation
+    /// that it follows.
+    pub life: ClusterIncarnation,
+    /// At most `limits::COPIES_PER_BATCH`.
+    pub lacking: Vec<UnderReplicatedChunk>,
+    /// Where to continue, if there may be more.
+    pub next: Option<UnderReplicatedCursor>,
+}
+
+/// The leader's view of one vendor's part in repair and rebalancing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VendorRepairStatus {
+    pub vendor: VendorId,
+    pub plan: VendorPlan,
+    /// The recent rate of moves from this vendor.
+    pub bytes_per_second: u64,
+    /// The copies that are being moved from it.
+    pub in_flight: u64,
+    /// The progress of its scrubber, as last reported.
+    pub scrub: ScrubState,
+    /// The reason for its offload request, if it has one.
+    pub strain: Option<VendorPressure>,
+    /// The software release of its agent. Empty if unknown.
+    pub release: String,
+    /// The leader's response, if the vendor has requested approval to shut down.
+    pub leaving: Option<ShutdownApproval>,
+    pub quarantined: QuarantineUsage,
+}
+
+/// [`VendorRepairStatus`] at format level 3.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VendorRepairStatus1 {
+    pub vendor: VendorId,
+    pub plan: VendorPlan,
+    pub bytes_per_second: u64,
+    pub in_flight: u64,
+    pub scrub: ScrubState,
+    pub strain: Option<VendorPressure>,
+}
+
+extends!(VendorRepairStatus1 { vendor, plan, bytes_per_second, in_flight, scrub, strain } by VendorRepairStatus {
+    release: String::new(), leaving: None, quarantined: QuarantineUsage::default()
+});
+
+/// The totals of the moves with one reason since this leader took over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveStatistics {
+    pub why: MoveReason,
+    /// The copies that were moved successfully.
+    pub copies: u64,
+    /// Their plaintext bytes.
+    pub bytes: u64,
+    /// The attempts that failed, and were or will be retried.
+    pub failed: u64,
+    /// The copies that are being moved.
+    pub in_flight: u64,
+}
+
+/// The status of repair and rebalancing, which the leader returns at `routes::REPAIR_STATUS`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RepairStatusReply {
+    /// The chunk counts by health. `None` before format level 3, when chunks are not counted.
+    pub chunks: Option<ChunkCounts>,
+    /// A scan is in progress, so the counts are incomplete.
+    pub surveying: bool,
+    /// The vendors that have a plan or take part in moves.
+    pub vendors: Vec<VendorRepairStatus>,
+    /// Moves by reason.
+    pub moves: Vec<MoveStatistics>,
+    /// The reasons why repairs are blocked, such as a zone without free space, each with the number of
+    /// affected chunks among those last examined.
+    pub waiting: Vec<(String, u64)>,
+    /// The age of the oldest under-replicated chunk, in ms.
+    pub oldest_ms: Option<u64>,
+    /// When the last backup of the metadata started, if there was one.
+    pub backup: Option<WallTime>,
+    /// The health of the store. `None` from a leader of a release before format level 7.
+    pub health: Option<HealthReport>,
+    /// The actual space of vendors.
+    pub space: SpaceReport,
+    /// The urgent scrubs of each vendor, as last reported.
+    pub scrubs: Vec<(VendorId, ScrubReport)>,
+    /// The traffic of each vendor, as last reported.
+    pub traffic: Vec<(VendorId, TrafficReport)>,
+    /// The vendors that have their own timeout for being declared lost.
+    pub lost_after: Vec<(VendorId, LostAfter)>,
+}
+
+/// [`RepairStatusReply`] at format level 4.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RepairStatusReply2 {
+    pub chunks: Option<ChunkCounts>,
+    pub surveying: bool,
+    pub vendors: Vec<VendorRepairStatus>,
+    pub moves: Vec<MoveStatistics>,
+    pub waiting: Vec<(String, u64)>,
+    pub oldest_ms: Option<u64>,
+    pub backup: Option<WallTime>,
+}
+
+extends!(RepairStatusReply2 { chunks, surveying, vendors, moves, waiting, oldest_ms, backup } by RepairStatusReply {
+    health: None, space: SpaceReport::default(), scrubs: Vec::new(), traffic: Vec::new(),
+    lost_after: Vec::new()
+});
+
+/// [`RepairStatusReply`] at format level 3.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RepairStatusReply1 {
+    pub chunks: Option<ChunkCounts>,
+    pub surveying: bool,
+    pub vendors: Vec<VendorRepairStatus1>,
+    pub moves: Vec<MoveStatistics>,
+    pub waiting: Vec<(String, u64)>,
+    pub oldest_ms: Option<u64>,
+}
+
+impl From<RepairStatusReply1> for RepairStatusReply2 {
+    fn from(old: RepairStatusReply1) -> Self {
+        Self {
+            chunks: old.chunks,
+            surveying: old.surveying,
+            vendors: old.vendors.into_iter().map(VendorRepairStatus::from).collect(),
+            moves: old.moves,
+            waiting: old.waiting,
+            oldest_ms: old.oldest_ms,
+            backup: None,
+        }
+    }
+}
+
+impl From<&RepairStatusReply2> for RepairStatusReply1 {
+    fn from(new: &RepairStatusReply2) -> Self {
+        Self {
+            chunks: new.chunks,
+            surveying: new.surveying,
+            vendors: new.vendors.iter().map(VendorRepairStatus1::from).collect(),
+            moves: new.moves.clone(),
+            waiting: new.waiting.clone(),
+            oldest_ms: new.oldest_ms,
+        }
+    }
+}
+
+versioned!(
+    OfferRequest,
+    OfferReply,
+    RepairStatusReply1 as "UpkeepReply",
+);
+follows!(RepairStatusReply2 after RepairStatusReply1, level 4);
+follows!(RepairStatusReply after RepairStatusReply2, level 7);

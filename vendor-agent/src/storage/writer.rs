@@ -1,0 +1,435 @@
+//! The device writer: one worker per device that collects the writes of many callers, makes them durable as
+//! one group, adds them to the local FAT and then notifies the callers. It does not interpret the records for
+//! their senders.
+//!
+//! A group contains either new pieces, or control records, or a single compaction job. If the index fails,
+//! the writer rejects all further jobs, because the device then has durable records that only a replay can
+//! add to the index. If the device hangs, [`DeviceWriter::abort`] fails all jobs, including those that are
+//! being written, so that their callers can use another device.
+
+use crate::error::{AgentError, DeviceError};
+use crate::metrics::{DeviceErrorKind, Metrics};
+use crate::storage::device::monitor::{Monitor, unresponsive};
+use crate::storage::device::record::{PieceHeader, Record, RecordBody};
+use crate::storage::device::{Device, DurableBatch, Location, Wait, WritePurpose};
+use crate::storage::local_fat::{IndexUpdate, LocalFat};
+use crate::storage::worker::Worker;
+use crate::sync::{Shared, lock};
+use crate::workers::Workers;
+use bytes::Bytes;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
+use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
+use ullage_model::ids::{DeviceId, Epoch};
+
+/// The maximum payload size of one group.
+const GROUP_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// The maximum number of jobs in one group.
+const GROUP_JOBS_MAX: usize = 1024;
+
+/// Called by the writer with the result of writing a piece. It must not block.
+pub type PutCallback = Box<dyn FnOnce(Result<Location, DeviceError>) + Send>;
+
+/// A piece that compaction rewrites.
+#[derive(Clone, Debug)]
+pub struct MovedPiece {
+    pub header: PieceHeader,
+    /// The current location of the piece.
+    pub from: Location,
+    /// The record's payload, exactly as it is stored.
+    pub payload: Bytes,
+}
+
+/// A write request.
+pub enum WriteJob {
+    /// A new piece.
+    Put {
+        header: PieceHeader,
+        payload: Vec<Bytes>,
+        /// Called when the piece is durable and in the local FAT.
+        done: PutCallback,
+    },
+    /// A control record, which is any record other than a piece.
+    Control {
+        body: RecordBody,
+        /// The record's effect on the index.
+        update: IndexUpdate,
+        /// Notified when the record is durable and in the local FAT.
+        done: oneshot::Sender<Result<(), DeviceError>>,
+    },
+    /// Pieces to rewrite, unless they have become dead in the meantime.
+    Move {
+        pieces: Vec<MovedPiece>,
+        /// Notified when the pieces are durable and in the local FAT.
+        done: oneshot::Sender<Result<(), DeviceError>>,
+    },
+}
+
+#[derive(Default)]
+struct Queue {
+    jobs: VecDeque<WriteJob>,
+    /// The completions of the group that is being written. They are kept here so that [`DeviceWriter::abort`]
+    /// can reach them.
+    writing: Option<Vec<Completion>>,
+    stopping: bool,
+}
+
+/// Receives the writer's events after each group.
+pub trait WriterListener: Send + Sync + 'static {
+    /// A group was written or has failed, and its callers have been notified.
+    fn group_ended(&self);
+    /// The records at these locations are dead, so their devices may free the space.
+    fn records_died(&self, locations: Vec<(DeviceId, Location)>);
+    /// The device failed.
+    fn failed(&self, device: DeviceId);
+}
+
+/// The write queue of one device.
+pub struct DeviceWriter {
+    device: Arc<dyn Device>,
+    monitor: Arc<Monitor>,
+    fat: Arc<LocalFat>,
+    epoch: Arc<AtomicU16>,
+    queue: Shared<Queue>,
+    wake: Notify,
+    workers: Workers,
+    queued_bytes: AtomicU64,
+    index_failure: Shared<Option<String>>,
+    listener: Arc<dyn WriterListener>,
+    metrics: Arc<Metrics>,
+}
+
+impl DeviceWriter {
+    /// Starts the writer for `device`. Its worker exits after [`DeviceWriter::stop`].
+    ///
+    /// # Errors
+    /// Fails if the worker cannot be started.
+    pub fn start(
+        device: Arc<dyn Device>,
+        monitor: Arc<Monitor>,
+        fat: Arc<LocalFat>,
+        epoch: Arc<AtomicU16>,
+        listener: Arc<dyn WriterListener>,
+        metrics: Arc<Metrics>,
+        workers: Workers,
+    ) -> Result<(Arc<Self>, Worker), AgentError> {
+        let name = format!("lane-{}", device.id().0);
+        let writer = Arc::new(Self {
+            device,
+            monitor,
+            fat,
+            epoch,
+            queue: Shared::default(),
+            wake: Notify::new(),
+            workers,
+            queued_bytes: AtomicU64::new(0),
+            index_failure: Shared::default(),
+            listener,
+            metrics,
+        });
+        let runner = Arc::clone(&writer);
+        let worker = Worker::start(workers, name, async move { runner.run().await })?;
+        Ok((writer, worker))
+    }
+
+    /// Queues a job. The queue has no limit of its own: pieces are limited by the ingest memory, and other
+    /// jobs by the protocol's batch sizes.
+    pub fn submit(&self, job: WriteJob) {
+        let bytes = job_bytes(&job) as u64;
+        let mut queue = lock(&self.queue);
+        if queue.stopping {
+            drop(queue);
+            reject(job, &self.stopped());
+            return;
+        }
+        self.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
+        queue.jobs.push_back(job);
+        drop(queue);
+        self.wake.notify_one();
+    }
+
+    /// Returns the number of bytes waiting to be written.
+    #[must_use]
+    pub fn queued_bytes(&self) -> u64 {
+        self.queued_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the index error that has stopped this writer, if any. A full disk is not such an error: the
+    /// index becomes degraded and later recovers.
+    #[must_use]
+    pub fn index_failure(&self) -> Option<String> {
+        lock(&self.index_failure).clone()
+    }
+
+    /// Stops the worker once the queue is empty. Later jobs are rejected.
+    pub fn stop(&self) {
+        lock(&self.queue).stopping = true;
+        self.wake.notify_one();
+    }
+
+    /// Fails all waiting jobs, including those being written, because the device is hung. Their callers
+    /// release their memory and use other devices. If the blocked write completes later, its records are
+    /// found by the replay when the device returns.
+    pub fn abort(&self) {
+        let mut queue = lock(&self.queue);
+        queue.stopping = true;
+        let (jobs, writing) = (std::mem::take(&mut queue.jobs), queue.writing.take());
+        drop(queue);
+        let error = self.stopped();
+        for done in writing.into_iter().flatten() {
+            done.complete(Err(error.clone()));
+        }
+        for job in jobs {
+            self.queued_bytes
+                .fetch_sub(job_bytes(&job) as u64, Ordering::Relaxed);
+            reject(job, &error);
+        }
+        self.wake.notify_one();
+        self.listener.failed(self.device.id());
+    }
+
+    fn stopped(&self) -> DeviceError {
+        let device = self.device.id();
+        if self.monitor.is_hung() {
+            return unresponsive(device);
+        }
+        DeviceError::Gone {
+            device,
+            reason: "the agent is shutting down".to_owned(),
+        }
+    }
+
+    /// Returns the error that currently prevents writes, if any.
+    fn write_blocker(&self) -> Option<DeviceError> {
+        let device = self.device.id();
+        match self.index_failure() {
+            Some(reason) => Some(DeviceError::Poisoned { device, reason }),
+            None => self.fat.is_backlogged().then_some(DeviceError::Full { device }),
+        }
+    }
+
+    async fn run(&self) {
+        while let Some(group) = self.next_group().await {
+            let bytes: usize = group.iter().map(job_bytes).sum();
+            if let Some(error) = self.write_blocker() {
+                group.into_iter().for_each(|job| reject(job, &error));
+            } else {
+                self.write(group).await;
+            }
+            self.queued_bytes.fetch_sub(bytes as u64, Ordering::Relaxed);
+            self.listener.group_ended();
+        }
+    }
+
+    /// Waits for the next group of jobs. Returns `None` once the writer is stopped and the queue is empty.
+    async fn next_group(&self) -> Option<Vec<WriteJob>> {
+        loop {
+            {
+                let mut queue = lock(&self.queue);
+                if !queue.jobs.is_empty() {
+                    return Some(take_group(&mut queue));
+                }
+                if queue.stopping {
+                    return None;
+                }
+            }
+            self.wake.notified().await;
+        }
+    }
+
+    async fn write(&self, group: Vec<WriteJob>) {
+        let epoch = Epoch(self.epoch.load(Ordering::Relaxed));
+        let mut records = Vec::with_capacity(group.len());
+        let mut updates = Vec::with_capacity(group.len());
+        let mut completions = Vec::with_capacity(group.len());
+        let mut purpose = WritePurpose::Maintenance;
+        for job in group {
+            match job {
+                WriteJob::Put {
+                    header,
+                    payload,
+                    done,
+                } => {
+                    purpose = WritePurpose::Store;
+                    records.push(Record {
+                        epoch,
+                        body: RecordBody::Piece(header, payload),
+                    });
+                    updates.push(IndexUpdate::NewPiece(header));
+                    completions.push(Completion::Put(done));
+                }
+                WriteJob::Control { body, update, done } => {
+                    records.push(Record { epoch, body });
+                    updates.push(update);
+                    completions.push(Completion::Channel(done));
+                }
+                WriteJob::Move { pieces, done } => {
+                    for piece in pieces {
+                        if !self.is_current(&piece) {
+                            continue;
+                        }
+                        let body = RecordBody::Piece(piece.header, vec![piece.payload]);
+                        records.push(Record { epoch, body });
+                        updates.push(IndexUpdate::MovedPiece(piece.header, piece.from));
+                    }
+                    completions.push(Completion::Channel(done));
+                }
+            }
+        }
+        {
+            let mut queue = lock(&self.queue);
+            if self.monitor.is_hung() {
+                drop(queue);
+                return completions
+                    .into_iter()
+                    .for_each(|done| done.complete(Err(self.stopped())));
+            }
+            queue.writing = Some(completions);
+        }
+        let durable = self.write_records(&records, purpose).await;
+        // After an abort, the pieces may have been stored on another device, and the index must keep pointing
+        // there.
+        let Some(completions) = lock(&self.queue).writing.take() else {
+            return;
+        };
+        let indexed = durable
+            .and_then(|durable| durable.map_or(Ok(Vec::new()), |durable| self.index(durable, updates)));
+        match indexed {
+            Ok(locations) => {
+                for (index, done) in completions.into_iter().enumerate() {
+                    done.complete(Ok(locations.get(index).copied().unwrap_or_default()));
+                }
+            }
+            Err(error) => {
+                if !matches!(error, DeviceError::Full { .. }) {
+                    self.metrics
+                        .count_device_error(self.device.id(), DeviceErrorKind::Write);
+                }
+                completions
+                    .into_iter()
+                    .for_each(|done| done.complete(Err(error.clone())));
+                self.listener.failed(self.device.id());
+            }
+        }
+    }
+
+    /// Returns `None` if there are no records.
+    async fn write_records(
+        &self,
+        records: &[Record],
+        purpose: WritePurpose,
+    ) -> Result<Option<DurableBatch>, DeviceError> {
+        if records.is_empty() {
+            return Ok(None);
+        }
+        let started_at = Instant::now();
+        self.simulate_flush_delay().await;
+        let durable = self.monitor.write(|| self.device.put_batch(records, purpose))?;
+        self.simulate_flush_delay().await;
+        self.metrics.group_written(records.len(), started_at.elapsed());
+        Ok(Some(durable))
+    }
+
+    fn index(&self, durable: DurableBatch, updates: Vec<IndexUpdate>) -> Result<Vec<Location>, DeviceError> {
+        let indexed: Vec<(Location, IndexUpdate)> = durable.locations.iter().copied().zip(updates).collect();
+        match self.fat.apply(self.device.id(), &indexed, durable.end) {
+            Ok(dead) => {
+                if !dead.is_empty() {
+                    self.listener.records_died(dead);
+                }
+                Ok(durable.locations)
+            }
+            Err(error) => {
+                let reason = error.to_string();
+                tracing::error!(device = %self.device.id(), reason, "index update failed; the device accepts no more writes");
+                *lock(&self.index_failure) = Some(reason.clone());
+                Err(DeviceError::Poisoned {
+                    device: self.device.id(),
+                    reason,
+                })
+            }
+        }
+    }
+
+    /// Sleeps for half of the simulated flush time. It is called once before the write and once before the
+    /// acknowledgement.
+    async fn simulate_flush_delay(&self) {
+        if let Some(flush) = self.workers.simulated_flush_time() {
+            tokio::time::sleep(flush / 2).await;
+        }
+    }
+
+    fn is_current(&self, piece: &MovedPiece) -> bool {
+        match self.fat.lookup(piece.header.copy, Wait::ForMedium) {
+            Ok(entry) => entry
+                .iter()
+                .flat_map(|entry| &entry.pieces)
+                .any(|(first_frame, row)| {
+                    *first_frame == piece.header.first_frame
+                        && row.device == self.device.id()
+                        && row.location() == piece.from
+                }),
+            // At worst the move was wasted. The check that matters is made when the old segment is removed.
+            Err(_) => false,
+        }
+    }
+}
+
+/// Takes the jobs at the head of the queue that can be written together. Pieces are grouped only with pieces,
+/// and control records only with control records.
+fn take_group(queue: &mut Queue) -> Vec<WriteJob> {
+    let mut group = Vec::new();
+    let mut bytes = 0;
+    while let Some(job) = queue.jobs.front() {
+        bytes += job_bytes(job);
+        let joins = match (group.first(), job) {
+            (None, _) => true,
+            (Some(WriteJob::Put { .. }), WriteJob::Put { .. })
+            | (Some(WriteJob::Control { .. }), WriteJob::Control { .. }) => {
+                bytes <= GROUP_BYTES_MAX && group.len() < GROUP_JOBS_MAX
+            }
+            _ => false,
+        };
+        if !joins {
+            break;
+        }
+        group.extend(queue.jobs.pop_front());
+    }
+    group
+}
+
+enum Completion {
+    Put(PutCallback),
+    Channel(oneshot::Sender<Result<(), DeviceError>>),
+}
+
+impl Completion {
+    fn complete(self, result: Result<Location, DeviceError>) {
+        match self {
+            Self::Put(done) => done(result),
+            Self::Channel(done) => {
+                // The caller may have stopped waiting.
+                let _ = done.send(result.map(drop));
+            }
+        }
+    }
+}
+
+fn reject(job: WriteJob, error: &DeviceError) {
+    match job {
+        WriteJob::Put { done, .. } => done(Err(error.clone())),
+        WriteJob::Control { done, .. } | WriteJob::Move { done, .. } => {
+            Completion::Channel(done).complete(Err(error.clone()))
+        }
+    }
+}
+
+fn job_bytes(job: &WriteJob) -> usize {
+    match job {
+        WriteJob::Put { payload, .. } => payload.iter().map(Bytes::len).sum(),
+        WriteJob::Control { .. } => 0,
+        WriteJob::Move { pieces, .. } => pieces.iter().map(|piece| piece.payload.len()).sum(),
+    }
+}
