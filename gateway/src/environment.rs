@@ -1,38 +1,40 @@
-//! Clock and randomness as the gateway sees them, so that a simulator can supply its own. Timers are tokio's,
-//! which a simulator pauses and advances by itself.
+//! The gateway's clock and source of randomness, as traits so that a simulator can supply its own. Timers are
+//! tokio's, which a simulator can pause and advance.
 //!
-//! What a simulator must know:
+//! A simulator can rely on the following:
 //!
-//! - The data path begins at `store::Store::start` and needs no socket of clients. Its connections come from
-//!   `connect`, with the network, the clock and the randomness of `Environment`; `Connected::upkeep` must run beside it.
-//!   `run` adds the listeners for clients (the machine's own sockets) and is not for simulators.
-//! - No thread is started and nothing blocks: sealing, opening and signatures are done by the task that needs them.
-//! - Tasks are spawned in these places: `store.rs` (renewal and upkeep of the session, memory, probes), `session.rs`
-//!   and `session_keeper.rs` (asking for room, returning and shrinking leases), `cluster/network/probing.rs` (answers to probes), `cluster/network/batches.rs` (calls that
-//!   travel together).
-//! - All randomness comes from `Randomness`: keys, salts, the drawing of vendors, nonces of probes, jitter. What may
-//!   come in any order is polled in the order in which it was made; no choice depends on the order of a hash map.
-//! - `Clock::monotonic` must run with tokio's time: deadlines are computed from it and waited for by tokio's timers.
-//! - `std::time::Instant` is used in `api/s3/pipeline.rs` only, to measure requests for their metrics.
+//! - The data path starts at `store::Store::start` and needs no client sockets. `connect` creates its
+//!   connections from the network, clock and randomness in `Environment`, and
+//!   `ClusterConnections::run_background` must run alongside it. `run` adds the client listeners, which use
+//!   real sockets, so a simulator cannot use it.
+//! - No thread is started and nothing blocks. Encryption, decryption and signing run on the task that needs
+//!   them.
+//! - Tasks are spawned in `store.rs` (session renewal and maintenance, memory, probes), `session.rs` and
+//!   `session_keeper.rs` (requesting space, returning and shrinking leases), `cluster/network/probing.rs`
+//!   (probe responses) and `cluster/network/batches.rs` (batched calls).
+//! - All randomness comes from `Randomness`: keys, salts, the choice of vendors, probe nonces and jitter.
+//!   Futures that may complete in any order are polled in creation order, and no decision depends on the
+//!   iteration order of a hash map.
+//! - `Clock::monotonic` must advance with tokio's time, because deadlines are computed from it and awaited
+//!   with tokio's timers.
+//! - `std::time::Instant` is used only in `api/s3/pipeline.rs`, to time requests for metrics.
 
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use ullage_model::cluster_time::WallTime;
 
-/// Tells time.
+/// A source of monotonic and wall clock time.
 pub trait Clock: Send + Sync + fmt::Debug {
-    /// Time since some fixed moment; never goes back.
+    /// Returns the time since an arbitrary fixed point. It never decreases.
     fn monotonic(&self) -> Duration;
-    /// The wall clock: for Last-Modified only.
+    /// Returns the wall clock time, for timestamps such as Last-Modified.
     fn wall(&self) -> WallTime;
 }
 
-/// Gives random bytes fit for keys.
+/// A source of random bytes that are suitable for keys.
 pub trait Randomness: Send + Sync + fmt::Debug {
-    /// Fills `bytes`.
     fn fill(&self, bytes: &mut [u8]);
 
-    /// A random number.
     fn number(&self) -> u64 {
         let mut bytes = [0; 8];
         self.fill(&mut bytes);
@@ -40,7 +42,7 @@ pub trait Randomness: Send + Sync + fmt::Debug {
     }
 }
 
-/// The machine's clocks; the monotonic one is tokio's, so that paused tests see it stand still.
+/// The system clocks. The monotonic clock is tokio's, so it stands still in tests that pause time.
 #[derive(Debug)]
 pub struct SystemClock {
     start: tokio::time::Instant,
@@ -65,16 +67,17 @@ impl Clock for SystemClock {
     }
 }
 
-/// The operating system's randomness, by way of AWS-LC's generator.
+/// The operating system's randomness, through AWS-LC's generator.
 #[derive(Debug, Default)]
 pub struct SystemRandomness;
 
 impl Randomness for SystemRandomness {
     fn fill(&self, bytes: &mut [u8]) {
-        // AWS-LC aborts the process when the kernel gives no entropy; an error here means nothing else.
+        // AWS-LC aborts the process if the kernel provides no entropy, which is also the only possible cause
+        // of an error here.
         assert!(
             aws_lc_rs::rand::fill(bytes).is_ok(),
-            "the operating system gives no random bytes"
+            "cannot get random bytes from the operating system"
         );
     }
 }

@@ -1,84 +1,84 @@
-//! The one error type of the gateway's data path. It knows the metadata service's refusals and what went
-//! wrong on the way to vendors; it knows no protocol of clients.
+//! The error type of the gateway's data path. It covers rejections by the metadata service and failed
+//! transfers to and from vendors, and is independent of any client protocol.
 
 use ullage_model::ids::BlobId;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::frames::CryptError;
 use ullage_protocol::metad::MetadError;
 
-/// What [`Error::SlowDown`] says when it is not this gateway that has too much in flight.
+/// The reason in [`Error::SlowDown`] when the metadata service is overloaded, rather than this gateway.
 pub const METAD_OVERLOADED: &str = "the metadata service is overloaded";
 
-/// Why the gateway did not do what it was asked.
+/// The reason why a data path operation failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The metadata service refused; nothing was changed. Never `StaleSettings` and never `SessionGone`, which
-    /// have variants of their own.
-    #[error("refused: {0}")]
+    /// The metadata service rejected the request, and nothing was changed. Never contains `StaleSettings` or
+    /// `SessionGone`, which have their own variants.
+    #[error("rejected: {0}")]
     Rejected(Rejection),
-    /// Settings changed under the decision. The caches have been cleared: look up, authorize and try again.
-    #[error("settings have changed")]
+    /// The settings changed after the request was authorized. The caches have been invalidated, so the caller
+    /// should look up the settings, authorize the request and retry.
+    #[error("bucket or user settings changed during the request; try again")]
     StaleSettings,
-    /// The gateway's session ended under the request. The request was not done.
-    #[error("the gateway's session ended under this request")]
+    /// The gateway's session ended during the request. The request was not applied.
+    #[error("the gateway's session with the metadata service ended during the request")]
     SessionLost,
-    /// The metadata service did not say in time what became of the request.
-    #[error("the outcome is unknown: {0}")]
+    /// The metadata service did not report the outcome of the request in time.
+    #[error("the request may or may not have been applied: {0}")]
     OutcomeUnknown(String),
-    /// The cluster has no room for this now.
-    #[error("no room: {0}")]
-    NoRoom(String),
-    /// Too few vendors are there now for the fewest copies that the class takes.
-    #[error("vendors are away: {0}")]
-    VendorsAway(String),
-    /// Too much is in flight here or at the metadata service; nothing was done.
-    #[error("too much in flight: {0}")]
+    /// The cluster does not currently have enough space.
+    #[error("insufficient space: {0}")]
+    NoSpace(String),
+    /// Too few vendors are online to meet the write quorum of the class.
+    #[error("too few vendors are online: {0}")]
+    VendorsOffline(String),
+    /// This gateway or the metadata service is overloaded. Nothing was changed.
+    #[error("too many requests in flight: {0}")]
     SlowDown(&'static str),
-    /// The sender of a body was too slow and lost its place.
-    #[error("the body came too slowly")]
+    /// The client sent the body too slowly, so the upload was aborted.
+    #[error("the request body arrived too slowly")]
     SlowBody,
-    /// The body is not as long as was announced.
-    #[error("the body is not {announced} bytes long, as was announced")]
+    /// The body's length differs from the declared length.
+    #[error("the request body does not have the declared length of {declared} bytes")]
     BodyLength {
-        /// Plaintext bytes announced.
-        announced: u64,
+        /// In plaintext bytes.
+        declared: u64,
     },
-    /// The metadata service is not available; nothing was done.
-    #[error("the metadata service is not available: {0}")]
+    /// The metadata service is unavailable. Nothing was changed.
+    #[error("the metadata service is unavailable: {0}")]
     Unavailable(String),
-    /// Too few vendors stored their copies of a chunk, after other vendors were tried.
-    #[error("vendors did not store a chunk: {0}")]
+    /// Too few vendors stored their copies of a chunk, even after other vendors were tried.
+    #[error("cannot store a chunk on enough vendors: {0}")]
     NotStored(String),
-    /// No copy of some bytes could be read and verified.
-    #[error("no good copy of a chunk of {blob} could be read: {reason}")]
+    /// No copy of a chunk could be read and verified.
+    #[error("cannot read any valid copy of a chunk of {blob}: {reason}")]
     Unreadable {
-        /// The blob.
         blob: BlobId,
-        /// What the last copies tried said.
+        /// The errors from the last copies that were tried.
         reason: String,
     },
-    /// No copy of some bytes could be read, and a vendor that has one is at its monthly traffic limit.
+    /// No copy of a chunk could be read, and a vendor that has one is at its monthly traffic limit.
     #[error("a chunk of {0} cannot be read until a vendor's monthly traffic limit is reset or raised")]
     TrafficLimit(BlobId),
-    /// A read was ended: it waited too long for memory, or what it read was replaced after its registration had
-    /// expired.
-    #[error("the read was cut: {0}")]
-    Cut(&'static str),
+    /// A read was aborted, for example because it waited too long for memory, or because the object was
+    /// replaced after the read's registration had expired.
+    #[error("the read was aborted: {0}")]
+    ReadAborted(&'static str),
     /// The key-encryption key is not the cluster's.
-    #[error("the key-encryption key {0} is not the one this cluster's data was sealed with")]
+    #[error("the key-encryption key {0} is not the key that this cluster's data was sealed with")]
     WrongKek(ullage_model::ids::KekId),
-    /// The key-encryption key cannot be read, or is not one.
+    /// The key-encryption key cannot be read or is invalid.
     #[error("key-encryption key: {0}")]
     Kek(String),
-    /// Sealing or opening failed.
+    /// Encryption or decryption failed.
     #[error(transparent)]
     Crypt(#[from] CryptError),
-    /// A setting of the gateway is out of bounds.
-    #[error("configuration: {0}")]
+    /// A gateway setting is invalid.
+    #[error("configuration error: {0}")]
     Config(String),
-    /// The metadata service answered something that does not fit the question.
-    #[error("unexpected answer to {0}")]
-    UnexpectedAnswer(&'static str),
+    /// A response from the metadata service does not match the request. Contains the name of the request.
+    #[error("unexpected internal response (request: {0})")]
+    UnexpectedResponse(&'static str),
 }
 
 impl From<Rejection> for Error {
@@ -87,7 +87,7 @@ impl From<Rejection> for Error {
             Rejection::StaleSettings => Self::StaleSettings,
             Rejection::SessionGone => Self::SessionLost,
             Rejection::SequenceForgotten(_) => Self::OutcomeUnknown(rejection.to_string()),
-            Rejection::NoRoom { .. } => Self::NoRoom(rejection.to_string()),
+            Rejection::NoRoom { .. } => Self::NoSpace(rejection.to_string()),
             other => Self::Rejected(other),
         }
     }
@@ -100,8 +100,8 @@ impl From<MetadError> for Error {
             MetadError::Overloaded => Self::SlowDown(METAD_OVERLOADED),
             MetadError::Unknown(reason) => Self::OutcomeUnknown(reason),
             MetadError::Refused(rejection) => rejection.into(),
-            MetadError::NoRoom(reason) => Self::NoRoom(reason),
-            MetadError::VendorsAway(reason) => Self::VendorsAway(reason),
+            MetadError::NoRoom(reason) => Self::NoSpace(reason),
+            MetadError::VendorsAway(reason) => Self::VendorsOffline(reason),
             error @ MetadError::NotLeader { .. } => Self::Unavailable(error.to_string()),
         }
     }

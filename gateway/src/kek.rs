@@ -1,9 +1,11 @@
-//! The key-encryption key: reading its file, its name and check value, and what is sealed under it (blobs' data keys,
-//! users' secrets, KMS keys, the KEK before it). No KEK leaves this module unwrapped.
+//! The key-encryption key (KEK): reading its file, deriving its ID and check value, and sealing with it. It
+//! protects the data keys of blobs, users' secrets, KMS keys and the previous KEK. No KEK leaves this module
+//! unwrapped.
 //!
-//! The file, which `ullage keygen` makes, holds 32 random bytes as 64 hexadecimal digits and a line end, mode 0600; during a
-//! rotation it has a line for each key. From a key BLAKE3 `derive_key` makes three values, each under a context of its own:
-//! the id (first 8 bytes, big-endian), the check value (32 bytes) and the wrapping key (`wrapping.rs`).
+//! `ullage keygen` creates the file with mode 0600. It contains 32 random bytes as 64 hexadecimal digits and
+//! a newline; during a rotation it has one line per key. BLAKE3 `derive_key` derives three values from each
+//! key, each with its own context: the ID (the first 8 bytes, big-endian), the check value (32 bytes) and the
+//! wrapping key (`wrapping.rs`).
 
 mod object_key;
 mod wrapping;
@@ -41,33 +43,34 @@ const CURSOR: &[u8] = b"listing cursor";
 const KMS_KEY: &[u8] = b"KMS key";
 const EARLIER_KEK: &[u8] = b"earlier KEK";
 
-/// 32 fresh random bytes for one blob.
-pub(crate) fn fresh_key(random: &dyn Randomness) -> Zeroizing<[u8; KEY_BYTES]> {
+/// Generates a random 32-byte key.
+pub(crate) fn generate_key(random: &dyn Randomness) -> Zeroizing<[u8; KEY_BYTES]> {
     let mut key = Zeroizing::new([0; KEY_BYTES]);
     random.fill(key.as_mut_slice());
     key
 }
 
-/// A gateway's key-encryption keys: the cluster's wraps, all unwrap. Clones share what is learnt of them.
+/// A gateway's key-encryption keys. The cluster's current key is used for wrapping, and all of them for
+/// unwrapping. Clones share their state.
 #[derive(Clone)]
-pub struct Kek(Arc<Ring>);
+pub struct Kek(Arc<KeyRing>);
 
-struct Ring {
-    /// Those of the file: at least one.
-    held: Vec<Held>,
-    /// Which of them is the cluster's.
+struct KeyRing {
+    /// The keys in the key file. Never empty.
+    file_keys: Vec<FileKey>,
+    /// The index of the cluster's current key in `file_keys`.
     current: AtomicUsize,
-    /// Those that the cluster had before.
+    /// The cluster's previous keys.
     earlier: RwLock<BTreeMap<KekId, WrappingKey>>,
 }
 
-struct Held {
+struct FileKey {
     id: KekId,
     check_value: Bytes,
     wrapping: WrappingKey,
 }
 
-impl Held {
+impl FileKey {
     fn new(key: &[u8; KEY_BYTES]) -> Self {
         let id = blake3::derive_key(ID_CONTEXT, key);
         let mut first = [0; 8];
@@ -94,15 +97,15 @@ impl fmt::Debug for Kek {
 }
 
 impl Kek {
-    /// The KEK made of `key`.
+    /// Creates a key ring that contains only `key`.
     #[must_use]
     pub fn new(key: &[u8; KEY_BYTES]) -> Self {
-        Self::of(vec![Held::new(key)])
+        Self::from_keys(vec![FileKey::new(key)])
     }
 
-    fn of(held: Vec<Held>) -> Self {
-        Self(Arc::new(Ring {
-            held,
+    fn from_keys(file_keys: Vec<FileKey>) -> Self {
+        Self(Arc::new(KeyRing {
+            file_keys,
             current: AtomicUsize::new(0),
             earlier: RwLock::default(),
         }))
@@ -111,46 +114,48 @@ impl Kek {
     /// Reads the keys in `path`.
     ///
     /// # Errors
-    /// When the file cannot be read, may be read by others than its owner, or is not lines of 64 hexadecimal digits.
+    /// Fails if the file cannot be read, is readable by users other than its owner, or does not consist of
+    /// lines of 64 hexadecimal digits.
     pub fn read(path: &Path) -> Result<Self, Error> {
         let text = secret_file::read(path).map_err(Error::Kek)?;
         Self::from_lines(&text).map_err(|reason| Error::Kek(format!("{}: {reason}", path.display())))
     }
 
-    /// One or more keys of 64 hexadecimal digits, with white space or byte order marks between and around them.
+    /// Parses one or more keys of 64 hexadecimal digits, separated and surrounded by whitespace or byte order
+    /// marks.
     ///
     /// # Errors
-    /// When `text` is anything else. The error names the line, and quotes nothing of it.
+    /// Fails for any other input. The error gives the line number, but never quotes the line.
     pub fn parse(text: &str) -> Result<Self, Error> {
         Self::from_lines(text).map_err(Error::Kek)
     }
 
     fn from_lines(text: &str) -> Result<Self, String> {
-        const FORM: &str = "64 hexadecimal digits, as `ullage keygen` writes them";
-        let mut held = Vec::new();
+        const EXPECTED_FORMAT: &str = "64 hexadecimal digits, as written by `ullage keygen`";
+        let mut file_keys = Vec::new();
         for (number, line) in (1_u64..).zip(text.lines()) {
-            // Each file that was appended may have brought its own mark.
-            let words = line.split(|it: char| it.is_whitespace() || it == '\u{feff}');
-            for digits in words.filter(|word| !word.is_empty()) {
+            // If several files were concatenated, each may have its own byte order mark.
+            let fields = line.split(|it: char| it.is_whitespace() || it == '\u{feff}');
+            for digits in fields.filter(|field| !field.is_empty()) {
                 let mut key = Zeroizing::new([0; KEY_BYTES]);
                 hex::decode_to_slice(digits, key.as_mut_slice())
-                    .map_err(|_| format!("line {number} is not {FORM}"))?;
-                held.push(Held::new(&key));
+                    .map_err(|_| format!("line {number} is not {EXPECTED_FORMAT}"))?;
+                file_keys.push(FileKey::new(&key));
             }
         }
-        if held.is_empty() {
-            return Err(format!("there is no line of {FORM}"));
+        if file_keys.is_empty() {
+            return Err(format!("no key found: expected a line of {EXPECTED_FORMAT}"));
         }
-        Ok(Self::of(held))
+        Ok(Self::from_keys(file_keys))
     }
 
-    /// Name of the key that wraps.
+    /// Returns the ID of the current key.
     #[must_use]
     pub fn id(&self) -> KekId {
         self.current().id
     }
 
-    /// What a wrong KEK cannot show; tells nothing about the key.
+    /// Returns a value that only the correct KEK can produce. It reveals nothing about the key.
     #[must_use]
     pub fn check_value(&self) -> &Bytes {
         &self.current().check_value
@@ -162,11 +167,11 @@ impl Kek {
         self.current().seal(DATA_KEY, &blob.to_bytes(), key, random)
     }
 
-    /// What is stored of a data key from [`Kek::wrap_data_key`]: wrapped by its object's key, if that has one, and by the KEK
-    /// that is the cluster's by now.
+    /// Converts a data key from [`Kek::wrap_data_key`] to its stored form: wrapped by the object key, if
+    /// there is one, and then by the cluster's current KEK.
     ///
     /// # Errors
-    /// As [`Kek::unwrap_data_key`].
+    /// The same as [`Kek::unwrap_data_key`].
     pub fn wrap_for_object(
         &self,
         blob: BlobId,
@@ -188,8 +193,8 @@ impl Kek {
     /// The inverse of [`Kek::wrap_data_key`] and [`Kek::wrap_for_object`].
     ///
     /// # Errors
-    /// `CustomerKeyNeeded` when it needs an object key and none is given; else when it was wrapped by other keys, for another
-    /// blob, or was changed.
+    /// `CustomerKeyNeeded` if an object key is required but not given. Also fails if the key was wrapped by
+    /// other keys or for another blob, or was modified.
     pub fn unwrap_data_key(
         &self,
         blob: BlobId,
@@ -202,8 +207,11 @@ impl Kek {
         }
         let object = object.ok_or(Rejection::Encryption(EncryptionProblem::CustomerKeyNeeded))?;
         let key = object.0.open_key(DATA_KEY, &blob.to_bytes(), &opened);
-        key.map(|key| key.0)
-            .ok_or_else(|| Error::Kek(format!("the key of {blob} was not wrapped by its object's key")))
+        key.map(|key| key.0).ok_or_else(|| {
+            Error::Kek(format!(
+                "cannot unwrap the data key of {blob} with its object's key"
+            ))
+        })
     }
 
     /// Seals a user's secret, bound to its access key.
@@ -213,18 +221,19 @@ impl Kek {
             .seal(SECRET, access_key.as_bytes(), secret.as_bytes(), random)
     }
 
-    /// The inverse of [`Kek::seal_secret`]. Earlier KEKs open it too, so it must come from the metadata, never from a client.
+    /// The inverse of [`Kek::seal_secret`]. This also accepts previous KEKs, so `sealed` must come from the
+    /// metadata, never from a client.
     ///
     /// # Errors
-    /// When it was sealed under another KEK, for another access key, or was changed.
+    /// Fails if the secret was sealed under an unknown KEK or for another access key, or was modified.
     pub fn open_secret(&self, access_key: &str, sealed: &WrappedKey) -> Result<Zeroizing<String>, Error> {
         let opened = self.open(SECRET, access_key.as_bytes(), sealed)?;
         let text = std::str::from_utf8(&opened)
-            .map_err(|_| Error::Kek(format!("the secret of {access_key} is not text")))?;
+            .map_err(|_| Error::Kek(format!("the secret of {access_key} is not valid UTF-8")))?;
         Ok(Zeroizing::new(text.to_owned()))
     }
 
-    /// Seals an offer to release an object, bound to whom and what it is for.
+    /// Seals a checkout offer, bound to its user and object.
     #[must_use]
     pub fn seal_offer(&self, bound_to: &[u8], offer: &[u8], random: &dyn Randomness) -> Bytes {
         self.current().seal(OFFER, bound_to, offer, random).bytes
@@ -233,12 +242,13 @@ impl Kek {
     /// The inverse of [`Kek::seal_offer`].
     ///
     /// # Errors
-    /// When it was sealed under no key of the file, for somebody or something else, or was changed.
+    /// Fails if the offer was not sealed under a key in the key file, was bound to something else, or was
+    /// modified.
     pub fn open_offer(&self, bound_to: &[u8], sealed: &Bytes) -> Result<Zeroizing<Vec<u8>>, Error> {
         self.open_from_client(OFFER, bound_to, sealed)
     }
 
-    /// Seals a token that a client keeps, bound to whom it is for.
+    /// Seals a token that a client keeps, bound to its holder.
     #[must_use]
     pub fn seal_token(&self, bound_to: &[u8], token: &[u8], random: &dyn Randomness) -> Bytes {
         self.current().seal(TOKEN, bound_to, token, random).bytes
@@ -247,7 +257,8 @@ impl Kek {
     /// The inverse of [`Kek::seal_token`].
     ///
     /// # Errors
-    /// When it was sealed under no key of the file, for somebody else, or was changed.
+    /// Fails if the token was not sealed under a key in the key file, was bound to another holder, or was
+    /// modified.
     pub fn open_token(&self, bound_to: &[u8], sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
         self.open_from_client(TOKEN, bound_to, sealed)
     }
@@ -262,21 +273,21 @@ impl Kek {
         self.open_from_client(CURSOR, bound_to, sealed)
     }
 
-    /// Fresh material for a version of a KMS key.
+    /// Generates wrapped key material for a new version of a KMS key.
     pub(crate) fn new_kms_version(&self, key: KmsKeyId, random: &dyn Randomness) -> WrappedKey {
         self.current()
-            .seal(KMS_KEY, &key.0, fresh_key(random).as_slice(), random)
+            .seal(KMS_KEY, &key.0, generate_key(random).as_slice(), random)
     }
 
-    /// Opens what [`Kek::new_kms_version`] made.
+    /// Unwraps key material from [`Kek::new_kms_version`].
     pub(crate) fn open_kms_version(&self, key: KmsKeyId, material: &WrappedKey) -> Result<KmsVersion, Error> {
         WrappingKey::from_slice(&self.open(KMS_KEY, &key.0, material)?)
             .map(KmsVersion)
-            .ok_or_else(changed)
+            .ok_or_else(decryption_failed)
     }
 
-    fn current(&self) -> &Held {
-        &self.0.held[self.0.current.load(Ordering::Relaxed)]
+    fn current(&self) -> &FileKey {
+        &self.0.file_keys[self.0.current.load(Ordering::Relaxed)]
     }
 
     fn open(
@@ -285,16 +296,31 @@ impl Kek {
         bound_to: &[u8],
         sealed: &WrappedKey,
     ) -> Result<Zeroizing<Vec<u8>>, Error> {
-        let open = |key: &WrappingKey| key.open(purpose, bound_to, &sealed.bytes).ok_or_else(changed);
-        if let Some(held) = self.0.held.iter().find(|held| held.id == sealed.kek) {
-            return open(&held.wrapping);
+        let open = |key: &WrappingKey| {
+            key.open(purpose, bound_to, &sealed.bytes)
+                .ok_or_else(decryption_failed)
+        };
+        if let Some(key_in_file) = self
+            .0
+            .file_keys
+            .iter()
+            .find(|key_in_file| key_in_file.id == sealed.kek)
+        {
+            return open(&key_in_file.wrapping);
         }
         let earlier = self.0.earlier.read().unwrap_or_else(PoisonError::into_inner);
-        let unknown = || Error::Kek(format!("sealed under {}, not under {}", sealed.kek, self.id()));
+        let unknown = || {
+            Error::Kek(format!(
+                "the data is sealed under unknown key {}; the current key is {}",
+                sealed.kek,
+                self.id()
+            ))
+        };
         earlier.get(&sealed.kek).ok_or_else(unknown).and_then(open)
     }
 
-    /// A key that was taken out of the file may have leaked: what clients bring is not believed under it.
+    /// Accepts only the keys in the key file. A key that was removed from the file may have leaked, so client
+    /// input sealed under it is not trusted.
     fn open_from_client(
         &self,
         purpose: &[u8],
@@ -302,30 +328,30 @@ impl Kek {
         sealed: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>, Error> {
         self.0
-            .held
+            .file_keys
             .iter()
-            .find_map(|held| held.wrapping.open(purpose, bound_to, sealed))
-            .ok_or_else(changed)
+            .find_map(|key_in_file| key_in_file.wrapping.open(purpose, bound_to, sealed))
+            .ok_or_else(decryption_failed)
     }
 }
 
-/// Rotation.
+/// KEK rotation.
 impl Kek {
-    /// Names and check values of the keys of the file.
-    pub(crate) fn held(&self) -> Vec<(KekId, Bytes)> {
+    /// Returns the IDs and check values of the keys in the key file.
+    pub(crate) fn file_key_checks(&self) -> Vec<(KekId, Bytes)> {
         self.0
-            .held
+            .file_keys
             .iter()
-            .map(|held| (held.id, held.check_value.clone()))
+            .map(|key| (key.id, key.check_value.clone()))
             .collect()
     }
 
-    /// The first key of the file that has never been the cluster's.
+    /// Returns the ID of the first key in the file that has never been the cluster's KEK.
     pub(crate) fn next_id(&self) -> Option<KekId> {
         self.next().map(|next| next.id)
     }
 
-    /// The command that makes that key the cluster's.
+    /// Builds the command that makes the next key the cluster's KEK.
     pub(crate) fn switch(&self, random: &dyn Randomness) -> Option<SwitchKek> {
         let (current, next) = (self.current(), self.next()?);
         Some(SwitchKek {
@@ -340,18 +366,23 @@ impl Kek {
         })
     }
 
-    /// Wraps with the cluster's KEK from now on, and unwraps with those before it too.
+    /// Switches to the cluster's current KEK for wrapping, and unwraps the previous KEKs so that they can be
+    /// used for unwrapping.
     ///
     /// # Errors
-    /// `WrongKek` if the file does not have it.
+    /// `WrongKek` if the key file does not contain the current KEK.
     pub(crate) fn adopt(&self, history: &KekHistory) -> Result<(), Error> {
-        let current = self.0.held.iter().position(|held| held.id == history.current);
+        let current = self
+            .0
+            .file_keys
+            .iter()
+            .position(|key_in_file| key_in_file.id == history.current);
         let current = current.ok_or_else(|| Error::WrongKek(self.id()))?;
-        let (mut key, mut opened) = (self.0.held[current].wrapping.clone(), BTreeMap::new());
+        let (mut key, mut opened) = (self.0.file_keys[current].wrapping.clone(), BTreeMap::new());
         for (id, wrapped) in history.earlier.iter().rev() {
             key = key
                 .open_key(EARLIER_KEK, &id.0.to_be_bytes(), &wrapped.bytes)
-                .ok_or_else(changed)?;
+                .ok_or_else(decryption_failed)?;
             opened.insert(*id, key.clone());
         }
         let mut earlier = self.0.earlier.write().unwrap_or_else(PoisonError::into_inner);
@@ -360,7 +391,7 @@ impl Kek {
         Ok(())
     }
 
-    /// The same, wrapped by the cluster's KEK. What an object key wraps inside stays as it is.
+    /// Rewraps a key with the cluster's current KEK. An inner wrapping by an object key is left unchanged.
     pub(crate) fn rewrap(
         &self,
         subject: &Subject,
@@ -376,17 +407,17 @@ impl Kek {
         Ok(self.current().seal(purpose, &bound_to, &plain, random))
     }
 
-    fn next(&self) -> Option<&Held> {
+    fn next(&self) -> Option<&FileKey> {
         let earlier = self.0.earlier.read().unwrap_or_else(PoisonError::into_inner);
         self.0
-            .held
+            .file_keys
             .iter()
-            .find(|held| held.id != self.id() && !earlier.contains_key(&held.id))
+            .find(|key_in_file| key_in_file.id != self.id() && !earlier.contains_key(&key_in_file.id))
     }
 }
 
-fn changed() -> Error {
-    Error::Kek("what was sealed under it was changed".to_owned())
+fn decryption_failed() -> Error {
+    Error::Kek("cannot decrypt sealed data: it was modified or sealed with another key".to_owned())
 }
 
 #[cfg(test)]
@@ -406,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn data_keys_open_only_for_their_blob_under_their_kek() {
+    fn data_key_unwraps_only_with_its_blob_and_kek() {
         let kek = Kek::new(&[1; KEY_BYTES]);
         let wrapped = kek.wrap_data_key(blob(1), &[9; KEY_BYTES], &SystemRandomness);
         assert_eq!(
@@ -435,11 +466,11 @@ mod tests {
         assert_eq!(kek.open_secret("AKIA1", &sealed).unwrap().as_str(), "very secret");
         assert!(kek.open_secret("AKIA2", &sealed).is_err());
         let as_key = kek.unwrap_data_key(blob(1), &sealed, None);
-        assert!(as_key.is_err(), "purposes are apart");
+        assert!(as_key.is_err(), "a secret must not unwrap as a data key");
     }
 
     #[test]
-    fn a_key_file_that_is_not_private_or_not_a_key_is_refused() {
+    fn rejects_key_file_with_loose_permissions_or_invalid_content() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("kek");
         let mode = |mode| std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();

@@ -20,4 +20,4 @@ mod run;
 mod s3_errors;
 mod workers;
 
-pub use run::{Connected, Environment, connect, root_keys, run};
+pub use run::{ClusterConnections, Environment, connect, root_keys, run};

@@ -1,226 +1,231 @@
-//! Bounded memory for bodies: who may hold how many bytes, and the buffers they are held in. No bytes are looked
-//! at here.
+//! Memory budgets for request and response bodies, and a pool of buffers to hold them. This module only
+//! accounts for bytes and never inspects them.
 
 use crate::error::Error;
-use crate::limits::{ADMISSION_QUEUE, ADMISSION_WAIT, POOLED_BUFFER_BYTES_MIN, POOLED_BYTES};
+use crate::limits::{ADMISSION_QUEUE, ADMISSION_TIMEOUT, POOLED_BUFFER_BYTES_MIN, POOLED_BYTES};
 use bytes::Bytes;
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// One permit of the semaphore stands for so many bytes: permits are 32-bit numbers.
-const GRAIN: u64 = 1024;
+/// The number of bytes that one semaphore permit represents. Permit counts are 32-bit, so single bytes would
+/// not do.
+const BYTES_PER_PERMIT: u64 = 1024;
 
-/// A budget of bytes. Whoever is admitted holds a reservation for all it will ever need to make progress, so
-/// that holders never wait for each other.
+/// A memory budget in bytes. An admitted request reserves everything that it needs to make progress up front,
+/// so holders never wait for each other.
 #[derive(Debug)]
 pub struct Budget {
-    grains: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     total: u32,
     waiting: AtomicUsize,
     pressure: Mutex<Pressure>,
-    refusal: &'static str,
+    rejection_reason: &'static str,
 }
 
-/// What those who wait lack.
+/// The unmet demand of the waiting requests.
 #[derive(Debug, Default)]
 struct Pressure {
-    /// Grains that they wait for.
+    /// The permits that they are waiting for.
     wanted: u64,
-    /// Of those, grains that holders were told to give up.
+    /// How many of those permits holders have been instructed to release.
     promised: u64,
 }
 
-/// Bytes that were reserved; given back when dropped.
+/// Reserved memory, which is released on drop.
 #[derive(Debug)]
 pub struct Reservation {
-    grains: Option<OwnedSemaphorePermit>,
+    permits: Option<OwnedSemaphorePermit>,
 }
 
 impl Reservation {
-    /// Bytes that it holds.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.grains.as_ref().map_or(0, OwnedSemaphorePermit::num_permits) as u64 * GRAIN
+        self.permits.as_ref().map_or(0, OwnedSemaphorePermit::num_permits) as u64 * BYTES_PER_PERMIT
     }
 
-    /// Takes `bytes` of it, or all there is, into a reservation of its own.
+    /// Moves up to `bytes` into a separate reservation.
     #[must_use]
     pub fn split(&mut self, bytes: u64) -> Self {
-        let grains = usize::try_from(bytes.div_ceil(GRAIN)).unwrap_or(usize::MAX);
+        let permits = usize::try_from(bytes.div_ceil(BYTES_PER_PERMIT)).unwrap_or(usize::MAX);
         Self {
-            grains: self
-                .grains
+            permits: self
+                .permits
                 .as_mut()
-                .and_then(|held| held.split(grains.min(held.num_permits()))),
+                .and_then(|held| held.split(permits.min(held.num_permits()))),
         }
     }
 
-    /// `bytes`, holding what they take of this reservation until the last of them is gone. The rest is given back
-    /// now.
+    /// Attaches as much of this reservation as `bytes` needs to it, until its last clone is dropped. The rest
+    /// is released immediately.
     #[must_use]
     pub fn hold(mut self, bytes: Bytes) -> Bytes {
-        struct Held(Bytes, #[expect(dead_code, reason = "held")] Reservation);
-        impl AsRef<[u8]> for Held {
+        struct ReservedBytes(Bytes, #[expect(dead_code, reason = "held")] Reservation);
+        impl AsRef<[u8]> for ReservedBytes {
             fn as_ref(&self) -> &[u8] {
                 &self.0
             }
         }
-        if let Some(grains) = &mut self.grains {
-            let needed = usize::try_from((bytes.len() as u64).div_ceil(GRAIN)).unwrap_or(usize::MAX);
-            drop(grains.split(grains.num_permits().saturating_sub(needed)));
+        if let Some(permits) = &mut self.permits {
+            let needed =
+                usize::try_from((bytes.len() as u64).div_ceil(BYTES_PER_PERMIT)).unwrap_or(usize::MAX);
+            drop(permits.split(permits.num_permits().saturating_sub(needed)));
         }
-        Bytes::from_owner(Held(bytes, self))
+        Bytes::from_owner(ReservedBytes(bytes, self))
     }
 }
 
 impl Budget {
-    /// A budget of `bytes`; `refusal` is what those are told who do not get in.
+    /// Creates a budget of `bytes`. `rejection_reason` is the error text for requests that are not admitted.
     #[must_use]
-    pub fn new(bytes: u64, refusal: &'static str) -> Self {
-        let total = u32::try_from(bytes / GRAIN).unwrap_or(u32::MAX).max(1);
+    pub fn new(bytes: u64, rejection_reason: &'static str) -> Self {
+        let total = u32::try_from(bytes / BYTES_PER_PERMIT).unwrap_or(u32::MAX).max(1);
         Self {
-            grains: Arc::new(Semaphore::new(total as usize)),
+            permits: Arc::new(Semaphore::new(total as usize)),
             total,
             waiting: AtomicUsize::new(0),
             pressure: Mutex::default(),
-            refusal,
+            rejection_reason,
         }
     }
 
-    /// Whether a holder that makes no progress is to give its reservation up at once, because others wait. No more
-    /// are told so than those who wait need.
+    /// Returns whether a holder that is making no progress must release its reservation now because other
+    /// requests are waiting. Only as many holders get `true` as the waiting requests need.
     #[must_use]
-    pub fn must_give_way(&self, held: &Reservation) -> bool {
-        let grains = held.bytes() / GRAIN;
+    pub fn must_yield(&self, held: &Reservation) -> bool {
+        let permits = held.bytes() / BYTES_PER_PERMIT;
         let mut pressure = self.pressure.lock().unwrap_or_else(PoisonError::into_inner);
-        let must = grains > 0 && pressure.promised < pressure.wanted;
+        let must = permits > 0 && pressure.promised < pressure.wanted;
         if must {
-            pressure.promised += grains;
+            pressure.promised += permits;
         }
         must
     }
 
-    /// Reserves `bytes`, after a short wait in order of arrival if need be. The caller must hold no other
-    /// reservation of this budget.
+    /// Reserves `bytes`, waiting briefly in FIFO order if necessary. The caller must hold no other
+    /// reservation from this budget.
     ///
     /// # Errors
-    /// `Error::SlowDown` when the wait was in vain or too many wait already.
+    /// `Error::SlowDown` if the wait times out or too many requests are already waiting.
     pub async fn admit(&self, bytes: u64) -> Result<Reservation, Error> {
         if let Some(reservation) = self.try_reserve(bytes) {
             return Ok(reservation);
         }
-        let grains = self.grains_of(bytes);
-        let _waiting = Waiting::enter(self, grains).ok_or(Error::SlowDown(self.refusal))?;
-        let admitted = Arc::clone(&self.grains).acquire_many_owned(grains);
-        match tokio::time::timeout(ADMISSION_WAIT, admitted).await {
-            Ok(Ok(grains)) => Ok(Reservation { grains: Some(grains) }),
-            Ok(Err(_)) | Err(_) => Err(Error::SlowDown(self.refusal)),
+        let permits = self.permits_for(bytes);
+        let _waiting = AdmissionWaiter::enter(self, permits).ok_or(Error::SlowDown(self.rejection_reason))?;
+        let admitted = Arc::clone(&self.permits).acquire_many_owned(permits);
+        match tokio::time::timeout(ADMISSION_TIMEOUT, admitted).await {
+            Ok(Ok(permits)) => Ok(Reservation {
+                permits: Some(permits),
+            }),
+            Ok(Err(_)) | Err(_) => Err(Error::SlowDown(self.rejection_reason)),
         }
     }
 
-    /// Reserves `bytes` if they are free now and nobody waits for them.
+    /// Reserves `bytes` if they are free now and no request is waiting.
     #[must_use]
     pub fn try_reserve(&self, bytes: u64) -> Option<Reservation> {
-        let grains = self.grains_of(bytes);
-        if grains == 0 {
-            return Some(Reservation { grains: None });
+        let permits = self.permits_for(bytes);
+        if permits == 0 {
+            return Some(Reservation { permits: None });
         }
         if self.waiting.load(Ordering::Relaxed) > 0 {
             return None;
         }
-        let grains = Arc::clone(&self.grains).try_acquire_many_owned(grains).ok()?;
-        Some(Reservation { grains: Some(grains) })
+        let permits = Arc::clone(&self.permits).try_acquire_many_owned(permits).ok()?;
+        Some(Reservation {
+            permits: Some(permits),
+        })
     }
 
-    /// As [`Budget::try_reserve`], as long as half of the budget stays free: what is borrowed only to be faster,
-    /// and may be kept for long, must not keep others from being admitted.
+    /// Like [`Budget::try_reserve`], but only if half of the budget remains free. Memory that is borrowed
+    /// only for speed may be held for a long time, and must not block the admission of other requests.
     #[must_use]
     pub fn try_borrow(&self, bytes: u64) -> Option<Reservation> {
-        let free = u64::try_from(self.grains.available_permits()).unwrap_or(u64::MAX);
-        let left = free.checked_sub(self.grains_of(bytes).into())?;
+        let free = u64::try_from(self.permits.available_permits()).unwrap_or(u64::MAX);
+        let left = free.checked_sub(self.permits_for(bytes).into())?;
         (left >= u64::from(self.total) / 2)
             .then(|| self.try_reserve(bytes))
             .flatten()
     }
 
-    /// Whether less than a quarter is free: what borrowers leave free is used up by half.
+    /// Returns whether less than a quarter of the budget is free, which is half of what borrowers leave.
     #[must_use]
     pub fn is_scarce(&self) -> bool {
-        self.grains.available_permits() < self.total as usize / 4
+        self.permits.available_permits() < self.total as usize / 4
     }
 
-    /// Bytes that may be reserved in all.
+    /// Returns the size of the budget in bytes.
     #[must_use]
     pub fn total(&self) -> u64 {
-        u64::from(self.total) * GRAIN
+        u64::from(self.total) * BYTES_PER_PERMIT
     }
 
-    /// Bytes reserved now.
+    /// Returns the number of bytes that are currently reserved.
     #[must_use]
     pub fn in_use(&self) -> u64 {
-        let free = self.grains.available_permits() as u64;
-        u64::from(self.total).saturating_sub(free) * GRAIN
+        let free = self.permits.available_permits() as u64;
+        u64::from(self.total).saturating_sub(free) * BYTES_PER_PERMIT
     }
 
-    fn grains_of(&self, bytes: u64) -> u32 {
-        u32::try_from(bytes.div_ceil(GRAIN))
+    fn permits_for(&self, bytes: u64) -> u32 {
+        u32::try_from(bytes.div_ceil(BYTES_PER_PERMIT))
             .unwrap_or(u32::MAX)
             .min(self.total)
     }
 }
 
-struct Waiting<'a> {
+struct AdmissionWaiter<'a> {
     budget: &'a Budget,
-    grains: u64,
+    permits: u64,
 }
 
-impl<'a> Waiting<'a> {
-    fn enter(budget: &'a Budget, grains: u32) -> Option<Self> {
+impl<'a> AdmissionWaiter<'a> {
+    fn enter(budget: &'a Budget, permits: u32) -> Option<Self> {
         if budget.waiting.fetch_add(1, Ordering::Relaxed) >= ADMISSION_QUEUE {
             budget.waiting.fetch_sub(1, Ordering::Relaxed);
             return None;
         }
-        let grains = u64::from(grains);
+        let permits = u64::from(permits);
         budget
             .pressure
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
-            .wanted += grains;
-        Some(Self { budget, grains })
+            .wanted += permits;
+        Some(Self { budget, permits })
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for AdmissionWaiter<'_> {
     fn drop(&mut self) {
         let mut pressure = self
             .budget
             .pressure
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        pressure.wanted -= self.grains;
-        pressure.promised = pressure.promised.saturating_sub(self.grains);
+        pressure.wanted -= self.permits;
+        pressure.promised = pressure.promised.saturating_sub(self.permits);
         drop(pressure);
         self.budget.waiting.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// Buffers waiting for their next use: fresh ones of some MiB cost a page fault per page.
+/// A pool of idle buffers. A newly allocated buffer of several MiB costs a page fault for every page.
 #[derive(Debug, Default)]
 pub struct BufferPool {
-    idle: Mutex<Idle>,
+    idle: Mutex<IdleBuffers>,
 }
 
 #[derive(Debug, Default)]
-struct Idle {
+struct IdleBuffers {
     buffers: Vec<Vec<u8>>,
     bytes: usize,
 }
 
 impl BufferPool {
-    /// An empty buffer for `capacity` bytes that comes back to the pool when dropped. It keeps
-    /// `reservation` as long as it or bytes made of it live.
+    /// Returns an empty buffer for `capacity` bytes, which goes back to the pool on drop. It holds
+    /// `reservation` for as long as the buffer or any `Bytes` created from it exists.
     #[must_use]
     pub fn take(self: &Arc<Self>, capacity: usize, reservation: Option<Arc<Reservation>>) -> PooledBuffer {
         PooledBuffer {
@@ -243,7 +248,8 @@ impl BufferPool {
             return None;
         }
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        // Not one more than twice as large: its reservation counts what was asked for.
+        // Skip buffers that are more than twice as large, because the reservation covers only the requested
+        // size.
         let fits = |buffer: &Vec<u8>| (capacity..=capacity * 2).contains(&buffer.capacity());
         let at = idle.buffers.iter().rposition(fits)?;
         let buffer = idle.buffers.swap_remove(at);
@@ -251,7 +257,7 @@ impl BufferPool {
         Some(buffer)
     }
 
-    fn give_back(&self, mut buffer: Vec<u8>) {
+    fn recycle(&self, mut buffer: Vec<u8>) {
         if buffer.capacity() < POOLED_BUFFER_BYTES_MIN {
             return;
         }
@@ -264,9 +270,9 @@ impl BufferPool {
     }
 }
 
-/// A buffer of the pool. `Bytes::from_owner` makes cheap clones of it; the last one gives it back.
+/// A buffer from the pool. `Bytes::from_owner` makes it cheap to clone, and dropping the last clone returns
+/// it to the pool.
 pub struct PooledBuffer {
-    /// The bytes.
     pub bytes: Vec<u8>,
     pool: Arc<BufferPool>,
     _reservation: Option<Arc<Reservation>>,
@@ -291,7 +297,7 @@ impl AsRef<[u8]> for PooledBuffer {
 
 impl Drop for PooledBuffer {
     fn drop(&mut self) {
-        self.pool.give_back(std::mem::take(&mut self.bytes));
+        self.pool.recycle(std::mem::take(&mut self.bytes));
     }
 }
 
@@ -303,22 +309,22 @@ mod tests {
     use std::sync::Arc;
 
     #[tokio::test(start_paused = true)]
-    async fn a_full_budget_makes_wait_and_then_refuses() {
+    async fn full_budget_waits_and_then_rejects() {
         let budget = Budget::new(4096, "full");
         let held = budget.admit(4096).await.unwrap();
         assert_eq!(budget.in_use(), 4096);
         assert_eq!(budget.admit(1).await.unwrap_err(), Error::SlowDown("full"));
-        assert!(!budget.must_give_way(&held), "nobody waits any more");
+        assert!(!budget.must_yield(&held), "no request is waiting any more");
         drop(held);
         assert!(budget.admit(1).await.is_ok());
         assert!(
             budget.admit(1 << 40).await.is_ok(),
-            "what never fits is cut to all there is"
+            "an oversized request is capped at the whole budget"
         );
     }
 
     #[test]
-    fn held_bytes_keep_what_they_take_and_give_the_rest_back() {
+    fn hold_keeps_only_the_memory_that_the_bytes_need() {
         let budget = Budget::new(4096, "full");
         let held = budget.try_reserve(3072).unwrap().hold(Bytes::from(vec![7; 1500]));
         assert_eq!((budget.in_use(), held.len()), (2048, 1500));
@@ -330,7 +336,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn borrowers_leave_half_to_those_who_come_next() {
+    async fn borrowing_leaves_half_of_the_budget_free() {
         let budget = Budget::new(4096, "full");
         let borrowed: Vec<_> = std::iter::from_fn(|| budget.try_borrow(1024)).collect();
         assert_eq!(borrowed.len(), 2);
@@ -342,26 +348,29 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn as_many_holders_give_way_as_those_who_wait_need() {
+    async fn only_as_many_holders_yield_as_waiters_need() {
         let budget = Budget::new(4096, "full");
         let mut held = Vec::new();
         for _ in 0..4 {
             held.push(budget.admit(1024).await.unwrap());
         }
-        assert!(!budget.must_give_way(&held[0]), "nobody waits");
+        assert!(!budget.must_yield(&held[0]), "no request is waiting");
         let (admitted, ()) = tokio::join!(budget.admit(2048), async {
-            let must = held.iter().map(|held| budget.must_give_way(held));
+            let must = held.iter().map(|held| budget.must_yield(held));
             assert_eq!(must.collect::<Vec<_>>(), [true, true, false, false]);
             held.drain(..2);
         });
         assert!(admitted.is_ok());
-        assert!(!budget.must_give_way(&held[0]));
-        assert!(budget.admit(1024).await.is_err(), "nobody was told to go");
-        assert!(!budget.must_give_way(&held[0]), "who waited has gone");
+        assert!(!budget.must_yield(&held[0]));
+        assert!(
+            budget.admit(1024).await.is_err(),
+            "no holder was instructed to yield"
+        );
+        assert!(!budget.must_yield(&held[0]), "the waiting request has timed out");
     }
 
     #[test]
-    fn a_buffer_is_reserved_until_its_last_bytes_are_gone() {
+    fn buffer_stays_reserved_until_its_last_slice_is_dropped() {
         let budget = Budget::new(1 << 20, "full");
         let pool = Arc::new(BufferPool::default());
         let reservation = budget.try_reserve(1 << 20).map(Arc::new);
@@ -377,7 +386,7 @@ mod tests {
         assert_eq!(
             pool.take(1 << 20, None).bytes.as_ptr(),
             at,
-            "buffers are used again"
+            "the buffer is reused"
         );
     }
 }

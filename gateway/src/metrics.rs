@@ -1,9 +1,9 @@
-//! Counters and gauges of the gateway's data path. Requests of clients are counted by the server.
+//! Counters and gauges of the gateway's data path. Client requests are counted by the server.
 
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 
-/// Why copies are sent again.
-const RESENT: [&str; 13] = [
+/// The values of the `reason` label for resent copies.
+const RESEND_REASONS: [&str; 13] = [
     "relay",
     "receipt",
     "grant",
@@ -18,8 +18,8 @@ const RESENT: [&str; 13] = [
     "cut",
     "link",
 ];
-/// What comes of reads.
-const READS: [&str; 7] = [
+/// The values of the `outcome` label for reads.
+const READ_OUTCOMES: [&str; 7] = [
     "good",
     "damaged",
     "not_found",
@@ -32,55 +32,55 @@ const READS: [&str; 7] = [
 /// The data path's metrics, `ullage_gateway_…`.
 #[derive(Clone, Debug)]
 pub struct Metrics {
-    /// Chunks all of whose copies were stored.
+    /// Chunks that were stored, including under-replicated ones.
     pub chunks_stored: IntCounter,
-    /// Chunks given up.
+    /// Chunks that could not be stored.
     pub chunks_failed: IntCounter,
-    /// Chunks stored with fewer copies than their class wants, because vendors were offline or slow.
-    pub chunks_short: IntCounter,
+    /// Chunks stored with fewer copies than their class requires, because vendors were offline or slow.
+    pub chunks_under_replicated: IntCounter,
     /// Slow copies that were left to repair after the write quorum and the grace period.
     pub copies_abandoned: IntCounter,
-    /// Transfers of chunks that wait for capacity on a vendor's link.
+    /// Chunk transfers that are waiting for capacity on a vendor's link.
     pub transfers_queued: IntGauge,
-    /// Copies sent again to another vendor, by why the first try failed.
+    /// Copies that were resent, by the reason why the previous attempt failed.
     pub copies_resent: IntCounterVec,
-    /// Receipts that did not verify.
-    pub receipts_refused: IntCounter,
-    /// Stored bytes sent to vendors, each copy counted.
+    /// Receipts that failed validation.
+    pub receipts_rejected: IntCounter,
+    /// Stored bytes sent to vendors, counting each copy.
     pub sent_bytes: IntCounter,
-    /// Plaintext bytes of bodies that were stored, by where: inline or vendors.
+    /// Plaintext bytes of stored bodies, by location: inline or at vendors.
     pub stored_bytes: IntCounterVec,
     /// Plaintext bytes read and verified.
     pub read_bytes: IntCounter,
     /// Read requests to vendors, by outcome.
     pub reads: IntCounterVec,
-    /// Reads tried at a second copy because the first was slow.
+    /// Reads that were hedged at a second copy because the first was slow.
     pub hedges: IntCounter,
-    /// Provisional FATs asked for, by outcome.
+    /// Requests for provisional FATs, by outcome.
     pub leases: IntCounterVec,
     /// Open provisional FATs of this gateway.
     pub leases_open: IntGauge,
-    /// Room in them that is not used yet, in bytes.
+    /// Unused space in the open provisional FATs, in bytes.
     pub lease_unused_bytes: IntGauge,
-    /// Memory reserved, by what for.
+    /// Reserved memory, by purpose.
     pub memory_bytes: IntGaugeVec,
-    /// How much may be reserved, by what for.
+    /// The memory budget, by purpose.
     pub memory_max_bytes: IntGaugeVec,
     /// Score of the path to each vendor.
     pub path_score: IntGaugeVec,
     /// Probes of paths, by outcome.
     pub probes: IntCounterVec,
-    /// Links between vendors that failed, by the vendors on both ends.
+    /// Failed transfers between vendors, by source and destination vendor.
     pub links_failed: IntCounterVec,
-    /// Stored bytes that left this gateway for vendors: with a chain of hops each byte once.
+    /// Stored bytes that this gateway sent to vendors. A chain counts each byte once.
     pub uplink_bytes: IntCounter,
     /// Sessions opened.
     pub sessions: IntCounter,
-    /// Copies that vendors still had after they had signed them as erased.
-    pub erased_served: IntCounter,
-    /// Outcomes that had to be asked for.
+    /// Copies that vendors still had after signing a deletion receipt for them.
+    pub deleted_copies_served: IntCounter,
+    /// Commands whose outcome was unknown and had to be queried.
     pub outcomes_resolved: IntCounter,
-    /// Building blobs given up.
+    /// Blobs whose upload was abandoned.
     pub blobs_abandoned: IntCounter,
 }
 
@@ -97,7 +97,7 @@ fn counters(
     (label, values): (&str, &[&str]),
 ) -> Result<IntCounterVec, prometheus::Error> {
     let counters = IntCounterVec::new(Opts::new(name, help), &[label])?;
-    // Shown as 0 before anything happens: else the first time cannot be told from a start.
+    // Export each series as 0 from the start. Otherwise its first increment would look like a process start.
     for value in values {
         counters.with_label_values(&[*value]);
     }
@@ -122,12 +122,12 @@ fn gauges(
     Ok(gauges)
 }
 
-/// Only pairs of vendors between which something failed appear.
+/// Only pairs of vendors that have had a failure are exported.
 fn links(registry: &Registry) -> Result<IntCounterVec, prometheus::Error> {
     let links = IntCounterVec::new(
         Opts::new(
             "ullage_gateway_links_failed_total",
-            "Copies that did not come through from one vendor to the next, by the vendors on both ends.",
+            "Copies that could not be forwarded from one vendor to the next, by source and destination vendor.",
         ),
         &["from", "to"],
     )?;
@@ -139,18 +139,18 @@ impl Metrics {
     /// Registers all metrics of the data path.
     ///
     /// # Errors
-    /// When one of the names is registered already.
+    /// Fails if one of the names is already registered.
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         Ok(Self {
             chunks_stored: counter(
                 registry,
                 "ullage_gateway_chunks_stored_total",
-                "Chunks stored, those with fewer copies than their class wants among them.",
+                "Chunks stored, including under-replicated ones.",
             )?,
-            chunks_short: counter(
+            chunks_under_replicated: counter(
                 registry,
                 "ullage_gateway_chunks_short_total",
-                "Chunks stored with fewer copies than their class wants, because vendors were offline or slow.",
+                "Chunks stored under-replicated (with fewer copies than their class requires) because vendors were offline or slow.",
             )?,
             copies_abandoned: counter(
                 registry,
@@ -160,29 +160,33 @@ impl Metrics {
             transfers_queued: gauge(
                 registry,
                 "ullage_gateway_chunk_transfers_queued",
-                "Transfers of chunks that wait for capacity on a vendor's link.",
+                "Chunk transfers waiting for capacity on a vendor's network link.",
             )?,
-            chunks_failed: counter(registry, "ullage_gateway_chunks_failed_total", "Chunks given up.")?,
+            chunks_failed: counter(
+                registry,
+                "ullage_gateway_chunks_failed_total",
+                "Chunks that could not be stored.",
+            )?,
             copies_resent: counters(
                 registry,
                 "ullage_gateway_copies_resent_total",
-                "Copies sent again to another vendor, by why the try before failed.",
-                ("reason", &RESENT),
+                "Copies that were resent, by the reason why the previous attempt failed.",
+                ("reason", &RESEND_REASONS),
             )?,
-            receipts_refused: counter(
+            receipts_rejected: counter(
                 registry,
                 "ullage_gateway_receipts_refused_total",
-                "Receipts that did not verify or did not fit what was sent.",
+                "Receipts rejected because their signature was invalid or they did not match what was sent.",
             )?,
             sent_bytes: counter(
                 registry,
                 "ullage_gateway_sent_bytes_total",
-                "Stored bytes of copies that vendors receipted.",
+                "Stored bytes of the copies that vendors confirmed with a receipt.",
             )?,
             stored_bytes: counters(
                 registry,
                 "ullage_gateway_stored_bytes_total",
-                "Plaintext bytes of finalized bodies, by where they are.",
+                "Plaintext bytes of finalized bodies, by storage location.",
                 ("place", &["nowhere", "inline", "vendors"]),
             )?,
             read_bytes: counter(
@@ -194,74 +198,74 @@ impl Metrics {
                 registry,
                 "ullage_gateway_reads_total",
                 "Reads of copies, by outcome.",
-                ("outcome", &READS),
+                ("outcome", &READ_OUTCOMES),
             )?,
             hedges: counter(
                 registry,
                 "ullage_gateway_read_hedges_total",
-                "Reads tried at a second copy because the first was slow.",
+                "Reads hedged at a second copy because the first was slow.",
             )?,
             leases: counters(
                 registry,
                 "ullage_gateway_lease_requests_total",
-                "Provisional FATs asked for, by outcome.",
+                "Requests for leases (provisional FATs), by outcome.",
                 ("outcome", &["granted", "refused"]),
             )?,
             leases_open: gauge(
                 registry,
                 "ullage_gateway_leases_open",
-                "Open provisional FATs of this gateway.",
+                "Open leases (provisional FATs) of this gateway.",
             )?,
             lease_unused_bytes: gauge(
                 registry,
                 "ullage_gateway_lease_unused_bytes",
-                "Room in provisional FATs that is not used yet.",
+                "Unused space in this gateway's leases (provisional FATs).",
             )?,
             memory_bytes: gauges(
                 registry,
                 "ullage_gateway_memory_bytes",
-                "Memory reserved for bodies.",
+                "Memory reserved for request and response bodies, by direction.",
                 "way",
             )?,
             memory_max_bytes: gauges(
                 registry,
                 "ullage_gateway_memory_max_bytes",
-                "Memory that may be reserved for bodies.",
+                "Memory budget for request and response bodies, by direction.",
                 "way",
             )?,
             path_score: gauges(
                 registry,
                 "ullage_gateway_path_score",
-                "Score of the path to a vendor.",
+                "Score of the network path to a vendor.",
                 "vendor",
             )?,
             probes: counters(
                 registry,
                 "ullage_gateway_probes_total",
-                "Probes of paths to vendors, by outcome.",
+                "Probes of network paths to vendors, by outcome.",
                 ("outcome", &["answered", "lost", "unreached"]),
             )?,
             links_failed: links(registry)?,
             uplink_bytes: counter(
                 registry,
                 "ullage_gateway_uplink_bytes_total",
-                "Stored bytes that left this gateway for vendors.",
+                "Stored bytes that this gateway sent to vendors.",
             )?,
             sessions: counter(registry, "ullage_gateway_sessions_total", "Sessions opened.")?,
-            erased_served: counter(
+            deleted_copies_served: counter(
                 registry,
                 "ullage_gateway_erased_copies_served_total",
-                "Copies that vendors still had after they had signed them as erased.",
+                "Copies that vendors still had after signing a deletion receipt for them.",
             )?,
             outcomes_resolved: counter(
                 registry,
                 "ullage_gateway_outcomes_resolved_total",
-                "Unknown outcomes of commands that were asked for.",
+                "Commands whose outcome was unknown and had to be queried from the metadata service.",
             )?,
             blobs_abandoned: counter(
                 registry,
                 "ullage_gateway_blobs_abandoned_total",
-                "Building blobs given up.",
+                "Blobs whose upload was abandoned before it was finalized.",
             )?,
         })
     }

@@ -23,7 +23,8 @@ pub struct OidcFiles {
 
 /// The content of `oidc_token_file`.
 pub(crate) struct BearerToken {
-    /// Its `iss` claim without a trailing slash. No other issuer may see the token: it could act as the gateway with it.
+    /// The token's `iss` claim without a trailing slash. The token must not be sent to any other issuer,
+    /// which could use it to impersonate the gateway.
     pub(crate) issuer: String,
     pub(crate) text: Zeroizing<String>,
 }

@@ -1,5 +1,5 @@
-//! Who asks, as far as connections and trusted proxies tell it. A header is a proxy's word if the connection comes from one;
-//! from anybody else it is only text.
+//! Determines a request's client from its connection and from the headers of trusted proxies. `X-Forwarded-*`
+//! headers are ignored unless the connection comes from a trusted proxy.
 
 use http::HeaderMap;
 use serde::{Deserialize, Deserializer, de};
@@ -12,60 +12,62 @@ const FORWARDED_PROTO: &str = "x-forwarded-proto";
 /// The client of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Peer {
-    /// Its address; an IPv4 address is never written as one of IPv6.
+    /// An IPv4 address is never in IPv4-mapped IPv6 form.
     pub(crate) address: IpAddr,
-    /// Whether it speaks TLS.
+    /// Whether the client uses TLS.
     pub(crate) is_secure: bool,
-    /// Which version, if it does so with the gateway itself.
+    /// The TLS version, if the client's TLS connection terminates at the gateway.
     pub(crate) tls_version: Option<&'static str>,
 }
 
 impl Peer {
-    /// The scheme of the URLs that it asks for.
+    /// Returns the URL scheme that the client uses.
     pub(crate) fn scheme(self) -> &'static str {
         if self.is_secure { "https" } else { "http" }
     }
 }
 
-/// Addresses and networks of the proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` are believed.
+/// The addresses and networks of the proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` headers are
+/// trusted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrustedProxies(Vec<Network>);
 
 impl TrustedProxies {
-    /// From addresses and networks (`10.0.0.7`, `10.0.0.0/8`, `2001:db8::/32`). Blank ones count as none.
+    /// Parses addresses and networks (`10.0.0.7`, `10.0.0.0/8`, `2001:db8::/32`). Blank entries are ignored.
     ///
     /// # Errors
-    /// The first text that is neither.
+    /// Fails at the first invalid entry.
     pub fn parse<T: AsRef<str>>(texts: &[T]) -> Result<Self, String> {
         let texts = texts.iter().map(|text| text.as_ref().trim());
         let networks = texts.filter(|text| !text.is_empty()).map(|text| {
             let network = Network::parse(text);
-            network.ok_or_else(|| format!("{text:?} is neither an address nor a network, as 10.0.0.0/8 is"))
+            network.ok_or_else(|| format!("{text:?} is not an IP address or a network such as 10.0.0.0/8"))
         });
         networks.collect::<Result<_, _>>().map(Self)
     }
 
-    fn contain(&self, address: IpAddr) -> bool {
+    fn contains(&self, address: IpAddr) -> bool {
         self.0.iter().any(|network| network.contains(address))
     }
 
-    /// Who asks with `headers` on a connection with `peer`. Each proxy adds the address that it was called from at the
-    /// end, so they are read from there: the first that is no trusted proxy is the client.
+    /// Returns the client of a request with `headers` on a connection from `peer`. Each proxy appends the
+    /// address of its caller, so the list is read from right to left. The first address that is not a trusted
+    /// proxy is the client.
     pub(crate) fn client(&self, headers: &HeaderMap, peer: Peer) -> Peer {
-        if !self.contain(peer.address) {
+        if !self.contains(peer.address) {
             return peer;
         }
         let (mut address, mut hops) = (peer.address, 0);
-        for text in listed(headers, FORWARDED_FOR).into_iter().rev() {
-            // Some proxies write `unknown`: then the one who says so is the last who is known.
-            let Some(before) = address_of(text) else { break };
+        for text in header_list(headers, FORWARDED_FOR).into_iter().rev() {
+            // Some proxies write `unknown`. That proxy is then the last known hop.
+            let Some(before) = parse_address(text) else { break };
             (address, hops) = (before, hops + 1);
-            if !self.contain(address) {
+            if !self.contains(address) {
                 break;
             }
         }
-        // Proxies that add to this list say for each address how it called; others pass one word on.
-        let schemes = listed(headers, FORWARDED_PROTO);
+        // Some proxies append a scheme for each address, and others pass a single scheme through.
+        let schemes = header_list(headers, FORWARDED_PROTO);
         let of_client = schemes.len().saturating_sub(usize::max(hops, 1));
         let scheme = schemes.get(of_client);
         Peer {
@@ -83,18 +85,19 @@ impl<'de> Deserialize<'de> for TrustedProxies {
     }
 }
 
-/// The elements of a list that may stand in several headers of one name.
-fn listed<'a>(headers: &'a HeaderMap, name: &str) -> Vec<&'a str> {
+/// Returns the elements of a comma-separated list, which may be split across several headers with the same
+/// name.
+fn header_list<'a>(headers: &'a HeaderMap, name: &str) -> Vec<&'a str> {
     let lines = headers.get_all(name).iter();
-    // What is no text is an element that nobody can read.
+    // Treat a value that is not text as a single unparsable element.
     let lines = lines.map(|line| line.to_str().unwrap_or("?"));
     lines.flat_map(|line| line.split(',')).map(str::trim).collect()
 }
 
-/// An address as proxies write it: alone or with a port, in brackets or without.
-fn address_of(text: &str) -> Option<IpAddr> {
-    let alone = text.strip_prefix('[').and_then(|text| text.strip_suffix(']'));
-    let address = alone.unwrap_or(text).parse::<IpAddr>().ok();
+/// Parses an address as proxies write it, with or without a port and brackets.
+fn parse_address(text: &str) -> Option<IpAddr> {
+    let unbracketed = text.strip_prefix('[').and_then(|text| text.strip_suffix(']'));
+    let address = unbracketed.unwrap_or(text).parse::<IpAddr>().ok();
     let address = address.or_else(|| text.parse::<SocketAddr>().ok().map(|with_port| with_port.ip()));
     address.map(|address| address.to_canonical())
 }
@@ -112,7 +115,8 @@ mod tests {
         }
     }
 
-    /// Who `from` is taken for when it sends these headers, with proxies at 10.0.0.0/8 and 2001:db8::1.
+    /// Returns the client that is inferred when `from` sends `headers`, with trusted proxies at 10.0.0.0/8
+    /// and 2001:db8::1.
     fn client(from: &str, headers: &[(&'static str, &str)]) -> Peer {
         let mut map = HeaderMap::new();
         for (name, value) in headers {
@@ -126,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rightmost_address_that_is_no_proxy_counts() {
+    fn client_is_rightmost_address_that_is_not_a_trusted_proxy() {
         for (listed, expected) in [
             (&["192.0.2.7"][..], "192.0.2.7"),
             (&["203.0.113.1, 192.0.2.7"], "192.0.2.7"),
@@ -135,13 +139,13 @@ mod tests {
                 &["203.0.113.1", "192.0.2.7", "10.1.1.1 ,2001:db8::1"],
                 "192.0.2.7",
             ),
-            // All of them are proxies: the first began it.
+            // All addresses are proxies, so the first one originated the request.
             (&["10.3.3.3,10.1.1.1"], "10.3.3.3"),
             (&["192.0.2.7:4711"], "192.0.2.7"),
             (&["[2001:db8::2]:4711"], "2001:db8::2"),
             (&["[2001:db8::2]"], "2001:db8::2"),
             (&["::ffff:192.0.2.7"], "192.0.2.7"),
-            // Nobody knows who called 10.1.1.1.
+            // The caller of 10.1.1.1 is unknown.
             (&["192.0.2.7, unknown, 10.1.1.1"], "10.1.1.1"),
             (&["192.0.2.7, "], "10.0.0.1"),
             (&[], "10.0.0.1"),
@@ -156,15 +160,16 @@ mod tests {
     }
 
     #[test]
-    fn the_scheme_is_the_clients_own() {
+    fn scheme_is_taken_from_the_client_hop() {
         for (addresses, schemes, expected) in [
             ("192.0.2.7", "https", true),
             ("192.0.2.7", "HTTPS", true),
             ("192.0.2.7", "http", false),
-            // The client's own word, and the proxy's after it.
+            // The client sent its own value, and the proxy appended the real one.
             ("192.0.2.7", "https, http", false),
             ("192.0.2.7", "http, https", true),
-            // TLS ends at the first of two proxies: each adds a word, or the second passes the first's on.
+            // TLS terminates at the first of two proxies. Either each appends a value, or the second passes
+            // the first one's through.
             ("192.0.2.7, 10.1.1.1", "https, http", true),
             ("192.0.2.7, 10.1.1.1", "https", true),
         ] {
@@ -175,10 +180,10 @@ mod tests {
     }
 
     #[test]
-    fn nobody_else_is_believed() {
+    fn ignores_forwarded_headers_from_untrusted_peers() {
         let headers = [("x-forwarded-for", "10.0.0.1"), ("x-forwarded-proto", "https")];
-        for stranger in ["192.0.2.7", "2001:db8::2"] {
-            assert_eq!(client(stranger, &headers), peer(stranger, false));
+        for untrusted in ["192.0.2.7", "2001:db8::2"] {
+            assert_eq!(client(untrusted, &headers), peer(untrusted, false));
         }
         let mut map = HeaderMap::new();
         map.insert("x-forwarded-for", HeaderValue::from_static("192.0.2.7"));
@@ -187,10 +192,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_network_is_refused() {
+    fn rejects_invalid_proxy_addresses() {
         for text in ["proxy-1", "10.0.0.0/33", "10.0.0", "10.0.0.1:80"] {
-            let refused = TrustedProxies::parse(&[text]).unwrap_err();
-            assert!(refused.contains(text), "{refused}");
+            let error = TrustedProxies::parse(&[text]).unwrap_err();
+            assert!(error.contains(text), "{error}");
         }
     }
 }

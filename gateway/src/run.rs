@@ -1,5 +1,5 @@
-//! The gateway as a process: its secrets, its certificate, its connections, its session, its listeners; started in
-//! the order in which they need each other, stopped in the other.
+//! Runs the gateway as a process. Its secrets, certificate, connections, session and listeners are started in
+//! dependency order, and stopped in reverse.
 
 use crate::api::context::{CurrentRootKeys, Readiness, RootKeys, StoreSlot};
 use crate::cluster::instance::Instance;
@@ -10,7 +10,7 @@ use crate::environment::{Clock, Randomness, SystemClock, SystemRandomness};
 use crate::error::Error;
 use crate::http::{Listeners, ServerParts, ServerSettings};
 use crate::kek::Kek;
-use crate::limits::{CONNECT_WAIT, END_SESSION_WAIT, START_PAUSE, START_SAID_EVERY};
+use crate::limits::{CONNECT_TIMEOUT, END_SESSION_TIMEOUT, STARTUP_LOG_INTERVAL, STARTUP_RETRY_DELAY};
 use crate::metrics::Metrics;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, OptionFuture};
@@ -30,23 +30,20 @@ use ullage_transport::expiry;
 use ullage_transport::identity::Identity;
 use ullage_transport::network::{Network, TokioNetwork, bind};
 
-/// What a process gives its gateway, so that a simulator can give something else.
+/// The gateway's external dependencies, which a simulator can replace.
 #[derive(Clone, Debug)]
 pub struct Environment {
-    /// Towards the other services. The listeners for clients are the machine's own.
+    /// The network to the other services. The client listeners always use real sockets.
     pub network: Arc<dyn Network>,
-    /// Clocks.
     pub clock: Arc<dyn Clock>,
-    /// Randomness.
     pub random: Arc<dyn Randomness>,
-    /// Where metrics are registered.
     pub registry: Registry,
     /// Root keys that the process may replace while the gateway runs. `None` uses those of the settings.
     pub root_keys: Option<CurrentRootKeys>,
 }
 
 impl Environment {
-    /// The machine's. To be called within a tokio runtime.
+    /// Returns the real environment. Must be called within a tokio runtime.
     #[must_use]
     pub fn real() -> Self {
         Self {
@@ -59,11 +56,12 @@ impl Environment {
     }
 }
 
-/// Runs a gateway until `stop`, then ends it in good order: requests in progress end, the session gives its room
-/// back. Listens at once; S3 answers 503 until the metadata service has answered.
+/// Runs a gateway until `stop` is cancelled, and then shuts down gracefully: requests in progress finish, and
+/// the session releases its leased space. The gateway listens immediately, but S3 returns 503 until the
+/// metadata service has responded.
 ///
 /// # Errors
-/// When settings, files or addresses cannot be used; or when the cluster's data was sealed under another key.
+/// Fails if a setting, file or address cannot be used, or if the cluster's data was sealed under another KEK.
 pub fn run(
     config: GatewayConfig,
     environment: Environment,
@@ -83,10 +81,10 @@ pub fn run(
             Some(data) => Instance::persistent(data, &*environment.random)?,
             None => Instance::ephemeral(&*environment.random),
         };
-        let mut connected = connect(&secret, &config.metad, instance.number(), &environment)?;
+        let mut connections = connect(&secret, &config.metad, instance.number(), &environment)?;
         if let Some(listen) = config.vendor_listen {
             let (listen, advertise) = (listen.to_string(), &config.vendor_advertise);
-            connected
+            connections
                 .open_vendor_port(&listen, advertise, &environment)
                 .await?;
         }
@@ -98,55 +96,59 @@ pub fn run(
         let (slot, ready) = (StoreSlot::default(), Readiness::default());
         let parts = ServerParts {
             store: slot.clone(),
-            local_fats: Arc::new(connected.agents.clone()),
+            local_fats: Arc::new(connections.agents.clone()),
             registry: environment.registry.clone(),
             ready: ready.clone(),
             clock: Arc::clone(&environment.clock),
             random: Arc::clone(&environment.random),
         };
         let metrics = Metrics::register(&environment.registry).and_then(|metrics| {
-            expiry::register_credentials_expiry(&environment.registry, "gateway", &connected.credentials)?;
+            expiry::register_credentials_expiry(&environment.registry, "gateway", &connections.credentials)?;
             Ok(metrics)
         });
         let metrics = metrics.map_err(|error| Error::Config(error.to_string()))?;
         let store = StoreParts {
             name: format!("{} {:08x}", config.listen, instance.number() >> 32),
-            metad: Arc::<NetworkMetad>::clone(&connected.metad) as _,
-            agents: Arc::new(connected.agents.clone()),
+            metad: Arc::<NetworkMetad>::clone(&connections.metad) as _,
+            agents: Arc::new(connections.agents.clone()),
             clock: Arc::clone(&environment.clock),
             random: Arc::clone(&environment.random),
             kek,
             metrics,
             config: config.clone(),
         };
-        tracing::info!(s3 = %config.listen, admin = %config.admin_listen, "the gateway listens");
+        tracing::info!(s3 = %config.listen, admin = %config.admin_listen, "the gateway is listening");
         let stop_serving = CancellationToken::new();
         let served = CancellationToken::new();
         let serving = async {
             let _ended = served.clone().drop_guard();
             crate::http::run(listeners, settings, parts, stop_serving.clone()).await
         };
-        let life = live(store, &slot, &ready, &stop, &stop_serving);
-        // Requests need the other services until they have ended.
-        let upkeep = connected.upkeep(served.clone());
-        let (served, lived, ()) = tokio::join!(serving, life, upkeep);
+        let store_task = run_store(store, &slot, &ready, &stop, &stop_serving);
+        // Keep the connections to the other services alive until all requests have finished.
+        let background = connections.run_background(served.clone());
+        let (served, store_result, ()) = tokio::join!(serving, store_task, background);
         served.map_err(|error| Error::Config(error.to_string()))?;
-        // Requests have ended: now the session may.
+        // All requests have finished, so the session can be closed.
         if let Some(store) = slot.get() {
-            match tokio::time::timeout(END_SESSION_WAIT, store.shutdown()).await {
+            match tokio::time::timeout(END_SESSION_TIMEOUT, store.shutdown()).await {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::warn!(%error, "the session was not ended; it ends by itself"),
+                Ok(Err(error)) => {
+                    tracing::warn!(%error, "cannot close the gateway's session; it will expire automatically")
+                }
                 Err(_) => {
-                    tracing::warn!("the metadata service did not answer in time; the session ends by itself")
+                    tracing::warn!(
+                        "timed out closing the gateway's session with the metadata service; it will expire automatically"
+                    )
                 }
             }
         }
-        lived
+        store_result
     })
 }
 
-/// Opens the store, says that the gateway is ready, and waits for the end; then the listeners are to end.
-async fn live(
+/// Opens the store, marks the gateway as ready and waits for `stop`. Then signals the listeners to shut down.
+async fn run_store(
     parts: StoreParts,
     slot: &StoreSlot,
     ready: &Readiness,
@@ -158,7 +160,7 @@ async fn live(
         () = stop.cancelled() => Ok(None),
         opened = open_store(parts) => opened.map(Some),
     };
-    let lived = match opened {
+    let result = match opened {
         Ok(None) => Ok(()),
         Ok(Some(store)) => {
             slot.fill(store);
@@ -170,18 +172,18 @@ async fn live(
         Err(error) => Err(error),
     };
     stop_serving.cancel();
-    lived
+    result
 }
 
-/// Opens the session, however long the metadata service takes to answer.
+/// Opens the session, retrying for as long as the metadata service is unavailable.
 async fn open_store(parts: StoreParts) -> Result<Arc<Store>, Error> {
-    let mut said: Option<Instant> = None;
+    let mut last_logged: Option<Instant> = None;
     loop {
         let error = match Store::start(parts.clone()).await {
             Ok(store) => return Ok(Arc::new(store)),
             Err(error) => error,
         };
-        let may_pass = matches!(
+        let is_transient = matches!(
             error,
             Error::Unavailable(_)
                 | Error::SlowDown(_)
@@ -189,57 +191,56 @@ async fn open_store(parts: StoreParts) -> Result<Arc<Store>, Error> {
                 | Error::SessionLost
                 | Error::Rejected(Rejection::Cluster(_))
         );
-        if !may_pass {
+        if !is_transient {
             return Err(error);
         }
-        if said.is_none_or(|said| said.elapsed() >= START_SAID_EVERY) {
-            tracing::warn!(%error, "the metadata service does not answer yet; S3 answers 503 until it does");
-            said = Some(Instant::now());
+        if last_logged.is_none_or(|last_logged| last_logged.elapsed() >= STARTUP_LOG_INTERVAL) {
+            tracing::warn!(%error, "waiting for the metadata service; S3 requests return 503 until it responds");
+            last_logged = Some(Instant::now());
         }
-        tokio::time::sleep(START_PAUSE).await;
+        tokio::time::sleep(STARTUP_RETRY_DELAY).await;
     }
 }
 
 /// A gateway's connections to the other services.
 #[derive(Debug)]
-pub struct Connected {
-    /// To the metadata service.
+pub struct ClusterConnections {
     pub metad: Arc<NetworkMetad>,
-    /// To vendor agents.
     pub agents: NetworkAgents,
     vendor_port: Mutex<Option<VendorPort>>,
     credentials: Credentials,
-    authority: Arc<CertificateAuthority>,
+    ca: Arc<CertificateAuthority>,
     clock: Arc<dyn Clock>,
 }
 
-/// Issues this process a certificate that names `instance`. Nothing is called yet.
+/// Issues this process a certificate for `instance`, and creates the clients. No connection is opened yet.
 ///
 /// # Errors
-/// When the certificate cannot be made, or no address is given.
+/// Fails if the certificate cannot be issued, or if `metad` is empty.
 pub fn connect(
     secret: &ClusterSecret,
     metad: &[String],
     instance: u64,
     environment: &Environment,
-) -> Result<Connected, Error> {
+) -> Result<ClusterConnections, Error> {
     if metad.is_empty() {
-        return Err(Error::Config("metad names no address".to_owned()));
+        return Err(Error::Config(
+            "the metad setting is empty: specify the address of at least one metadata node".to_owned(),
+        ));
     }
     let untrusted =
         |error: ullage_transport::certificate_authority::TrustError| Error::Config(error.to_string());
-    let authority = Arc::new(CertificateAuthority::derive(secret).map_err(untrusted)?);
+    let ca = Arc::new(CertificateAuthority::derive(secret).map_err(untrusted)?);
     let now = wall(&*environment.clock);
-    let credentials =
-        Credentials::issued_by(&authority, Identity::Gateway(instance), now).map_err(untrusted)?;
-    let judging = Arc::clone(&environment.clock);
-    let credentials = credentials.with_wall_clock(Arc::new(move || wall(&*judging)));
+    let credentials = Credentials::issued_by(&ca, Identity::Gateway(instance), now).map_err(untrusted)?;
+    let validity_clock = Arc::clone(&environment.clock);
+    let credentials = credentials.with_wall_clock(Arc::new(move || wall(&*validity_clock)));
     let limits = ClientLimits {
-        connect: CONNECT_WAIT,
+        connect: CONNECT_TIMEOUT,
         ..ClientLimits::default()
     };
     let client = Client::new(Arc::clone(&environment.network), credentials.clone(), limits);
-    Ok(Connected {
+    Ok(ClusterConnections {
         metad: Arc::new(NetworkMetad::new(
             client.clone(),
             metad.to_vec(),
@@ -253,17 +254,17 @@ pub fn connect(
         ),
         vendor_port: Mutex::default(),
         credentials,
-        authority,
+        ca,
         clock: Arc::clone(&environment.clock),
     })
 }
 
-impl Connected {
+impl ClusterConnections {
     /// Listens for vendors at `listen`, and announces `advertise`, or the bound address if that is empty.
-    /// [`Connected::upkeep`] serves the port.
+    /// [`ClusterConnections::run_background`] serves the port.
     ///
     /// # Errors
-    /// When the address cannot be bound.
+    /// Fails if the address cannot be bound.
     pub async fn open_vendor_port(
         &mut self,
         listen: &str,
@@ -282,12 +283,13 @@ impl Connected {
         Ok(())
     }
 
-    /// Keeps the certificate and the addresses of the metadata nodes fresh, and serves the vendor port, until `stop`.
-    pub fn upkeep(&self, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    /// Renews the certificate, refreshes the addresses of the metadata nodes and serves the vendor port,
+    /// until `stop` is cancelled.
+    pub fn run_background(&self, stop: CancellationToken) -> BoxFuture<'static, ()> {
         let clock = Arc::clone(&self.clock);
         let renewing = keep_issued(
             self.credentials.clone(),
-            Arc::clone(&self.authority),
+            Arc::clone(&self.ca),
             Arc::new(move || wall(&*clock)),
             stop.clone(),
         );
@@ -317,10 +319,11 @@ fn wall(clock: &dyn Clock) -> std::time::SystemTime {
 }
 
 fn required<'a>(key: &'static str, file: Option<&'a Path>) -> Result<&'a Path, Error> {
-    file.ok_or_else(|| Error::Config(format!("{key} is missing")))
+    file.ok_or_else(|| Error::Config(format!("the required setting {key} is missing")))
 }
 
-/// Returns the root keys of `config`. All gateways of a cluster have the same root keys, so none makes its own.
+/// Returns the root keys of `config`. All gateways of a cluster must have the same root keys, so a gateway
+/// never generates its own.
 ///
 /// # Errors
 /// `Error::Config` if either key is missing.
@@ -332,13 +335,16 @@ pub fn root_keys(config: &GatewayConfig) -> Result<CurrentRootKeys, Error> {
         }
         .into()),
         _ => Err(Error::Config(
-            "root_access_key and root_secret_key are missing: they are the same at all gateways of a cluster"
+            "root_access_key and root_secret_key are required, and must be the same on all gateways of a cluster"
                 .to_owned(),
         )),
     }
 }
 
 fn listen(key: &'static str, address: SocketAddr) -> Result<TcpListener, Error> {
-    bind::tcp(address)
-        .map_err(|error| Error::Config(format!("{key} = {address}: cannot listen there: {error}")))
+    bind::tcp(address).map_err(|error| {
+        Error::Config(format!(
+            "{key} = {address}: cannot listen on this address: {error}"
+        ))
+    })
 }

@@ -1,4 +1,5 @@
-//! The one place where the data path's errors become S3 errors. Each is logged here, if it needs to be.
+//! The only place where data path errors are converted to S3 errors. They are also logged here, where
+//! necessary.
 
 use crate::error::{Error, METAD_OVERLOADED};
 use tracing::{error, warn};
@@ -9,37 +10,36 @@ use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_s3_protocol::refusal::Refusal;
 use ullage_s3_protocol::{ErrorCode, S3Error};
 
-/// The answer to an error of the data path. What a client cannot help is logged here, once.
+/// Converts a data path error to an S3 error. Errors that the client cannot fix are logged here, once.
 ///
-/// What may or may not have been done is always InternalError: a client that asks again must never be told
-/// that its own success stands in its way.
+/// A request with an unknown outcome always returns InternalError. A client that retries must never get a
+/// conflict error that its own earlier success caused.
 pub(crate) fn s3_error(error: Error) -> S3Error {
     match error {
-        Error::Rejected(rejection) => of_rejection(&rejection),
+        Error::Rejected(rejection) => from_rejection(&rejection),
         Error::StaleSettings => S3Error::new(
             ErrorCode::OperationAborted,
             "The settings of the bucket or user kept changing during the request. Try again.",
         ),
-        Error::NoRoom(reason) => {
-            warn!(reason, "no room for a write");
+        Error::NoSpace(reason) => {
+            warn!(reason, "write failed: insufficient space");
             S3Error::new(
                 ErrorCode::InsufficientStorage,
                 format!(
-                    "The store has no room for this object now: {reason}. Reads and deletes go on; room comes back after \
-                     deletes or with more vendors."
+                    "There is not enough space to store this object: {reason}. Reads and deletes still work. Delete objects, or ask the operator to add vendors."
                 ),
             )
         }
-        Error::VendorsAway(reason) => {
-            warn!(reason, "too few vendors are there for a write");
+        Error::VendorsOffline(reason) => {
+            warn!(reason, "write failed: too few vendors are online");
             S3Error::new(
                 ErrorCode::ServiceUnavailable,
-                "Too many of the servers that store objects are away. Nothing was stored. Try again later.",
+                "Too many of the servers that store objects are offline. Nothing was stored. Try again later.",
             )
             .with_cause(Refusal::Vendors)
         }
         Error::TrafficLimit(blob) => {
-            warn!(%blob, "a read needs a vendor that is at its monthly traffic limit");
+            warn!(%blob, "read failed: the required vendor has reached its monthly traffic limit");
             S3Error::new(
                 ErrorCode::ServiceUnavailable,
                 "A server that stores this object has reached its monthly traffic limit, and no other copy is \
@@ -52,33 +52,33 @@ pub(crate) fn s3_error(error: Error) -> S3Error {
         Error::SlowBody => ErrorCode::RequestTimeout.into(),
         Error::BodyLength { .. } => ErrorCode::IncompleteBody.into(),
         Error::Unavailable(reason) => {
-            warn!(reason, "the metadata service is not available");
+            warn!(reason, "the metadata service is unavailable");
             ErrorCode::ServiceUnavailable.into()
         }
         Error::NotStored(reason) => {
-            warn!(reason, "too few vendors stored a chunk");
+            warn!(reason, "write failed: too few vendors stored a chunk");
             S3Error::new(
                 ErrorCode::SlowDown,
-                "Too few vendors took their copies of the object in time. Nothing was stored. Try again later.",
+                "Too few vendors stored their copies of the object in time. Nothing was stored. Try again later.",
             )
             .with_cause(Refusal::Vendors)
         }
         Error::SessionLost
         | Error::OutcomeUnknown(_)
         | Error::Unreadable { .. }
-        | Error::Cut(_)
+        | Error::ReadAborted(_)
         | Error::WrongKek(_)
         | Error::Kek(_)
         | Error::Crypt(_)
         | Error::Config(_)
-        | Error::UnexpectedAnswer(_) => {
-            error!(%error, "a request failed");
+        | Error::UnexpectedResponse(_) => {
+            error!(%error, "request failed with an internal error");
             ErrorCode::InternalError.into()
         }
     }
 }
 
-fn of_rejection(rejection: &Rejection) -> S3Error {
+fn from_rejection(rejection: &Rejection) -> S3Error {
     match rejection {
         Rejection::NoSuchBucket => ErrorCode::NoSuchBucket.into(),
         Rejection::BucketExists { .. } => ErrorCode::BucketAlreadyExists.into(),
@@ -99,12 +99,11 @@ fn of_rejection(rejection: &Rejection) -> S3Error {
             .with("MinSizeAllowed", limits::PART_BYTES_MIN.to_string())
             .with("PartNumber", number.to_string()),
         Rejection::Size(what) => {
-            S3Error::new(ErrorCode::InvalidRequest, format!("The object's size: {what}."))
+            S3Error::new(ErrorCode::InvalidRequest, format!("Invalid object size: {what}."))
         }
         Rejection::NoSuchClass(class) if BUILT_IN.contains(&class.as_str()) => S3Error::new(
             ErrorCode::InvalidStorageClass,
-            "This storage class can be used when the operator has defined it, or has finalized the upgrade of this store: \
-             `ullage admin upgrade finalize`.",
+            "This storage class is not available until the operator defines it, or finalizes the upgrade with `ullage admin upgrade finalize`.",
         )
         .with("StorageClassRequested", class),
         Rejection::NoSuchClass(class) => {
@@ -115,33 +114,33 @@ fn of_rejection(rejection: &Rejection) -> S3Error {
         Rejection::WindowFull => S3Error::from(ErrorCode::SlowDown).with_cause(Refusal::Metad),
         Rejection::PartsChanged => S3Error::new(
             ErrorCode::OperationAborted,
-            "Parts of the upload kept changing while it was completed. Try again.",
+            "The parts of the upload kept changing while it was being completed. Try again.",
         ),
         Rejection::SourceChanged => S3Error::new(
             ErrorCode::OperationAborted,
-            "The source of the copy kept changing while it was copied. Try again.",
+            "The source object kept changing while it was being copied. Try again.",
         ),
-        // Nothing was done: the copies lie where the rule of a moment ago wanted them.
+        // Nothing was committed. The copies were placed under a rule that has just changed.
         Rejection::Placement(reason) => {
             warn!(
                 reason,
-                "the copies of an object do not keep the rule of its class"
+                "write failed: the object's copies do not satisfy the placement rule of its class"
             );
             S3Error::new(
                 ErrorCode::ServiceUnavailable,
-                "The storage class or one of its vendors changed while the object was stored. Try again.",
+                "The storage class or one of its vendors changed while the object was being stored. Try again.",
             )
         }
-        // Where bytes are copied without being read, that is the case in which they are read after all.
+        // A copy by reference handles this rejection by falling back to reading the data.
         Rejection::TooManyExtents => S3Error::new(
             ErrorCode::InvalidRequest,
-            "The source of the copy consists of too many pieces.",
+            "The copy source consists of too many extents.",
         ),
         Rejection::TooManyReferences => S3Error::new(
             ErrorCode::InvalidRequest,
-            "The bytes were copied too often already. Store them again.",
+            "The source data has been copied too many times. Upload it again.",
         ),
-        Rejection::Reservation { reservation, problem } => of_reservation(*reservation, problem),
+        Rejection::Reservation { reservation, problem } => from_reservation_problem(*reservation, problem),
         Rejection::Identity(problem) => problem.into(),
         Rejection::Encryption(problem) => problem.into(),
         Rejection::Lifecycle(problem) => problem.into(),
@@ -166,13 +165,13 @@ fn of_rejection(rejection: &Rejection) -> S3Error {
         | Rejection::NotInlined(_)
         | Rejection::Blob(..)
         | Rejection::UserExists(_) => {
-            error!(%rejection, "the metadata service refused what a gateway should not ask");
+            error!(%rejection, "the metadata service returned an unexpected rejection for an S3 request");
             ErrorCode::InternalError.into()
         }
     }
 }
 
-fn of_reservation(reservation: ReservationId, problem: &ReservationProblem) -> S3Error {
+fn from_reservation_problem(reservation: ReservationId, problem: &ReservationProblem) -> S3Error {
     let code = match problem {
         ReservationProblem::Unknown => ErrorCode::NoSuchReservation,
         ReservationProblem::Foreign => ErrorCode::AccessDenied,
@@ -195,8 +194,8 @@ mod tests {
     use ullage_protocol::metad::MetadError;
 
     #[test]
-    fn fullness_and_overload_are_told_apart() {
-        assert_eq!(s3_error(Error::NoRoom(String::new())).status().as_u16(), 507);
+    fn distinguishes_insufficient_space_from_overload() {
+        assert_eq!(s3_error(Error::NoSpace(String::new())).status().as_u16(), 507);
         assert_eq!(s3_error(Error::SlowDown("x")).code(), ErrorCode::SlowDown);
         let moved = Rejection::Placement(String::new());
         assert_eq!(
@@ -208,13 +207,16 @@ mod tests {
     }
 
     #[test]
-    fn one_status_has_its_causes_told_apart() {
+    fn distinguishes_causes_that_share_a_status() {
         let refusal = |error| s3_error(error).refusal();
-        assert_eq!(refusal(Error::VendorsAway(String::new())), Some(Refusal::Vendors));
+        assert_eq!(
+            refusal(Error::VendorsOffline(String::new())),
+            Some(Refusal::Vendors)
+        );
         assert_eq!(refusal(Error::Unavailable(String::new())), Some(Refusal::Metad));
         assert_eq!(refusal(MetadError::Overloaded.into()), Some(Refusal::Metad));
         assert_eq!(
-            refusal(Error::SlowDown("memory is used up")),
+            refusal(Error::SlowDown("memory is exhausted")),
             Some(Refusal::Memory)
         );
         assert_eq!(

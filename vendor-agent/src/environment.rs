@@ -157,10 +157,10 @@ impl MonotonicClock for SystemClock {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetadError {
     /// The service is unreachable or has no leader. The caller should retry.
-    #[error("metadata service unavailable: {0}")]
+    #[error("unavailable: {0}")]
     Unavailable(String),
     /// The service rejects this agent, and retrying does not help.
-    #[error("request rejected: {0}")]
+    #[error("rejected: {0}")]
     Refused(String),
     /// The vendor was permanently removed.
     #[error("{0} was removed from the cluster")]

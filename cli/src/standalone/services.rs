@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use ullage_gateway::api::context::{Readiness, RootKeys};
 use ullage_gateway::data::store::{Store, StoreParts};
 use ullage_gateway::environment::{SystemClock, SystemRandomness};
-use ullage_gateway::http::{Ending, Listeners, ServerParts, ServerSettings};
+use ullage_gateway::http::{Listeners, ServerParts, ServerSettings, ShutdownTiming};
 use ullage_gateway::kek::Kek;
 use ullage_gateway::metrics::Metrics;
 use ullage_metad::config::MetadConfig;
@@ -48,7 +48,7 @@ pub struct Services {
     tasks: JoinSet<anyhow::Result<()>>,
     stop_agents: watch::Sender<bool>,
     stop_server: CancellationToken,
-    shutdown_timing: Ending,
+    shutdown_timing: ShutdownTiming,
     addresses: (SocketAddr, SocketAddr),
 }
 
@@ -73,7 +73,7 @@ impl Services {
         };
         let server_settings = ServerSettings::new(settings.gateway.clone(), root.into())
             .map_err(|error| BadConfiguration(error.to_string()))?;
-        let shutdown_timing = server_settings.ending;
+        let shutdown_timing = server_settings.shutdown_timing;
         let kek = Kek::read(&layout.kek()).context("cannot read the key-encryption key (KEK)")?;
         let registry = process_metrics::registry("standalone")?;
         let memory = IndexMemory::new(DATABASE_MEMORY);
@@ -166,7 +166,7 @@ impl Services {
         let drained = async {
             while self.tasks.len() > self.agents.all().len() && self.tasks.join_next().await.is_some() {}
         };
-        if tokio::time::timeout(self.shutdown_timing.longest(), drained)
+        if tokio::time::timeout(self.shutdown_timing.total(), drained)
             .await
             .is_err()
         {

@@ -1,7 +1,7 @@
 //! Reservations as they are presented to callers of the S3 and admin APIs: the requested amount, and the
 //! resulting provisional FAT.
 
-use crate::data::store::{Reserve, Store};
+use crate::data::store::{ReserveSpaceRequest, Store};
 use crate::error::Error;
 use std::collections::BTreeMap;
 use ullage_model::cluster_time::ClusterTime;
@@ -121,7 +121,7 @@ impl Reservation {
 /// # Errors
 /// Fails if the metadata service does not respond.
 pub(crate) async fn list(store: &Store, owner: Option<UserId>) -> Result<Vec<Reservation>, Error> {
-    load(store, owner, None).await
+    views(store, owner, None).await
 }
 
 /// Returns one reservation, which must belong to `user` unless that is the root user.
@@ -134,7 +134,7 @@ pub(crate) async fn show(
     user: UserId,
     reservation: ReservationId,
 ) -> Result<Reservation, Error> {
-    let found = load(store, None, Some(reservation)).await?.pop();
+    let found = views(store, None, Some(reservation)).await?.pop();
     match found {
         None => Err(ReservationProblem::Unknown.of(reservation).into()),
         Some(found) if found.user != user.0 && user != UserId::default() => {
@@ -149,13 +149,13 @@ pub(crate) async fn show(
 /// # Errors
 /// `NoRoom` if there is not enough space. Also fails if the metadata service rejects the request or does not
 /// respond.
-pub(crate) async fn make(store: &Store, reserve: Reserve) -> Result<Reservation, Error> {
+pub(crate) async fn reserve_space(store: &Store, reserve: ReserveSpaceRequest) -> Result<Reservation, Error> {
     let owner = reserve.owner;
     let id = store.reserve(reserve).await?;
     show(store, owner, id).await
 }
 
-async fn load(
+async fn views(
     store: &Store,
     owner: Option<UserId>,
     only: Option<ReservationId>,
@@ -164,10 +164,10 @@ async fn load(
     let vendors = store.vendors().await?.into_iter();
     let names = vendors.map(|(row, _)| (row.vendor, row.name)).collect();
     let now = UnixMs(store.wall().0);
-    let load = states
+    let views = states
         .into_iter()
         .map(|state| Reservation::new(state, (cluster_now, now), &names));
-    Ok(load.collect())
+    Ok(views.collect())
 }
 
 /// Parses a reservation's name, either as it is displayed or as a bare number.

@@ -10,7 +10,7 @@ use crate::api::limits::{
     SELECT_PAGE_MEMORY, SELECT_RESERVE_PAGE_MEMORY, SELECT_RESERVE_SHARES, SELECT_RESERVE_SLOTS, SELECT_SLOTS,
 };
 use crate::error::Error;
-use crate::limits::{ADMISSION_QUEUE, ADMISSION_WAIT};
+use crate::limits::{ADMISSION_QUEUE, ADMISSION_TIMEOUT};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
@@ -46,11 +46,11 @@ impl SelectSlots {
     /// Waits for a slot.
     ///
     /// # Errors
-    /// `SlowDown` after [`ADMISSION_WAIT`], or immediately if the tenant already has [`ADMISSION_QUEUE`]
+    /// `SlowDown` after [`ADMISSION_TIMEOUT`], or immediately if the tenant already has [`ADMISSION_QUEUE`]
     /// requests waiting.
     pub(crate) async fn admit(&self, tenant: Tenant) -> Result<Slot, Error> {
         let (slot, started) = self.enqueue(tenant).ok_or(Error::SlowDown(BUSY))?;
-        match tokio::time::timeout(ADMISSION_WAIT, started).await {
+        match tokio::time::timeout(ADMISSION_TIMEOUT, started).await {
             Ok(Ok(())) => Ok(slot),
             Ok(Err(_)) | Err(_) => Err(Error::SlowDown(BUSY)),
         }

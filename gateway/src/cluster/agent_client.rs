@@ -20,7 +20,7 @@ pub type StoredStream = BoxStream<'static, Result<Bytes, ChunkRejection>>;
 
 /// The result of probing the path to a vendor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ProbeResult {
+pub struct PathMeasurement {
     pub round_trip: Duration,
     /// The number of routers on the path plus one for the final hop, if it could be measured.
     pub hops: Option<u8>,
@@ -85,7 +85,7 @@ pub trait AgentClient: Send + Sync + fmt::Debug {
     }
 
     /// Measures the path to `to`. Returns `None` if there is no path to measure.
-    fn probe(&self, _to: VendorId) -> Option<BoxFuture<'static, Result<ProbeResult, ChunkRejection>>> {
+    fn probe(&self, _to: VendorId) -> Option<BoxFuture<'static, Result<PathMeasurement, ChunkRejection>>> {
         None
     }
 }

@@ -5,7 +5,7 @@ use crate::cluster::session::{GatewayContext, Session};
 use crate::cluster::session_keeper::SessionKeeper;
 use crate::error::Error;
 use crate::kek::Kek;
-use crate::limits::UPKEEP_EVERY;
+use crate::limits::SESSION_MAINTENANCE_INTERVAL;
 use std::sync::Arc;
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::KekId;
@@ -23,7 +23,7 @@ pub(super) async fn open_session(
     gateway: &str,
 ) -> Result<(OpenSessionReply, KekId), Error> {
     let mut last_error = Error::WrongKek(context.kek.id());
-    for (kek, kek_value) in context.kek.held() {
+    for (kek, kek_value) in context.kek.file_key_checks() {
         let request = OpenSessionRequest {
             gateway: gateway.to_owned(),
             kek,
@@ -69,7 +69,7 @@ async fn announce(session: &Session, next: Option<KekId>) -> Result<(), Error> {
 /// Announces the next key and follows the cluster's rotation until dropped. Returns at once if the KEK file
 /// has only one key.
 pub(crate) async fn follow_rotation(kek: Kek, keeper: Arc<SessionKeeper>) {
-    if kek.held().len() == 1 {
+    if kek.file_key_checks().len() == 1 {
         return;
     }
     let mut announced = None;
@@ -89,7 +89,7 @@ pub(crate) async fn follow_rotation(kek: Kek, keeper: Arc<SessionKeeper>) {
         if let Err(error) = round.await {
             tracing::warn!(%error, "cannot synchronize the key-encryption key rotation with the cluster; will retry");
         }
-        tokio::time::sleep(UPKEEP_EVERY).await;
+        tokio::time::sleep(SESSION_MAINTENANCE_INTERVAL).await;
     }
 }
 
@@ -100,10 +100,10 @@ async fn history(session: &Session) -> Result<Option<KekHistory>, Error> {
     let reply = session
         .query(Query::Encryption(EncryptionQuery::KekHistory))
         .await?;
-    if let QueryResponse::Encryption(answer) = reply.answer
-        && let EncryptionResponse::KekHistory(history) = *answer
+    if let QueryResponse::Encryption(response) = reply.answer
+        && let EncryptionResponse::KekHistory(history) = *response
     {
         return Ok(history);
     }
-    Err(Error::UnexpectedAnswer("the KEK history query"))
+    Err(Error::UnexpectedResponse("the KEK history query"))
 }

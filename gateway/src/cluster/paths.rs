@@ -20,7 +20,7 @@ mod score;
 
 pub use ranking::{AvoidReason, PathView, Ranking};
 
-use crate::limits::{HEDGE_AFTER, HEDGE_BETWEEN, PATIENCE};
+use crate::limits::{HEDGE_DELAY_DEFAULT, HEDGE_DELAY_RANGE, TRANSFER_STALL_TIMEOUT};
 use averages::{Averages, Mean, to_f64};
 use score::PeerBaseline;
 use std::collections::HashMap;
@@ -363,7 +363,7 @@ impl PathTable {
     /// the path's recent transfer times, within fixed limits.
     #[must_use]
     pub fn stall_timeout(&self, vendor: VendorId, direction: Direction) -> Duration {
-        let (initial, min, max) = PATIENCE;
+        let (initial, min, max) = TRANSFER_STALL_TIMEOUT;
         let p95 = self.p95(vendor, direction, TIMEOUT_SAMPLES_MIN);
         p95.map_or(initial, |p95| p95.saturating_mul(4).clamp(min, max))
     }
@@ -372,7 +372,9 @@ impl PathTable {
     #[must_use]
     pub fn hedge_after(&self, vendor: VendorId) -> Duration {
         let p95 = self.p95(vendor, Direction::Read, P95_SAMPLES);
-        p95.map_or(HEDGE_AFTER, |p95| p95.clamp(HEDGE_BETWEEN.0, HEDGE_BETWEEN.1))
+        p95.map_or(HEDGE_DELAY_DEFAULT, |p95| {
+            p95.clamp(HEDGE_DELAY_RANGE.0, HEDGE_DELAY_RANGE.1)
+        })
     }
 
     /// Forgets the vendors for which `should_keep` returns false, unless they have transfers in flight.

@@ -4,10 +4,10 @@
 //! A read registers before it looks up where its bytes are stored, and records the latest log index that the
 //! session has seen. Each session renewal reports the lowest such index. The metadata service deletes a copy
 //! only after every live session has reported an index past the point at which the copy became garbage. A
-//! read stops counting after [`READ_LIFE`], and must then register again. This module is pure apart from a
-//! lock.
+//! read stops counting after [`READ_REGISTRATION_TTL`], and must then register again. This module is pure
+//! apart from a lock.
 
-use crate::limits::READ_LIFE;
+use crate::limits::READ_REGISTRATION_TTL;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -62,7 +62,7 @@ impl Readers {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state
             .active
-            .retain(|_, began| now.saturating_sub(*began) < READ_LIFE);
+            .retain(|_, began| now.saturating_sub(*began) < READ_REGISTRATION_TTL);
         let latest = self.latest.load(Ordering::Acquire);
         state
             .active
@@ -75,7 +75,7 @@ impl Reader {
     /// Whether the registration has expired, so that it does not delay deletions any more.
     #[must_use]
     pub fn is_expired(&self, now: Duration) -> bool {
-        now.saturating_sub(self.began) >= READ_LIFE
+        now.saturating_sub(self.began) >= READ_REGISTRATION_TTL
     }
 }
 
@@ -89,7 +89,7 @@ impl Drop for Reader {
 #[cfg(test)]
 mod tests {
     use super::Readers;
-    use crate::limits::READ_LIFE;
+    use crate::limits::READ_REGISTRATION_TTL;
     use std::sync::Arc;
     use std::time::Duration;
 
@@ -104,7 +104,7 @@ mod tests {
         drop(first);
         assert_eq!(readers.observed_index(Duration::from_secs(2)), 9);
         readers.observe(12);
-        let late = Duration::from_secs(1) + READ_LIFE;
+        let late = Duration::from_secs(1) + READ_REGISTRATION_TTL;
         assert!(second.is_expired(late));
         assert_eq!(readers.observed_index(late), 12);
     }

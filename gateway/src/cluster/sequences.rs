@@ -5,7 +5,7 @@
 //! be unacknowledged. The session therefore renews early when the window fills up, and new commands wait
 //! while it is full. This module is pure apart from a lock.
 
-use crate::limits::SEQUENCES_UNTOLD;
+use crate::limits::SEQUENCES_UNREPORTED;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Notify;
@@ -54,7 +54,7 @@ impl Sequences {
         loop {
             let advanced = self.window_advanced.notified();
             let (taken, unacknowledged) = self.try_take();
-            if unacknowledged >= SEQUENCES_UNTOLD.0 {
+            if unacknowledged >= SEQUENCES_UNREPORTED.0 {
                 wake.notify_one();
             }
             if let Some(number) = taken {
@@ -85,16 +85,16 @@ impl Sequences {
     #[must_use]
     pub fn should_renew_early(&self) -> bool {
         let state = self.lock();
-        let known = state.open.first().copied().unwrap_or(state.next);
+        let resolved_below = state.open.first().copied().unwrap_or(state.next);
         // Count only what a renewal could acknowledge, so that one old command that holds the window open
         // does not cause endless renewals.
-        known - state.acknowledged >= SEQUENCES_UNTOLD.0 / 2
+        resolved_below - state.acknowledged >= SEQUENCES_UNREPORTED.0 / 2
     }
 
     fn try_take(&self) -> (Option<u64>, u64) {
         let mut state = self.lock();
         let unacknowledged = state.next - state.acknowledged;
-        if unacknowledged >= SEQUENCES_UNTOLD.1 {
+        if unacknowledged >= SEQUENCES_UNREPORTED.1 {
             return (None, unacknowledged);
         }
         let number = state.next;
@@ -117,7 +117,7 @@ impl Drop for Sequence {
 #[cfg(test)]
 mod tests {
     use super::Sequences;
-    use crate::limits::SEQUENCES_UNTOLD;
+    use crate::limits::SEQUENCES_UNREPORTED;
     use std::sync::Arc;
     use std::time::Duration;
     use tokio::sync::Notify;
@@ -129,7 +129,7 @@ mod tests {
         let first = sequences.take(&wake).await;
         drop(sequences.take(&wake).await);
         assert_eq!(sequences.acknowledged_below(), first.number);
-        for _ in 2..SEQUENCES_UNTOLD.1 {
+        for _ in 2..SEQUENCES_UNREPORTED.1 {
             drop(sequences.take(&wake).await);
         }
         let full = tokio::time::timeout(Duration::from_secs(1), sequences.take(&wake)).await;

@@ -31,8 +31,8 @@ use crate::environment::{Clock, Randomness};
 use crate::error::Error;
 use crate::kek::Kek;
 use crate::limits::{
-    ABANDONED_RETRIES, LEFTOVERS_MAX, NO_ROOM_KEPT, OUTDATED_CHOICE_RETRIES, RESOLVE_PATIENCE, RETRY_PAUSE,
-    ROOM_WAIT, SUBMIT_PATIENCE,
+    ABANDONED_RETRIES, LEFTOVERS_MAX, METAD_RETRY_DELAY, NO_SPACE_CACHE_TTL, OUTDATED_CHOICE_RETRIES,
+    RESOLVE_TIMEOUT, SPACE_WAIT_TIMEOUT, SUBMIT_TIMEOUT,
 };
 use crate::metrics::Metrics;
 use std::collections::{BTreeMap, BTreeSet};
@@ -270,7 +270,7 @@ impl Session {
             session: self.id,
             counter: self.blobs.fetch_add(1, Ordering::Relaxed),
         };
-        let key = crate::kek::fresh_key(&*self.context.random);
+        let key = crate::kek::generate_key(&*self.context.random);
         let wrapped = self.context.kek.wrap_data_key(blob, &key, &*self.context.random);
         (BlobKey::new(blob, &key), wrapped)
     }
@@ -286,7 +286,7 @@ impl Session {
     /// # Errors
     /// If the metadata service does not respond.
     pub async fn query(&self, query: Query) -> Result<QueryReply, Error> {
-        let mut backoff = RetryBackoff::new(&*self.context.clock, SUBMIT_PATIENCE);
+        let mut backoff = RetryBackoff::new(&*self.context.clock, SUBMIT_TIMEOUT);
         loop {
             match self.context.metad.query(query.clone()).await {
                 Ok(reply) => {
@@ -319,13 +319,13 @@ impl Session {
                 // time is up.
                 Reply::Abandoned | Reply::Refused(Rejection::SequenceAbandoned(_)) => {
                     let elapsed = self.context.clock.monotonic().saturating_sub(began);
-                    if elapsed > SUBMIT_PATIENCE + RESOLVE_PATIENCE {
+                    if elapsed > SUBMIT_TIMEOUT + RESOLVE_TIMEOUT {
                         break;
                     }
                 }
                 Reply::Refused(Rejection::WindowFull) => {
                     self.wake.notify_one();
-                    tokio::time::sleep(RETRY_PAUSE.1).await;
+                    tokio::time::sleep(METAD_RETRY_DELAY.1).await;
                 }
                 Reply::Refused(rejection) => return Err(self.rejection_to_error(rejection)),
                 reply => return Ok(reply),
@@ -337,7 +337,7 @@ impl Session {
     }
 
     async fn submit_once(&self, command: &SessionCommand, sequence: &Sequence) -> Result<Reply, Error> {
-        let mut backoff = RetryBackoff::new(&*self.context.clock, SUBMIT_PATIENCE);
+        let mut backoff = RetryBackoff::new(&*self.context.clock, SUBMIT_TIMEOUT);
         loop {
             let request = SubmitRequest {
                 session: self.id,
@@ -359,7 +359,7 @@ impl Session {
     /// Requests the outcome of a sequence, and retries until there is a response or the timeout expires.
     async fn resolve(&self, sequence: &Sequence, reason: String) -> Result<Reply, Error> {
         self.context.metrics.outcomes_resolved.inc();
-        let mut backoff = RetryBackoff::new(&*self.context.clock, RESOLVE_PATIENCE);
+        let mut backoff = RetryBackoff::new(&*self.context.clock, RESOLVE_TIMEOUT);
         loop {
             let request = ResolveRequest {
                 session: self.id,
@@ -461,7 +461,7 @@ impl Session {
             let result = session.allocate(&lease_pool, &class, bytes).await;
             let outcome = if result.is_ok() { "granted" } else { "refused" };
             session.context.metrics.leases.with_label_values(&[outcome]).inc();
-            let result = result.map_err(|error| (NO_ROOM_KEPT, error));
+            let result = result.map_err(|error| (NO_SPACE_CACHE_TTL, error));
             lease_pool.finish_request(&class.name, session.now(), result);
         });
     }
@@ -474,7 +474,7 @@ impl Session {
     ) -> Result<ProvisionalFat, Error> {
         let reserved = lease_pool.reserved();
         match self.allocate_once(reserved, class, bytes).await {
-            Err(Error::NoRoom(_)) if reserved.is_none() => {}
+            Err(Error::NoSpace(_)) if reserved.is_none() => {}
             other => return other,
         }
         // The space that this gateway holds unused for other classes may be exactly what is missing.
@@ -495,7 +495,7 @@ impl Session {
     ) -> Result<ProvisionalFat, Error> {
         let min_bytes = max_disk_space(class.chunk_bytes, class.pieces);
         let distant = self.context.paths.too_far(class);
-        let mut backoff = RetryBackoff::new(&*self.context.clock, ROOM_WAIT);
+        let mut backoff = RetryBackoff::new(&*self.context.clock, SPACE_WAIT_TIMEOUT);
         let mut outdated = 0;
         loop {
             let sequence = self.sequences.take(&self.wake).await;
@@ -535,7 +535,7 @@ impl Session {
                     backoff.wait(error).await?;
                 }
                 Err(MetadError::NoRoom(shortage)) => {
-                    return Err(Error::NoRoom(note_distant_vendors(shortage, &distant, class)));
+                    return Err(Error::NoSpace(note_distant_vendors(shortage, &distant, class)));
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -587,7 +587,7 @@ impl<'a> RetryBackoff<'a> {
         Self {
             clock,
             deadline: clock.monotonic() + timeout,
-            delay: RETRY_PAUSE.0,
+            delay: METAD_RETRY_DELAY.0,
         }
     }
 
@@ -600,7 +600,7 @@ impl<'a> RetryBackoff<'a> {
             return Err(error.into());
         }
         tokio::time::sleep(self.delay).await;
-        self.delay = (self.delay * 2).min(RETRY_PAUSE.1);
+        self.delay = (self.delay * 2).min(METAD_RETRY_DELAY.1);
         Ok(())
     }
 }

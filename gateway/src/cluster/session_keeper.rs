@@ -20,7 +20,8 @@ use crate::cluster::leases::{LeaseAction, LeasePool};
 use crate::cluster::session::{ClusterView, GatewayContext, Session};
 use crate::error::Error;
 use crate::limits::{
-    METAD_PATIENCE_ALLOCATE, PERHAPS_GONE, REFRESH_AFTER, RENEW_EVERY, RETRY_PAUSE, UPKEEP_EVERY,
+    METAD_ALLOCATE_TIMEOUT, METAD_RETRY_DELAY, SESSION_MAINTENANCE_INTERVAL, SESSION_MAY_EXPIRE_AFTER,
+    SESSION_RENEW_INTERVAL, VIEW_REFRESH_INTERVAL_MIN,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -88,10 +89,10 @@ impl SessionKeeper {
             self.reopen().await?;
             return Ok(self.session());
         }
-        if self.view_age() >= PERHAPS_GONE {
+        if self.view_age() >= SESSION_MAY_EXPIRE_AFTER {
             // This process or the metadata service was stalled, so the session has probably expired without
             // notice.
-            self.renew_unless(|keeper| keeper.view_age() < PERHAPS_GONE)
+            self.renew_unless(|keeper| keeper.view_age() < SESSION_MAY_EXPIRE_AFTER)
                 .await?;
             return Ok(self.session());
         }
@@ -165,13 +166,13 @@ impl SessionKeeper {
 
     /// Refreshes the view because a client named something that this gateway does not know. Afterwards the
     /// view includes every change that was completed before this call. Concurrent callers share one renewal,
-    /// which happens no sooner than [`REFRESH_AFTER`] after the previous one.
+    /// which happens no sooner than [`VIEW_REFRESH_INTERVAL_MIN`] after the previous one.
     ///
     /// # Errors
     /// As [`SessionKeeper::renew`].
     pub async fn refresh(&self) -> Result<(), Error> {
         let called_at = self.context.clock.monotonic();
-        tokio::time::sleep(REFRESH_AFTER.saturating_sub(self.view_age())).await;
+        tokio::time::sleep(VIEW_REFRESH_INTERVAL_MIN.saturating_sub(self.view_age())).await;
         self.renew_unless(|keeper| keeper.session().view().requested_at > called_at)
             .await
     }
@@ -231,13 +232,14 @@ impl SessionKeeper {
 
     fn apply_renewal(&self, session: &Arc<Session>, reply: RenewSessionReply, requested_at: Duration) {
         let all = session.lease_pools();
-        let held: BTreeSet<LeaseId> = all.iter().flat_map(|lease_pool| lease_pool.lease_ids()).collect();
+        let held_leases: BTreeSet<LeaseId> =
+            all.iter().flat_map(|lease_pool| lease_pool.lease_ids()).collect();
         let mut unknown_leases = Vec::new();
         for row in &reply.leases {
-            let known = held.contains(&row.lease);
+            let is_held = held_leases.contains(&row.lease);
             if row.state == LeaseState::Closing {
                 all.iter().for_each(|lease_pool| lease_pool.closed(row.lease));
-            } else if !known {
+            } else if !is_held {
                 unknown_leases.push(row.lease);
             } else if row.recalled {
                 self.shrink_recalled(session, row.lease);
@@ -269,7 +271,7 @@ impl SessionKeeper {
         let listed: BTreeMap<LeaseId, Duration> = unknown_leases.into_iter().map(since).collect();
         let (orphaned, remaining) = listed
             .into_iter()
-            .partition(|(_, since)| now.saturating_sub(*since) >= METAD_PATIENCE_ALLOCATE);
+            .partition(|(_, since)| now.saturating_sub(*since) >= METAD_ALLOCATE_TIMEOUT);
         *first_listed = remaining;
         let orphaned: BTreeMap<LeaseId, Duration> = orphaned;
         orphaned.into_keys().collect()
@@ -293,15 +295,17 @@ impl SessionKeeper {
     }
 
     async fn run_renewal(&self) {
-        let mut due = RENEW_EVERY;
+        let mut due = SESSION_RENEW_INTERVAL;
         loop {
             let _ = tokio::time::timeout(due, self.wake_renewal.notified()).await;
             self.wake_maintenance.notify_one();
             due = match self.renew_if_due().await {
-                Ok(()) => RENEW_EVERY.saturating_sub(self.view_age()).max(RETRY_PAUSE.0),
+                Ok(()) => SESSION_RENEW_INTERVAL
+                    .saturating_sub(self.view_age())
+                    .max(METAD_RETRY_DELAY.0),
                 Err(error) => {
                     tracing::warn!(%error, "cannot renew the session with the metadata service; will retry");
-                    RETRY_PAUSE.1
+                    METAD_RETRY_DELAY.1
                 }
             };
         }
@@ -314,7 +318,8 @@ impl SessionKeeper {
         if session.has_ended() {
             return self.reopen().await;
         }
-        if self.view_age() + Duration::from_millis(1) >= RENEW_EVERY || session.sequences.should_renew_early()
+        if self.view_age() + Duration::from_millis(1) >= SESSION_RENEW_INTERVAL
+            || session.sequences.should_renew_early()
         {
             return self.renew().await;
         }
@@ -330,7 +335,8 @@ impl SessionKeeper {
 
     async fn run_maintenance(&self) {
         loop {
-            let _ = tokio::time::timeout(UPKEEP_EVERY, self.wake_maintenance.notified()).await;
+            let _ =
+                tokio::time::timeout(SESSION_MAINTENANCE_INTERVAL, self.wake_maintenance.notified()).await;
             let session = self.session();
             self.maintain_leases(&session).await;
             self.flush_deferred_work(&session).await;
@@ -437,7 +443,7 @@ async fn renew_lease(session: &Session, lease_pool: &LeasePool, lease: LeaseId) 
     };
     match session.submit(command).await {
         Ok(Reply::Deadline(deadline)) => lease_pool.renewed(lease, deadline),
-        Ok(_) => return Err(Error::UnexpectedAnswer("a lease renewal")),
+        Ok(_) => return Err(Error::UnexpectedResponse("a lease renewal")),
         Err(Error::Rejected(Rejection::LeaseClosed(_))) => lease_pool.closed(lease),
         Err(error) => return Err(error),
     }

@@ -4,7 +4,7 @@
 
 use crate::cluster::session::Session;
 use crate::error::Error;
-use crate::limits::{TRANSFERS_LAST_WAIT, TRANSFERS_TOLD_EVERY};
+use crate::limits::{TRANSFER_REPORT_INTERVAL, TRANSFER_REPORT_SHUTDOWN_TIMEOUT};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -64,7 +64,7 @@ impl TransferCounters {
     fn take_due(&self, now: Duration) -> Vec<Transfers> {
         let mut unreported = self.lock();
         if unreported.by_vendor.is_empty()
-            || now.saturating_sub(unreported.last_report) < TRANSFERS_TOLD_EVERY
+            || now.saturating_sub(unreported.last_report) < TRANSFER_REPORT_INTERVAL
         {
             return Vec::new();
         }
@@ -112,7 +112,10 @@ impl TransferCounters {
     /// Reports the remaining counts before the session ends.
     pub async fn report_at_shutdown(&self, session: &Session) {
         let report = self.report_if_due(session, Duration::MAX);
-        if tokio::time::timeout(TRANSFERS_LAST_WAIT, report).await.is_err() {
+        if tokio::time::timeout(TRANSFER_REPORT_SHUTDOWN_TIMEOUT, report)
+            .await
+            .is_err()
+        {
             tracing::warn!(
                 "the final vendor traffic report timed out at shutdown; that traffic is missing from the vendor ledgers"
             );
@@ -126,7 +129,7 @@ impl TransferCounters {
 
 #[cfg(test)]
 mod tests {
-    use super::{TRANSFERS_TOLD_EVERY, TransferCounters, Transfers};
+    use super::{TRANSFER_REPORT_INTERVAL, TransferCounters, Transfers};
     use ullage_model::ids::VendorId;
 
     #[test]
@@ -141,7 +144,7 @@ mod tests {
             written_bytes,
             read_bytes,
         };
-        let now = TRANSFERS_TOLD_EVERY;
+        let now = TRANSFER_REPORT_INTERVAL;
         assert_eq!(counts.take_due(now), [row("hdd", 5, 7), row("ssd", 1, 0)]);
         counts.read(VendorId(1), "hdd", 2);
         assert_eq!(counts.take_due(now * 3 / 2), []);

@@ -1,47 +1,46 @@
-//! Everything the flows of `put/` and `get/` share, made once at start.
+//! State that is shared by the write path (`put/`) and the read path (`get/`). It is created once at startup.
 
 use crate::cluster::session::GatewayContext;
 use crate::cluster::session_keeper::SessionKeeper;
-use crate::data::get::hedge::Hedges;
-use crate::data::get::window::Windows;
+use crate::data::get::hedge::HedgeBudget;
+use crate::data::get::window::WindowRegistry;
 use crate::data::put::validate::VerifiedBatches;
 use crate::data::settings::SettingsCache;
-use crate::limits::UPKEEP_EVERY;
+use crate::limits::SESSION_MAINTENANCE_INTERVAL;
 use crate::memory::{Budget, BufferPool};
 use std::sync::Arc;
 use ullage_model::fat::rows::InlineRow;
 
-/// Idle buffers are given back after so many looks at which no memory was in use.
-const POOL_KEPT_TICKS: u32 = 10;
+/// Pooled buffers are freed after this many consecutive checks at which no memory was in use.
+const POOL_IDLE_TICKS: u32 = 10;
 
 /// The gateway's data path.
 #[derive(Debug)]
 pub struct Engine {
-    /// What sessions share too.
+    /// State that is also shared with the sessions.
     pub context: Arc<GatewayContext>,
-    /// Keeps the session.
     pub keeper: Arc<SessionKeeper>,
-    /// Buckets and users.
-    pub directory: SettingsCache,
-    /// Memory for bodies coming in.
+    /// Cached buckets and users.
+    pub settings: SettingsCache,
+    /// The memory budget for incoming bodies.
     pub upload_memory: Budget,
-    /// Leave for second reads of slow segments.
-    pub hedges: Hedges,
-    /// Memory for bytes going out.
+    /// The budget for hedged reads of slow segments.
+    pub hedge_budget: HedgeBudget,
+    /// The memory budget for outgoing bytes.
     pub read_memory: Budget,
-    /// The reads that hold some of it.
-    pub windows: Arc<Windows>,
-    /// Buffers of both.
+    /// The reads that currently hold read memory.
+    pub windows: Arc<WindowRegistry>,
+    /// Buffers for both uploads and reads.
     pub pool: Arc<BufferPool>,
-    /// Receipts whose signatures were checked.
+    /// Receipt batches whose signatures have already been verified.
     pub verified: VerifiedBatches,
-    /// The gateway's own cap of inlining, in bytes.
+    /// This gateway's own size limit for inline blobs.
     pub inline_bytes: u64,
 }
 
 impl Engine {
-    /// Plaintext bytes up to which a body is inlined: the replicated cap, which this gateway may only lower, as
-    /// long as the budget is not used up.
+    /// Returns the largest plaintext size that is stored inline. This is the cluster's cap, which this
+    /// gateway may only lower, or 0 if the inline budget is used up.
     #[must_use]
     pub fn inline_cap(&self, inline: &InlineRow) -> u64 {
         if inline.used_bytes >= inline.budget_bytes {
@@ -53,34 +52,37 @@ impl Engine {
 }
 
 impl Engine {
-    /// Shows how much memory is in use, and gives idle buffers back when nothing goes on. Never ends.
+    /// Updates the memory metrics, and frees pooled buffers when the gateway is idle. Never returns.
     pub async fn watch_memory(self: Arc<Self>) {
         let metrics = &self.context.metrics;
-        for (way, budget) in [("upload", &self.upload_memory), ("read", &self.read_memory)] {
-            let most = i64::try_from(budget.total()).unwrap_or(i64::MAX);
-            metrics.memory_max_bytes.with_label_values(&[way]).set(most);
+        for (direction, budget) in [("upload", &self.upload_memory), ("read", &self.read_memory)] {
+            let max_bytes = i64::try_from(budget.total()).unwrap_or(i64::MAX);
+            metrics
+                .memory_max_bytes
+                .with_label_values(&[direction])
+                .set(max_bytes);
         }
-        let mut quiet = 0;
+        let mut idle_ticks = 0;
         loop {
-            tokio::time::sleep(UPKEEP_EVERY).await;
+            tokio::time::sleep(SESSION_MAINTENANCE_INTERVAL).await;
             let used = [
                 ("upload", self.upload_memory.in_use()),
                 ("read", self.read_memory.in_use()),
             ];
-            for (way, bytes) in used {
+            for (direction, bytes) in used {
                 let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
                 self.context
                     .metrics
                     .memory_bytes
-                    .with_label_values(&[way])
+                    .with_label_values(&[direction])
                     .set(bytes);
             }
-            quiet = if used.iter().all(|&(_, bytes)| bytes == 0) {
-                quiet + 1
+            idle_ticks = if used.iter().all(|&(_, bytes)| bytes == 0) {
+                idle_ticks + 1
             } else {
                 0
             };
-            if quiet == POOL_KEPT_TICKS {
+            if idle_ticks == POOL_IDLE_TICKS {
                 self.pool.clear();
             }
         }

@@ -1,4 +1,5 @@
-//! The object key of a version that is read. KMS keys are not cached: one that is disabled is so for every gateway at once.
+//! Obtains the object key of a version that is being read. KMS keys are not cached, so that disabling one
+//! takes effect on every gateway at once.
 
 use crate::cluster::session::Session;
 use crate::error::Error;
@@ -17,12 +18,12 @@ impl From<EncryptionProblem> for Error {
     }
 }
 
-/// What a read has of its version's object key.
+/// The state of the object key during a read.
 #[derive(Clone, Debug)]
 pub(super) enum ReadKey {
-    /// There is none, or only its customer could open it.
+    /// The version has no object key, or only the customer's key (SSE-C) can unwrap it.
     None,
-    /// It is opened when the first bytes are asked for.
+    /// The key is unwrapped when the first bytes are requested.
     Kms(Box<KmsEncryption>),
     Open(ObjectKey),
 }
@@ -35,11 +36,11 @@ impl ReadKey {
         }
     }
 
-    /// Opens it if that is the KMS's to do.
+    /// Unwraps the key if it is wrapped by a KMS key.
     pub(super) async fn open(&mut self, kek: &Kek, session: &Session) -> Result<(), Error> {
         if let Self::Kms(kms) = self {
-            // On the heap, as few reads need it.
-            let key = Box::pin(open_by_kms(kek, session, kms)).await?;
+            // Boxed, because few reads need this future.
+            let key = Box::pin(unwrap_with_kms(kek, session, kms)).await?;
             *self = Self::Open(key);
         }
         Ok(())
@@ -53,30 +54,25 @@ impl ReadKey {
     }
 }
 
-/// The object key of an SSE-KMS object.
-pub(super) async fn open_by_kms(
+/// Unwraps the object key of an SSE-KMS object.
+pub(super) async fn unwrap_with_kms(
     kek: &Kek,
     session: &Session,
     kms: &KmsEncryption,
 ) -> Result<ObjectKey, Error> {
     let query = EncryptionQuery::Key(KmsKeyName::Id(kms.key), Some(kms.version));
-    let QueryResponse::Encryption(answer) = session.query(Query::Encryption(query)).await?.answer else {
-        return Err(Error::UnexpectedAnswer("a KMS key"));
+    let QueryResponse::Encryption(response) = session.query(Query::Encryption(query)).await?.answer else {
+        return Err(Error::UnexpectedResponse("a KMS key query"));
     };
-    let EncryptionResponse::Key(Some((key, material))) = *answer else {
-        return Err(Error::UnexpectedAnswer("the KMS key of an object"));
+    let EncryptionResponse::Key(Some((key, material))) = *response else {
+        return Err(Error::UnexpectedResponse("a query for the object's KMS key"));
     };
-    let opened = usable(kek, &key, &material)?.open(&kms.object_key, &kms.context);
-    opened.ok_or_else(|| {
-        Error::Kek(format!(
-            "an object key does not open under the KMS key {}",
-            key.id
-        ))
-    })
+    let opened = unwrap_if_enabled(kek, &key, &material)?.open(&kms.object_key, &kms.context);
+    opened.ok_or_else(|| Error::Kek(format!("cannot unwrap the object key with KMS key {}", key.id)))
 }
 
-/// A version of a KMS key, unless the key is disabled.
-pub(super) fn usable(kek: &Kek, key: &KmsKey, material: &WrappedKey) -> Result<KmsVersion, Error> {
+/// Unwraps a version of a KMS key, or fails if the key is disabled.
+pub(super) fn unwrap_if_enabled(kek: &Kek, key: &KmsKey, material: &WrappedKey) -> Result<KmsVersion, Error> {
     if !key.enabled {
         return Err(EncryptionProblem::KeyDisabled(key.id).into());
     }

@@ -1,9 +1,10 @@
-//! When the paths to vendors are probed: each every so often, at a time of its own, a bounded number at once, and
-//! those that are gone no more. How a probe is sent is the agent client's business, what it means the path table's.
+//! Schedules the probes of the paths to vendors. Each vendor is probed periodically with jitter, the number
+//! of concurrent probes is limited, and dead or revoked vendors are not probed. The agent client sends the
+//! probes, and the path table interprets the results.
 
 use crate::cluster::session::ClusterView;
 use crate::data::engine::Engine;
-use crate::limits::{PROBE_EVERY, PROBES_IN_FLIGHT, UPKEEP_EVERY};
+use crate::limits::{PROBE_INTERVAL, PROBES_IN_FLIGHT, SESSION_MAINTENANCE_INTERVAL};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,51 +14,62 @@ use tokio::time::Instant;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
 
-/// Probes for ever.
+/// Runs until it is dropped.
 pub async fn run(engine: Arc<Engine>) {
     let mut due: BTreeMap<VendorId, Instant> = BTreeMap::new();
-    let mut under_way: BTreeSet<VendorId> = BTreeSet::new();
+    let mut in_flight: BTreeSet<VendorId> = BTreeSet::new();
     let mut probes = FuturesUnordered::new();
     loop {
         let view = engine.keeper.session().view();
-        follow(&engine, &view, &mut due);
+        update_schedule(&engine, &view, &mut due);
         let now = Instant::now();
         let ready: Vec<VendorId> = due
             .iter()
-            .filter(|(vendor, at)| **at <= now && !under_way.contains(*vendor))
+            .filter(|(vendor, at)| **at <= now && !in_flight.contains(*vendor))
             .map(|(vendor, _)| *vendor)
             .take(PROBES_IN_FLIGHT.saturating_sub(probes.len()))
             .collect();
         for vendor in ready {
-            due.insert(vendor, now + spread(&engine, PROBE_EVERY));
+            due.insert(vendor, now + jittered(&engine, PROBE_INTERVAL));
             if let Some(probe) = engine.context.agents.probe(vendor) {
-                under_way.insert(vendor);
+                in_flight.insert(vendor);
                 probes.push(probe.map(move |probed| (vendor, probed)));
             }
         }
-        // New vendors are looked for as often.
-        let next = due.values().min().copied().unwrap_or(now + UPKEEP_EVERY);
-        let look = next.clamp(now + UPKEEP_EVERY / 10, now + UPKEEP_EVERY);
+        // Wake up at least this often to check for new vendors.
+        let next = due
+            .values()
+            .min()
+            .copied()
+            .unwrap_or(now + SESSION_MAINTENANCE_INTERVAL);
+        let wake_at = next.clamp(
+            now + SESSION_MAINTENANCE_INTERVAL / 10,
+            now + SESSION_MAINTENANCE_INTERVAL,
+        );
         tokio::select! {
             biased;
             Some((vendor, probed)) = probes.next(), if !probes.is_empty() => {
-                under_way.remove(&vendor);
+                in_flight.remove(&vendor);
                 if due.contains_key(&vendor) {
-                    take(&engine, vendor, probed);
+                    record_result(&engine, vendor, probed);
                 }
             }
-            () = tokio::time::sleep_until(look) => {}
+            () = tokio::time::sleep_until(wake_at) => {}
         }
     }
 }
 
-/// Vendors that came are probed soon, each at a time of its own; those that went, or are given up, no more.
-fn follow(engine: &Engine, view: &ClusterView, due: &mut BTreeMap<VendorId, Instant>) {
-    let is_gone = |state| matches!(state, VendorState::Dead | VendorState::Revoked);
-    due.retain(|&vendor, _| !is_gone(view.state(vendor)));
+/// Schedules a first probe soon, with jitter, for each new vendor, and stops probing those that are removed,
+/// dead or revoked.
+fn update_schedule(engine: &Engine, view: &ClusterView, due: &mut BTreeMap<VendorId, Instant>) {
+    let is_retired = |state| matches!(state, VendorState::Dead | VendorState::Revoked);
+    due.retain(|&vendor, _| !is_retired(view.state(vendor)));
     for (&vendor, info) in &view.vendors {
-        if !is_gone(info.row.state) && !due.contains_key(&vendor) {
-            due.insert(vendor, Instant::now() + spread(engine, UPKEEP_EVERY));
+        if !is_retired(info.row.state) && !due.contains_key(&vendor) {
+            due.insert(
+                vendor,
+                Instant::now() + jittered(engine, SESSION_MAINTENANCE_INTERVAL),
+            );
         }
     }
     engine
@@ -70,10 +82,10 @@ fn follow(engine: &Engine, view: &ClusterView, due: &mut BTreeMap<VendorId, Inst
         .retain_vendors(|vendor| view.vendors.contains_key(&vendor));
 }
 
-fn take(
+fn record_result(
     engine: &Engine,
     vendor: VendorId,
-    probed: Result<crate::cluster::agent_client::ProbeResult, ullage_protocol::chunk::ChunkRejection>,
+    probed: Result<crate::cluster::agent_client::PathMeasurement, ullage_protocol::chunk::ChunkRejection>,
 ) {
     let metrics = &engine.context.metrics;
     match probed {
@@ -84,16 +96,16 @@ fn take(
             paths.probed(vendor, echo.round_trip, echo.hops, echo.lost);
             engine.context.flows.probed(vendor, echo.round_trip);
         }
-        Err(refusal) => {
-            tracing::debug!(%vendor, %refusal, "a vendor is not reached by probes");
+        Err(error) => {
+            tracing::debug!(%vendor, %error, "the vendor does not respond to probes");
             metrics.probes.with_label_values(&["unreached"]).inc();
             engine.context.paths.probe_failed(vendor);
         }
     }
 }
 
-/// Half of `around` to one and a half.
-fn spread(engine: &Engine, around: Duration) -> Duration {
-    let span = u64::try_from(around.as_millis()).unwrap_or(u64::MAX).max(1);
-    around / 2 + Duration::from_millis(engine.context.random.number() % span)
+/// Returns a random duration between 0.5 and 1.5 times `mean`.
+fn jittered(engine: &Engine, mean: Duration) -> Duration {
+    let span = u64::try_from(mean.as_millis()).unwrap_or(u64::MAX).max(1);
+    mean / 2 + Duration::from_millis(engine.context.random.number() % span)
 }

@@ -1,7 +1,7 @@
 //! This gateway's cache of buckets, users and accounts. A failed lookup is never cached.
 //!
 //! Every command carries the settings versions that it was authorized under, and is rejected if they are
-//! stale. Reads carry no versions, so entries also expire after `SETTINGS_KEPT`.
+//! stale. Reads carry no versions, so entries also expire after `SETTINGS_CACHE_TTL`.
 
 mod account_quotas;
 mod builtin;
@@ -16,7 +16,7 @@ pub use user::{User, unique_id};
 use crate::cluster::session::GatewayContext;
 use crate::cluster::session_keeper::SessionKeeper;
 use crate::error::Error;
-use crate::limits::{CACHED_DOCUMENT_BYTES, CACHED_SETTINGS, SETTINGS_KEPT};
+use crate::limits::{CACHED_DOCUMENT_BYTES, CACHED_SETTINGS, SETTINGS_CACHE_TTL};
 use std::any::Any;
 use std::collections::HashMap;
 use std::ops::Deref;
@@ -230,7 +230,7 @@ impl<T> Cache<T> {
     fn get(&self, name: &str, now: Duration) -> Option<Arc<T>> {
         let entries = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let cached = entries.by_name.get(name)?;
-        (now.saturating_sub(cached.at) < SETTINGS_KEPT).then(|| Arc::clone(&cached.entry))
+        (now.saturating_sub(cached.at) < SETTINGS_CACHE_TTL).then(|| Arc::clone(&cached.entry))
     }
 
     fn start_lookup(&self, at: Duration) -> LookupStart {
@@ -250,7 +250,7 @@ impl<T> Cache<T> {
         }
         entries.remove(name);
         if !entries.fits(document_bytes) {
-            entries.retain(|cached| at.saturating_sub(cached.at) < SETTINGS_KEPT);
+            entries.retain(|cached| at.saturating_sub(cached.at) < SETTINGS_CACHE_TTL);
         }
         if entries.fits(document_bytes) {
             let cached = Cached {
@@ -375,7 +375,7 @@ impl SettingsCache {
                 self.buckets.remove(name);
                 return Err(Rejection::NoSuchBucket.into());
             }
-            _ => return Err(Error::UnexpectedAnswer("get bucket")),
+            _ => return Err(Error::UnexpectedResponse("get bucket")),
         };
         let document_bytes = settings.documents.iter().map(|(_, text)| text.len()).sum();
         let bucket = Bucket::new(settings, features);

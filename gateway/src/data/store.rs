@@ -9,11 +9,11 @@
 //! caller should look up the settings, authorize the request and retry, a limited number of times.
 
 // Must be defined before the modules that use it.
-macro_rules! expect_answer {
-    ($answer:expr, $pattern:pat => $value:expr, $what:literal) => {
-        match $answer {
+macro_rules! expect_response {
+    ($response:expr, $pattern:pat => $value:expr, $what:literal) => {
+        match $response {
             $pattern => Ok($value),
-            _ => Err(Error::UnexpectedAnswer($what)),
+            _ => Err(Error::UnexpectedResponse($what)),
         }
     };
 }
@@ -36,10 +36,10 @@ mod multipart;
 mod operators;
 pub mod outbox;
 mod parts;
-mod past;
-mod proving;
+mod placement_history;
 pub mod reports;
 mod reservations;
+mod storage_proofs;
 mod tagging;
 mod tenant_limits;
 mod trust;
@@ -50,12 +50,12 @@ pub use copy::{CopiedObject, CopyRequest};
 pub use multipart::{CompleteRequest, CompletedUpload, NewUpload, PartSummary};
 pub use operators::UserObjects;
 pub use parts::CopyPartRequest;
-pub use reservations::Reserve;
+pub use reservations::ReserveSpaceRequest;
 pub use tagging::TagsRequest;
-pub use versions::{DeleteRequest, Deleted};
+pub use versions::{DeleteRequest, ObjectDeletion};
 
 use super::engine::Engine;
-use super::get::hedge::Hedges;
+use super::get::hedge::HedgeBudget;
 use super::get::{self, FoundVersion, Lookup, Object, ObjectName};
 use super::put::finalize::Finish;
 use super::put::plan::PutRequest;
@@ -145,13 +145,13 @@ impl Store {
             });
             let keeper = SessionKeeper::open(Arc::clone(&context), parts.name).await?;
             let engine = Arc::new(Engine {
-                directory: SettingsCache::new(Arc::clone(&context), Arc::clone(&keeper)),
+                settings: SettingsCache::new(Arc::clone(&context), Arc::clone(&keeper)),
                 upload_memory: Budget::new(
                     parts.config.upload_memory,
                     "the gateway's upload memory is exhausted",
                 ),
                 read_memory: Budget::new(READ_MEMORY, "the gateway's read memory is exhausted"),
-                hedges: Hedges::default(),
+                hedge_budget: HedgeBudget::default(),
                 windows: Arc::default(),
                 pool: Arc::new(BufferPool::default()),
                 verified: VerifiedBatches::default(),
@@ -193,7 +193,7 @@ impl Store {
     /// Returns the cache of buckets and users.
     #[must_use]
     pub fn settings_cache(&self) -> &SettingsCache {
-        &self.engine.directory
+        &self.engine.settings
     }
 
     /// Returns whether the gateway has a live session.
@@ -226,7 +226,7 @@ impl Store {
         &self,
         request: &PutRequest,
         upload: &mut U,
-    ) -> Result<<U::Finish as Finish>::Done, PutError<U::Refusal>> {
+    ) -> Result<<U::Finish as Finish>::Output, PutError<U::Rejection>> {
         put(&self.engine, request, upload).await
     }
 
@@ -268,9 +268,9 @@ impl Store {
     /// Returns a page of a bucket's keys. If the page is empty, this can fail like [`Store::head`].
     pub async fn list(&self, bucket: &BucketRow, request: ListRequest) -> Result<ListReply, Error> {
         let response = self.query(Query::List(request)).await?;
-        let page = expect_answer!(response, QueryResponse::List(page) => page, "list objects")?;
+        let page = expect_response!(response, QueryResponse::List(page) => page, "list objects")?;
         if page.objects.is_empty() && page.common_prefixes.is_empty() {
-            self.engine.directory.confirm_bucket(bucket).await?;
+            self.engine.settings.confirm_bucket(bucket).await?;
         }
         Ok(page)
     }
@@ -293,9 +293,9 @@ impl Store {
             access,
             now: self.engine.context.clock.wall(),
         };
-        self.engine.directory.invalidate_bucket(name);
+        self.engine.settings.invalidate_bucket(name);
         let reply = self.submit_as(command, actor).await?;
-        expect_answer!(reply, Reply::Bucket(bucket) => bucket, "create bucket")
+        expect_response!(reply, Reply::Bucket(bucket) => bucket, "create bucket")
     }
 
     /// Returns the current version of a bucket's settings document, bypassing the cache. If there is none,
@@ -311,9 +311,9 @@ impl Store {
         };
         let response = self.query(query).await?;
         let found =
-            expect_answer!(response, QueryResponse::BucketDocument(found) => found, "get bucket document")?;
+            expect_response!(response, QueryResponse::BucketDocument(found) => found, "get bucket document")?;
         if found.is_none() {
-            self.engine.directory.confirm_bucket(bucket).await?;
+            self.engine.settings.confirm_bucket(bucket).await?;
         }
         Ok(found)
     }
@@ -333,8 +333,8 @@ impl Store {
             document,
         };
         let set = self.submit(command, Some((actor, bucket))).await;
-        self.engine.directory.invalidate(actor.user, bucket.bucket);
-        expect_answer!(set?, Reply::Done => (), "set bucket document")
+        self.engine.settings.invalidate(actor.user, bucket.bucket);
+        expect_response!(set?, Reply::Done => (), "set bucket document")
     }
 
     /// Returns the buckets whose names start with `prefix` and sort after `after`, in name order, and whether
@@ -346,24 +346,24 @@ impl Store {
         limit: usize,
     ) -> Result<(Vec<BucketRow>, bool), Error> {
         let response = self.query(Query::Buckets { prefix, after, limit }).await?;
-        expect_answer!(response, QueryResponse::Buckets(rows, more) => (rows, more), "buckets")
+        expect_response!(response, QueryResponse::Buckets(rows, more) => (rows, more), "buckets")
     }
 
     /// Returns the exact usage of a bucket.
     pub async fn usage(&self, bucket: BucketId) -> Result<BucketUsageRow, Error> {
         let usage = self.usage_of(vec![bucket]).await?;
-        usage.first().copied().ok_or(Error::UnexpectedAnswer("usage"))
+        usage.first().copied().ok_or(Error::UnexpectedResponse("usage"))
     }
 
     /// Returns the exact usage of each of at most `LIST_PAGE_KEYS_MAX` buckets.
     pub async fn usage_of(&self, buckets: Vec<BucketId>) -> Result<Vec<BucketUsageRow>, Error> {
         let response = self.query(Query::Usage(buckets)).await?;
-        expect_answer!(response, QueryResponse::Usage(usage) => usage, "usage")
+        expect_response!(response, QueryResponse::Usage(usage) => usage, "usage")
     }
 
     /// Returns the cached user of an access key. See [`SettingsCache::user`].
     pub async fn user(&self, access_key: &str) -> Result<Arc<User>, Error> {
-        self.engine.directory.user(access_key).await
+        self.engine.settings.user(access_key).await
     }
 
     /// Returns the locations of all copies of a version's chunks, starting at byte `offset`. The result is
@@ -383,7 +383,7 @@ impl Store {
                         bytes,
                     })
                     .await?;
-                expect_answer!(response, QueryResponse::Located(spans) => spans, "locate data")
+                expect_response!(response, QueryResponse::Located(spans) => spans, "locate data")
             }
             _ => Ok(Vec::new()),
         }
@@ -434,15 +434,15 @@ impl Store {
             result = keeper.live_session().await?.submit(command).await;
         }
         if let (Err(Error::StaleSettings), Some((actor, bucket))) = (&result, settings) {
-            self.engine.directory.invalidate(actor.user, bucket.bucket);
+            self.engine.settings.invalidate(actor.user, bucket.bucket);
         }
         result
     }
 
     /// If nothing was found, checks whether the bucket was deleted or recreated since it was cached.
     async fn confirm_absence<T>(&self, bucket: &BucketRow, found: Lookup<T>) -> Result<Lookup<T>, Error> {
-        if matches!(found, Lookup::Nothing) {
-            self.engine.directory.confirm_bucket(bucket).await?;
+        if matches!(found, Lookup::NotFound) {
+            self.engine.settings.confirm_bucket(bucket).await?;
         }
         Ok(found)
     }

@@ -1,39 +1,40 @@
-//! The certificate of the S3 listener: replaced when its files are, and shown among the metrics.
+//! Reloads the S3 listener's certificate when its files change, and exports its expiry time as a metric.
 
-use super::limits::CERTIFICATE_LOOK;
+use super::limits::CERTIFICATE_POLL_INTERVAL;
 use prometheus::Registry;
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 use ullage_transport::expiry;
 use ullage_transport::public_tls::{PublicTls, ReloadOutcome};
 
-/// The label `use` of this certificate.
+/// The value of the `use` label for this certificate.
 const S3: &str = "s3";
 
-/// Shows until when the certificate is valid.
-pub(super) fn show(registry: &Registry, tls: &PublicTls) -> prometheus::Result<()> {
+/// Registers the metric for the certificate's expiry time.
+pub(super) fn register_expiry_metric(registry: &Registry, tls: &PublicTls) -> prometheus::Result<()> {
     if tls.has_expired() {
-        warn!("the certificate of the S3 port has expired: clients that check it refuse to connect");
+        warn!("the S3 port's TLS certificate has expired; clients that verify it will refuse to connect");
     }
     let tls = tls.clone();
     expiry::register_expiry(registry, "gateway", S3, Box::new(move || Some(tls.expires())))
 }
 
-/// Looks at the files again and again. Connections that are open stay as they are.
-pub(super) async fn follow(tls: &PublicTls) {
+/// Polls the certificate files for changes. Open connections are not affected by a reload.
+pub(super) async fn reload_periodically(tls: &PublicTls) {
     loop {
-        sleep(CERTIFICATE_LOOK).await;
-        let looking = tls.clone();
-        match tokio::task::spawn_blocking(move || looking.reload()).await {
+        sleep(CERTIFICATE_POLL_INTERVAL).await;
+        let reloader = tls.clone();
+        match tokio::task::spawn_blocking(move || reloader.reload()).await {
             Ok(ReloadOutcome::Unchanged) => {}
-            Ok(ReloadOutcome::Replaced) => {
-                info!(expires = tls.expires(), "the S3 port has a new certificate")
-            }
+            Ok(ReloadOutcome::Replaced) => info!(
+                expires = tls.expires(),
+                "loaded a new TLS certificate for the S3 port"
+            ),
             Ok(ReloadOutcome::Rejected(reason)) => warn!(
                 reason,
-                "the new certificate of the S3 port cannot be used; the one before stays in use"
+                "the S3 port's new TLS certificate cannot be used; keeping the previous one"
             ),
-            Err(error) => error!(%error, "the files of the S3 port's certificate could not be looked at"),
+            Err(error) => error!(%error, "cannot check the S3 port's TLS certificate files for changes"),
         }
     }
 }

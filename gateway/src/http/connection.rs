@@ -1,7 +1,8 @@
-//! A connection whose writes must get on: a client that takes nothing for [`WRITE_STALL`] is cut off, so
-//! that bytes waiting for it do not stay in memory. Reads have their own bounds elsewhere.
+//! A connection with a write timeout. A client that reads nothing for [`WRITE_STALL_TIMEOUT`] is
+//! disconnected, so that the data waiting for it does not stay in memory. Read timeouts are enforced
+//! elsewhere.
 
-use super::limits::WRITE_STALL;
+use super::limits::WRITE_STALL_TIMEOUT;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
@@ -10,13 +11,13 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// A TCP connection with a watch on its writes. The timer runs only while a write waits.
-pub(super) struct WatchedStream {
+/// A TCP connection with a write timeout. The timer runs only while a write is blocked.
+pub(super) struct WriteTimeoutStream {
     stream: TcpStream,
     stalled: Option<Pin<Box<Sleep>>>,
 }
 
-impl WatchedStream {
+impl WriteTimeoutStream {
     pub(super) fn new(stream: TcpStream) -> Self {
         Self {
             stream,
@@ -24,26 +25,26 @@ impl WatchedStream {
         }
     }
 
-    /// Passes on what a write said, and gives up when it has waited too long.
-    fn watch<T>(&mut self, cx: &mut Context<'_>, polled: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+    /// Returns the result of a write, or an error if the write has been blocked for too long.
+    fn check_timeout<T>(&mut self, cx: &mut Context<'_>, polled: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if polled.is_ready() {
             self.stalled = None;
             return polled;
         }
         let timer = self
             .stalled
-            .get_or_insert_with(|| Box::pin(sleep_until(Instant::now() + WRITE_STALL)));
+            .get_or_insert_with(|| Box::pin(sleep_until(Instant::now() + WRITE_STALL_TIMEOUT)));
         match timer.as_mut().poll(cx) {
             Poll::Ready(()) => Poll::Ready(Err(io::Error::new(
                 io::ErrorKind::TimedOut,
-                "the client takes nothing",
+                "write timed out: the client is not reading the response",
             ))),
             Poll::Pending => Poll::Pending,
         }
     }
 }
 
-impl AsyncRead for WatchedStream {
+impl AsyncRead for WriteTimeoutStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -53,10 +54,10 @@ impl AsyncRead for WatchedStream {
     }
 }
 
-impl AsyncWrite for WatchedStream {
+impl AsyncWrite for WriteTimeoutStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.stream).poll_write(cx, bytes);
-        self.watch(cx, polled)
+        self.check_timeout(cx, polled)
     }
 
     fn poll_write_vectored(
@@ -65,7 +66,7 @@ impl AsyncWrite for WatchedStream {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
-        self.watch(cx, polled)
+        self.check_timeout(cx, polled)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -74,7 +75,7 @@ impl AsyncWrite for WatchedStream {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let polled = Pin::new(&mut self.stream).poll_flush(cx);
-        self.watch(cx, polled)
+        self.check_timeout(cx, polled)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -1,25 +1,24 @@
-//! Bounds of the listeners: connections, heads, waits.
+//! Limits of the listeners: connection counts, header sizes and timeouts.
 
 use std::time::Duration;
 use ullage_s3_protocol::limits::{HEADER_BYTES_MAX, TARGET_BYTES_MAX};
 
-/// Connections of one listener at once; later ones wait in the kernel's queue.
+/// The maximum number of concurrent connections per listener. Further ones wait in the kernel's accept queue.
 pub const CONNECTIONS_MAX: usize = 8192;
-/// Bytes of one request's head that are read at most: the protocol layer's own bounds on target and headers
-/// lie below, so that what is slightly too long still gets S3's answer.
+/// The maximum size of a request line and its headers. This exceeds the S3 protocol layer's own limits on the
+/// target and the headers, so that a slightly oversized request still gets an S3 error response.
 pub const HEAD_BYTES_MAX: usize = 64 * 1024;
-/// Bytes read from or buffered for one connection at a time.
+/// The maximum number of bytes that are read or buffered for one connection at a time.
 pub const CONNECTION_BUFFER_BYTES: usize = 256 * 1024;
-/// How long the head of a request may take, counted from the end of the one before: also how long an idle
-/// connection is kept.
-pub const HEAD_WAIT: Duration = Duration::from_secs(60);
-/// How long a client may take nothing of an answer.
-pub const WRITE_STALL: Duration = Duration::from_secs(120);
-/// How long the handshake of TLS may take.
-pub const HANDSHAKE_WAIT: Duration = Duration::from_secs(10);
-/// How often the files of the S3 listener's certificate are looked at. A change takes two looks at most.
-pub const CERTIFICATE_LOOK: Duration = Duration::from_secs(5);
-/// Pause after the kernel refused to accept, for example for want of descriptors.
-pub const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// The time allowed for receiving a request's headers, counted from the end of the previous request. This is
+/// therefore also the idle timeout of a connection.
+pub const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a client may go without reading any of a response.
+pub const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(120);
+pub const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often the S3 listener's certificate files are checked. A change is picked up within two checks.
+pub const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The delay after `accept` fails, for example because file descriptors have run out.
+pub const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 const _: () = assert!(HEAD_BYTES_MAX > HEADER_BYTES_MAX + TARGET_BYTES_MAX);
 const _: () = assert!(CONNECTION_BUFFER_BYTES >= HEAD_BYTES_MAX);

@@ -1,10 +1,11 @@
-//! One listener: accepts connections, bounds them, speaks HTTP/1.1 on each, under TLS or not, and ends them gracefully.
-//! What a request means is not known here.
+//! A listener: accepts a limited number of connections, serves HTTP/1.1 on each with or without TLS, and
+//! closes them gracefully. It does not interpret requests.
 
-use super::connection::WatchedStream;
-use super::ending::Steps;
+use super::connection::WriteTimeoutStream;
+use super::graceful_shutdown::ShutdownSignals;
 use super::limits::{
-    ACCEPT_PAUSE, CONNECTION_BUFFER_BYTES, CONNECTIONS_MAX, HANDSHAKE_WAIT, HEAD_BYTES_MAX, HEAD_WAIT,
+    ACCEPT_RETRY_DELAY, CONNECTION_BUFFER_BYTES, CONNECTIONS_MAX, HEAD_BYTES_MAX, HEADER_READ_TIMEOUT,
+    TLS_HANDSHAKE_TIMEOUT,
 };
 use crate::api::context::Api;
 use crate::proxies::{Peer, TrustedProxies};
@@ -28,42 +29,41 @@ use ullage_s3_protocol::limits::HEADERS_MAX;
 use ullage_transport::network::BoxStream;
 use ullage_transport::public_tls::PublicTls;
 
-/// What all connections of a listener have in common.
+/// The options that all connections of a listener share.
 #[derive(Clone, Debug)]
-pub(super) struct Manner {
-    /// TLS, if it is spoken.
+pub(super) struct ListenerOptions {
+    /// `None` serves plain HTTP.
     pub(super) tls: Option<PublicTls>,
-    /// Whose word on clients counts.
+    /// The proxies whose `X-Forwarded-*` headers are trusted.
     pub(super) proxies: Arc<TrustedProxies>,
-    /// How far the end is.
-    pub(super) steps: Steps,
+    pub(super) signals: ShutdownSignals,
 }
 
-/// Serves `listener` until `manner.steps` are all taken, or the last request has ended before.
+/// Serves `listener` until shutdown has closed it and the last request has finished or been aborted.
 pub(super) async fn serve<A: Api>(
     listener: TcpListener,
-    answers: Arc<A>,
+    api: Arc<A>,
     connections: IntGauge,
-    manner: Manner,
+    options: ListenerOptions,
 ) {
     let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let tasks = TaskTracker::new();
-    let Steps { closing, cut, .. } = manner.steps.clone();
+    let ShutdownSignals { closing, abort, .. } = options.signals.clone();
     loop {
         let accepted = tokio::select! {
             () = closing.cancelled() => break,
             accepted = accept(&listener, &slots) => accepted,
         };
         let Some((stream, address, slot)) = accepted else {
-            tokio::time::sleep(ACCEPT_PAUSE).await;
+            tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };
         let open = OpenConnection::new(connections.clone());
-        let (answers, manner, cut) = (Arc::clone(&answers), manner.clone(), cut.clone());
+        let (api, options, abort) = (Arc::clone(&api), options.clone(), abort.clone());
         tasks.spawn(async move {
             tokio::select! {
-                () = connection(stream, address, answers, manner) => {}
-                () = cut.cancelled() => {}
+                () = connection(stream, address, api, options) => {}
+                () = abort.cancelled() => {}
             }
             drop((open, slot));
         });
@@ -73,21 +73,23 @@ pub(super) async fn serve<A: Api>(
     tokio::select! {
         biased;
         () = tasks.wait() => {}
-        () = cut.cancelled() => {
-            warn!("requests still in progress are cut");
+        () = abort.cancelled() => {
+            warn!("shutdown grace period expired; aborting requests in progress");
             tasks.wait().await;
         }
     }
 }
 
-/// A connection, who is at its other end, and its slot; `None` when the kernel refuses, after saying so.
+/// Accepts a connection, and returns it with the peer's address and its slot. Logs a warning and returns
+/// `None` if `accept` fails.
 async fn accept(
     listener: &TcpListener,
     slots: &Arc<Semaphore>,
 ) -> Option<(TcpStream, IpAddr, tokio::sync::OwnedSemaphorePermit)> {
     let slot = Arc::clone(slots).acquire_owned().await.ok()?;
     match listener.accept().await {
-        // An IPv4 client of a socket for both comes as an IPv6 address, which no policy would name.
+        // On a dual-stack socket, an IPv4 client appears as an IPv4-mapped IPv6 address, which no policy
+        // would match.
         Ok((stream, peer)) => Some((stream, peer.ip().to_canonical(), slot)),
         Err(error) => {
             warn!(%error, "cannot accept a connection");
@@ -96,49 +98,49 @@ async fn accept(
     }
 }
 
-async fn connection<A: Api>(stream: TcpStream, address: IpAddr, answers: Arc<A>, manner: Manner) {
+async fn connection<A: Api>(stream: TcpStream, address: IpAddr, api: Arc<A>, options: ListenerOptions) {
     if let Err(error) = stream.set_nodelay(true) {
         debug!(%error, "cannot set TCP_NODELAY");
     }
-    let stream = WatchedStream::new(stream);
+    let stream = WriteTimeoutStream::new(stream);
     let peer = Peer {
         address,
-        is_secure: manner.tls.is_some(),
+        is_secure: options.tls.is_some(),
         tls_version: None,
     };
-    let Some(tls) = &manner.tls else {
-        return requests(stream, peer, answers, manner).await;
+    let Some(tls) = &options.tls else {
+        return serve_requests(stream, peer, api, options).await;
     };
-    let handshake = tokio::time::timeout(HANDSHAKE_WAIT, tls.accept(Box::new(stream) as BoxStream));
+    let handshake = tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, tls.accept(Box::new(stream) as BoxStream));
     let secured = tokio::select! {
         secured = handshake => secured.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())),
-        () = manner.steps.closing.cancelled() => return,
+        () = options.signals.closing.cancelled() => return,
     };
     match secured {
         Ok((stream, version)) => {
             let tls_version = Some(version);
-            requests(stream, Peer { tls_version, ..peer }, answers, manner).await;
+            serve_requests(stream, Peer { tls_version, ..peer }, api, options).await;
         }
-        Err(error) => debug!(%error, "a client did not agree on TLS"),
+        Err(error) => debug!(%error, "TLS handshake with a client failed"),
     }
 }
 
-/// Answers what comes on one connection with `peer`, one request after the other.
-async fn requests<A: Api>(
+/// Serves the requests on one connection from `peer`, one at a time.
+async fn serve_requests<A: Api>(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send,
     peer: Peer,
-    answers: Arc<A>,
-    manner: Manner,
+    api: Arc<A>,
+    options: ListenerOptions,
 ) {
-    let Manner { proxies, steps, .. } = manner;
-    let leaving = steps.leaving;
+    let ListenerOptions { proxies, signals, .. } = options;
+    let draining = signals.draining;
     let service = service_fn(move |request| {
-        let (answers, leaving) = (Arc::clone(&answers), Arc::clone(&leaving));
+        let (api, draining) = (Arc::clone(&api), Arc::clone(&draining));
         let client = proxies.client(request.headers(), peer);
         async move {
-            let mut response = answers.respond(request, client).await;
-            if leaving.load(Ordering::Acquire) {
-                // So that the client's next request goes to another gateway.
+            let mut response = api.respond(request, client).await;
+            if draining.load(Ordering::Acquire) {
+                // Close the connection, so that the client sends its next request to another gateway.
                 let close = HeaderValue::from_static("close");
                 response.headers_mut().insert(header::CONNECTION, close);
             }
@@ -147,8 +149,9 @@ async fn requests<A: Api>(
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_WAIT)
-        // Twice as many, so that slightly too many still get the protocol layer's answer.
+        .header_read_timeout(HEADER_READ_TIMEOUT)
+        // Allow twice the limit, so that a request with slightly too many headers still gets an S3 error
+        // response.
         .max_headers(2 * HEADERS_MAX)
         .max_header_size(HEAD_BYTES_MAX)
         .max_buf_size(CONNECTION_BUFFER_BYTES)
@@ -156,13 +159,13 @@ async fn requests<A: Api>(
     let mut connection = pin!(connection);
     let served = tokio::select! {
         served = connection.as_mut() => served,
-        () = steps.closing.cancelled() => {
+        () = signals.closing.cancelled() => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
     };
     if let Err(error) = served {
-        debug!(%error, "a connection broke off");
+        debug!(%error, "a client connection failed");
     }
 }
 

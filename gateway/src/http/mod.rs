@@ -1,13 +1,13 @@
-//! The gateway's two listeners, S3 for everybody's clients and the admin API for operators: connections and their limits.
-//! What is asked on them is answered by [`crate::api`].
+//! The gateway's two listeners, S3 for clients and the admin API for operators, with their connections and
+//! limits. [`crate::api`] handles the requests.
 
 mod certificate;
 mod connection;
-mod ending;
+mod graceful_shutdown;
 mod limits;
 pub(crate) mod listener;
 
-pub use ending::Ending;
+pub use graceful_shutdown::ShutdownTiming;
 
 use crate::api::admin::{AdminApi, Console};
 use crate::api::context::{ApiContext, CurrentRootKeys, Readiness, S3Address, StoreSlot};
@@ -26,9 +26,9 @@ use crate::oidc_files::OidcFiles;
 use crate::workers::context::WorkerContext;
 use crate::workers::outbox;
 use crate::workers::reports::{self, Reports};
-use ending::Steps;
 use futures::future::BoxFuture;
-use listener::Manner;
+use graceful_shutdown::ShutdownSignals;
+use listener::ListenerOptions;
 use prometheus::Registry;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,38 +38,37 @@ use tokio_util::sync::CancellationToken;
 use ullage_s3_protocol::{Endpoint, SigningKeys};
 use ullage_transport::public_tls::PublicTls;
 
-/// Settings of the listeners.
+/// The settings of the listeners.
 #[derive(Clone, Debug)]
 pub struct ServerSettings {
-    /// The operator's settings. Those from which a field below is derived are read only by [`Self::new`].
+    /// The operator's settings. Only [`Self::new`] may read those that a field below is derived from.
     pub config: GatewayConfig,
-    /// The root keys.
     pub root: CurrentRootKeys,
-    /// How long records of access logs are gathered before they are written.
+    /// How long access log records are buffered before they are written.
     pub access_log_interval: Duration,
     /// The CA certificates and the bearer token for private issuers.
     pub oidc_files: OidcFiles,
-    /// How long a client waits for the head of an answer that may take long, and for each byte behind it:
-    /// [`RESPONSE_KEEP_ALIVE_INTERVAL`] but in tests.
-    pub answer_patience: Duration,
-    /// TLS of the S3 listener; plain HTTP without it.
+    /// For slow operations, the longest that a client waits for the response headers, and then for each
+    /// further byte. This is [`RESPONSE_KEEP_ALIVE_INTERVAL`] except in tests.
+    pub keepalive_interval: Duration,
+    /// The TLS configuration of the S3 listener. `None` serves plain HTTP.
     pub tls: Option<PublicTls>,
-    /// How it ends.
-    pub ending: Ending,
+    pub shutdown_timing: ShutdownTiming,
 }
 
 impl ServerSettings {
-    /// Derives the listeners' settings from `config`, and reads the TLS and OpenID Connect files that it names.
+    /// Derives the listeners' settings from `config`, and reads the TLS and OpenID Connect files that it
+    /// refers to.
     ///
     /// # Errors
-    /// `Error::Config`, naming a file that cannot be used.
+    /// `Error::Config` with the name of a file that cannot be used.
     pub fn new(config: GatewayConfig, root: CurrentRootKeys) -> Result<Self, Error> {
         Ok(Self {
             tls: config.tls()?,
             oidc_files: config.oidc_files()?,
             access_log_interval: Duration::from_secs(config.access_log_interval_s),
-            answer_patience: RESPONSE_KEEP_ALIVE_INTERVAL,
-            ending: Ending {
+            keepalive_interval: RESPONSE_KEEP_ALIVE_INTERVAL,
+            shutdown_timing: ShutdownTiming {
                 delay: Duration::from_secs(config.shutdown_delay_s),
                 grace: Duration::from_secs(config.shutdown_grace_s),
             },
@@ -79,37 +78,35 @@ impl ServerSettings {
     }
 }
 
-/// The two sockets, bound already.
+/// The two listening sockets, already bound.
 #[derive(Debug)]
 pub struct Listeners {
-    /// S3.
     pub s3: TcpListener,
-    /// Admin API, console, health and metrics.
+    /// Serves the admin API, the console, health checks and metrics.
     pub admin: TcpListener,
 }
 
-/// What the listeners need of the rest of the process.
+/// The listeners' dependencies on the rest of the process.
 #[derive(Debug)]
 pub struct ServerParts {
-    /// The data path.
     pub store: StoreSlot,
-    /// The vendors' own tables, where this process can ask for them.
+    /// Access to the vendors' local FATs, where this process can query them.
     pub local_fats: Arc<dyn LocalFats>,
-    /// What `/metrics` shows; the listeners' own figures are registered in it.
+    /// The registry behind `/metrics`. The listeners register their own metrics in it.
     pub registry: Registry,
-    /// Whether S3 is served; until then it answers 503.
+    /// Whether S3 is being served. Until then, requests get a 503.
     pub ready: Readiness,
-    /// Clock: signatures are judged by its wall time.
+    /// Request signatures are checked against this clock's wall time.
     pub clock: Arc<dyn Clock>,
-    /// Randomness: ids of requests.
+    /// Generates request IDs.
     pub random: Arc<dyn Randomness>,
 }
 
-/// Serves both listeners until `shutdown`, and after it as `settings.ending` says. The admin listener stays until S3's
-/// requests have ended.
+/// Serves both listeners until `shutdown` is cancelled, and then shuts down as `settings.shutdown_timing`
+/// specifies. The admin listener stays open until all S3 requests have finished.
 ///
 /// # Errors
-/// When the figures are registered already.
+/// Fails if the metrics are already registered.
 pub fn run(
     listeners: Listeners,
     settings: ServerSettings,
@@ -123,9 +120,9 @@ pub fn run(
             &operation_names(),
         )?);
         if let Some(tls) = &settings.tls {
-            certificate::show(&parts.registry, tls)?;
+            certificate::register_expiry_metric(&parts.registry, tls)?;
         }
-        let (ready, steps) = (parts.ready.clone(), Steps::default());
+        let (ready, signals) = (parts.ready.clone(), ShutdownSignals::default());
         let shared = Arc::new(ApiContext {
             s3: S3Address {
                 scheme: if settings.tls.is_some() { "https" } else { "http" },
@@ -138,8 +135,8 @@ pub fn run(
             root: settings.root,
             signing_keys: SigningKeys::new(),
             issuers: Issuers::new(&settings.config.oidc_issuers, settings.oidc_files),
-            keep_alive_interval: settings.answer_patience,
-            listings: Budget::new(LISTING_MEMORY, "memory for listings is used up"),
+            keep_alive_interval: settings.keepalive_interval,
+            listings: Budget::new(LISTING_MEMORY, "the gateway's listing memory is exhausted"),
             selects: SelectSlots::default(),
             store: parts.store,
             ready: parts.ready,
@@ -152,53 +149,56 @@ pub fn run(
             clock: Arc::clone(&shared.clock),
             random: Arc::clone(&shared.random),
         });
-        // Work beside requests. It is dropped, wherever it is, when the listeners have ended.
+        // Background tasks. They are aborted, wherever they are, once the listeners have stopped.
         let mut background = JoinSet::new();
-        background.spawn(outbox::work(&workers, &parts.registry)?);
+        background.spawn(outbox::run_workers(&workers, &parts.registry)?);
         let requests_ended = CancellationToken::new();
-        let reporting = reports::work(workers, Arc::clone(&shared.reports), requests_ended.clone());
+        let reporting = reports::run_workers(workers, Arc::clone(&shared.reports), requests_ended.clone());
         let s3 = Arc::new(S3Api::new(Arc::clone(&shared), Arc::clone(&metrics)));
         let admin = AdminApi::new(shared, parts.local_fats, parts.registry, Arc::clone(&metrics));
         let admin = Arc::new(Console::new(admin, Arc::clone(&s3), Arc::clone(&metrics)));
         let connections = (metrics.s3_connections.clone(), metrics.admin_connections.clone());
-        let manner = Manner {
+        let options = ListenerOptions {
             tls: settings.tls.clone(),
             proxies: Arc::new(settings.config.trusted_proxies),
-            steps: steps.clone(),
+            signals: signals.clone(),
         };
-        let last = Steps {
-            cut: steps.cut.clone(),
-            ..Steps::default()
+        let admin_signals = ShutdownSignals {
+            abort: signals.abort.clone(),
+            ..ShutdownSignals::default()
         };
-        let admin_manner = Manner {
+        let admin_options = ListenerOptions {
             tls: None,
-            proxies: Arc::clone(&manner.proxies),
-            steps: last.clone(),
+            proxies: Arc::clone(&options.proxies),
+            signals: admin_signals.clone(),
         };
         let serving = async {
             let s3 = async {
-                listener::serve(listeners.s3, s3, connections.0, manner).await;
+                listener::serve(listeners.s3, s3, connections.0, options).await;
                 requests_ended.cancel();
-                last.closing.cancel();
+                admin_signals.closing.cancel();
             };
             tokio::join!(
                 s3,
                 reporting,
-                listener::serve(listeners.admin, admin, connections.1, admin_manner)
+                listener::serve(listeners.admin, admin, connections.1, admin_options)
             );
         };
-        let beside = async {
-            let following = async {
+        let side_tasks = async {
+            let reloading = async {
                 match &settings.tls {
-                    Some(tls) => certificate::follow(tls).await,
+                    Some(tls) => certificate::reload_periodically(tls).await,
                     None => std::future::pending().await,
                 }
             };
-            tokio::join!(steps.take(settings.ending, &ready, &shutdown), following);
+            tokio::join!(
+                signals.run(settings.shutdown_timing, &ready, &shutdown),
+                reloading
+            );
         };
         tokio::select! {
             () = serving => {}
-            () = beside => {}
+            () = side_tasks => {}
         }
         background.shutdown().await;
         Ok(())

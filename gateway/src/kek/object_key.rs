@@ -1,8 +1,8 @@
-//! Object keys, and the keys of customers and of the KMS that wrap them.
+//! Object keys, and the customer keys (SSE-C) and KMS keys (SSE-KMS) that wrap them.
 
 use super::wrapping::WrappingKey;
 use crate::environment::Randomness;
-use crate::kek::fresh_key;
+use crate::kek::generate_key;
 use bytes::Bytes;
 use ullage_s3_protocol::sse::CustomerKey;
 
@@ -14,10 +14,9 @@ const BY_KMS: &[u8] = b"object key of the KMS";
 pub struct ObjectKey(pub(super) WrappingKey);
 
 impl ObjectKey {
-    /// A new one.
     #[must_use]
-    pub fn fresh(random: &dyn Randomness) -> Self {
-        Self(WrappingKey(fresh_key(random)))
+    pub fn generate(random: &dyn Randomness) -> Self {
+        Self(WrappingKey(generate_key(random)))
     }
 
     /// Wraps this key with a customer's key.
@@ -26,7 +25,8 @@ impl ObjectKey {
         WrappingKey(customer.secret().clone()).seal(BY_CUSTOMER, &[], self.0.0.as_slice(), random)
     }
 
-    /// The inverse of [`ObjectKey::wrap_for_customer`]; `None` if another key wrapped it.
+    /// The inverse of [`ObjectKey::wrap_for_customer`]. Returns `None` if a different customer key wrapped
+    /// it.
     #[must_use]
     pub fn open_for_customer(customer: &CustomerKey, wrapped: &[u8]) -> Option<Self> {
         WrappingKey(customer.secret().clone())
@@ -35,7 +35,7 @@ impl ObjectKey {
     }
 }
 
-/// One version of a KMS key, opened.
+/// The unwrapped key material of one version of a KMS key.
 #[derive(Debug)]
 pub struct KmsVersion(pub(super) WrappingKey);
 
@@ -47,7 +47,8 @@ impl KmsVersion {
             .seal(BY_KMS, context.as_bytes(), key.0.0.as_slice(), random)
     }
 
-    /// The inverse of [`KmsVersion::wrap`]; `None` if another key wrapped it, or for another context.
+    /// The inverse of [`KmsVersion::wrap`]. Returns `None` if the key was wrapped by another KMS key or for
+    /// another context.
     #[must_use]
     pub fn open(&self, wrapped: &[u8], context: &str) -> Option<ObjectKey> {
         self.0

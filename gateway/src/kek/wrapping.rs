@@ -1,8 +1,9 @@
-//! How one key wraps another.
+//! The key wrapping scheme.
 //!
-//! What is sealed is `salt (24 random bytes) || ciphertext || tag (16)`: AES-256-GCM with an all-zero nonce under the key
-//! `BLAKE3 keyed_hash(wrapping key, purpose || salt)`, and the thing it is bound to as associated data. A fresh key per
-//! sealing lifts the bound of 2^32 sealings that random 96-bit nonces would put on a key (NIST SP 800-38D, section 8.3).
+//! A sealed value is `salt (24 random bytes) || ciphertext || tag (16)`. It is encrypted with AES-256-GCM and
+//! an all-zero nonce under the key `BLAKE3 keyed_hash(wrapping key, purpose || salt)`, with the value that it
+//! is bound to as associated data. Deriving a new key for every sealing avoids the limit of 2^32 encryptions
+//! per key that random 96-bit nonces would impose (NIST SP 800-38D, section 8.3).
 
 use crate::environment::Randomness;
 use aws_lc_rs::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce};
@@ -13,7 +14,7 @@ use zeroize::Zeroizing;
 
 const SALT_BYTES: usize = 24;
 
-/// A key that wraps others.
+/// A key that wraps other keys.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct WrappingKey(pub(super) Zeroizing<[u8; KEY_BYTES]>);
 
@@ -37,15 +38,16 @@ impl WrappingKey {
         let key = self.sealing_key(purpose, &bytes);
         bytes.extend_from_slice(plain);
         let tag = key.seal_in_place_separate_tag(nonce(), Aad::from(bound_to), &mut bytes[SALT_BYTES..]);
-        // AES-256-GCM refuses only inputs beyond 64 GiB.
+        // AES-256-GCM fails only for inputs larger than 64 GiB.
         let Ok(tag) = tag else {
-            panic!("AES-256-GCM refused {} bytes", plain.len())
+            panic!("AES-256-GCM failed to encrypt {} bytes", plain.len())
         };
         bytes.extend_from_slice(tag.as_ref());
         Bytes::from(bytes)
     }
 
-    /// `None` if it was sealed by another key, for something else, or was changed.
+    /// Returns `None` if the value was sealed by another key, for another purpose or binding, or was
+    /// modified.
     pub(super) fn open(&self, purpose: &[u8], bound_to: &[u8], sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         let (salt, rest) = sealed.split_at_checked(SALT_BYTES)?;
         let (ciphertext, tag) = rest.split_last_chunk::<TAG>()?;
@@ -56,12 +58,12 @@ impl WrappingKey {
         Some(plain)
     }
 
-    /// As [`WrappingKey::open`], of what must be a key.
+    /// Like [`WrappingKey::open`], for a value that must be a key.
     pub(super) fn open_key(&self, purpose: &[u8], bound_to: &[u8], sealed: &[u8]) -> Option<Self> {
         Self::from_slice(&self.open(purpose, bound_to, sealed)?)
     }
 
-    /// `None` unless they are [`KEY_BYTES`].
+    /// Returns `None` unless `bytes` is [`KEY_BYTES`] long.
     pub(super) fn from_slice(bytes: &[u8]) -> Option<Self> {
         Some(Self(Zeroizing::new(bytes.try_into().ok()?)))
     }

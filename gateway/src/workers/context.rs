@@ -10,8 +10,9 @@ use std::time::Duration;
 use ullage_s3_protocol::Result;
 use ullage_s3_protocol::delivery::Destination;
 
-/// Seconds between tries while the store fails: together longer than an election.
-const RETRY_PAUSES_S: [u64; 4] = [1, 2, 4, 8];
+/// The delays between retries while the store is failing, in seconds. Together they outlast a leader
+/// election.
+const RETRY_DELAYS_S: [u64; 4] = [1, 2, 4, 8];
 
 /// What all workers of one gateway share.
 pub(crate) struct WorkerContext {
@@ -23,7 +24,7 @@ pub(crate) struct WorkerContext {
 
 /// The gateway that the workers run in.
 pub(crate) trait Host: Send + Sync {
-    /// Returns the data path while the gateway serves S3.
+    /// Returns the data path, or `None` while the gateway is not serving S3.
     fn serving(&self) -> Option<&Arc<Store>>;
 
     /// Stores a file about the bucket `source` at `destination`, as a PutObject of the destination's service. All settings of the
@@ -36,7 +37,7 @@ pub(crate) trait Host: Send + Sync {
     ) -> BoxFuture<'a, Result<()>>;
 }
 
-/// What is stored.
+/// A file that a worker stores as an object.
 #[derive(Debug)]
 pub(crate) struct File {
     pub(crate) key: String,
@@ -44,12 +45,12 @@ pub(crate) struct File {
     pub(crate) bytes: Bytes,
 }
 
-/// Tries again, a few times, as long as the failure is one that passes.
+/// Retries `attempt` a few times while it fails with a transient error.
 pub(crate) async fn with_retries<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
-    for pause_s in RETRY_PAUSES_S {
+    for pause_s in RETRY_DELAYS_S {
         match attempt().await {
             Err(error) if matches!(error.status().as_u16(), 500 | 503) => {}
-            done => return done,
+            result => return result,
         }
         tokio::time::sleep(Duration::from_secs(pause_s)).await;
     }

@@ -3,7 +3,7 @@
 use crate::error::Error;
 use ullage_model::rejection::Rejection;
 
-/// Why an entry was not delivered, in words for operators and without secrets.
+/// The reason why an entry was not delivered. The text is shown to operators and contains no secrets.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Failure {
     /// The target as a whole is unavailable. All entries wait, and are retried.
@@ -12,14 +12,14 @@ pub(crate) enum Failure {
     /// The target responds, but this entry failed. It is retried while other keys continue.
     #[error("{0}")]
     Entry(String),
-    /// The target will not take this replica.
+    /// The target will never accept this replica.
     #[error("{0}")]
     Permanent(String),
 }
 
 impl Failure {
-    /// A temporary one that tells all causes of `error`.
-    pub(super) fn of(error: impl std::error::Error) -> Self {
+    /// Creates a temporary failure whose text includes the whole source chain of `error`.
+    pub(super) fn temporary(error: impl std::error::Error) -> Self {
         let mut text = error.to_string();
         let mut source = error.source();
         while let Some(cause) = source {
@@ -35,19 +35,19 @@ impl Failure {
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         match error {
-            // Its KMS key is disabled, perhaps for good.
+            // The object's KMS key is disabled, possibly permanently.
             Error::Rejected(Rejection::Encryption(problem)) => Self::Permanent(problem.to_string()),
-            Error::Unreadable { .. } | Error::TrafficLimit(_) | Error::Cut(_) | Error::Crypt(_) => {
+            Error::Unreadable { .. } | Error::TrafficLimit(_) | Error::ReadAborted(_) | Error::Crypt(_) => {
                 Self::Entry(error.to_string())
             }
-            error => Self::of(error),
+            error => Self::temporary(error),
         }
     }
 }
 
 impl From<reqwest::Error> for Failure {
     fn from(error: reqwest::Error) -> Self {
-        // A webhook's URL may be its secret.
-        Self::of(error.without_url())
+        // Omit the URL, because a webhook's URL may contain its secret.
+        Self::temporary(error.without_url())
     }
 }

@@ -15,7 +15,7 @@ mod replication;
 mod report_metrics;
 pub(crate) mod reports;
 
-/// `LastModifiedDate` as `last_modified_date`.
+/// Converts `LastModifiedDate` to `last_modified_date`.
 fn snake_case(name: &str) -> String {
     let mut snake = String::new();
     for letter in name.chars() {

@@ -1,6 +1,6 @@
-//! Where a gateway connects to for a target, and how: to the operator's URL and nowhere else. No redirect is followed, no proxy and
-//! no credentials are taken from the environment, and the addresses at which clouds hand out a machine's credentials are refused,
-//! whichever name leads to them.
+//! Outbound connections to targets. The gateway connects only to the URL that the operator configured. It
+//! follows no redirects, takes no proxy or credentials from the environment, and rejects cloud instance
+//! metadata addresses, whichever host name resolves to them.
 
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::redirect::Policy;
@@ -10,13 +10,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use ullage_model::namespace::outbox::{Endpoint, TargetRow};
 
-/// How long a target may take to connect, and to take an event.
-pub(super) const PATIENCE: Duration = Duration::from_secs(15);
-/// What is read of an answer.
-const ANSWER_BYTES_MAX: usize = 64 * 1024;
+/// The timeout for connecting to a target, and for publishing an event.
+pub(super) const TARGET_TIMEOUT: Duration = Duration::from_secs(15);
+/// The maximum number of bytes that are read from a response.
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 const FORBIDDEN: &str = "link-local, multicast, unspecified and cloud metadata addresses cannot be targets";
 
-/// A target's URL, or what is wrong with it.
+/// Parses and validates a target's URL.
 pub(crate) fn url(target: &TargetRow) -> Result<Url, String> {
     let schemes = match target.endpoint {
         Endpoint::Nats { .. } => ["nats", "tls"],
@@ -27,15 +27,18 @@ pub(crate) fn url(target: &TargetRow) -> Result<Url, String> {
         .filter(|url| schemes.contains(&url.scheme()) && !host(url).is_empty());
     let url = url.ok_or_else(|| {
         format!(
-            "the URL must be like {}://HOST:PORT or {}://HOST:PORT",
+            "the URL must have the form {}://HOST:PORT or {}://HOST:PORT",
             schemes[0], schemes[1]
         )
     })?;
     if !url.username().is_empty() || url.password().is_some() {
-        return Err("the URL must have no user or password: it is kept and shown in the clear".to_owned());
+        return Err(
+            "the URL must not contain a user name or password, because it is stored and shown in plain text"
+                .to_owned(),
+        );
     }
     if target.endpoint != Endpoint::Webhook && (url.path().len() > 1 || url.query().is_some()) {
-        return Err("the URL must end after its host and port".to_owned());
+        return Err("the URL must not have a path or query".to_owned());
     }
     if host(&url).parse().is_ok_and(is_forbidden) {
         return Err(FORBIDDEN.to_owned());
@@ -43,7 +46,7 @@ pub(crate) fn url(target: &TargetRow) -> Result<Url, String> {
     Ok(url)
 }
 
-/// A name or an address, without brackets.
+/// Returns the URL's host name or address, without brackets.
 pub(super) fn host(url: &Url) -> &str {
     url.host_str().unwrap_or_default().trim_matches(['[', ']'])
 }
@@ -51,11 +54,12 @@ pub(super) fn host(url: &Url) -> &str {
 fn is_forbidden(address: IpAddr) -> bool {
     let address = address.to_canonical();
     let is_metadata = match address {
-        // Most clouds' is link-local; Alibaba's and Azure's second one are not.
+        // Most clouds use a link-local metadata address. Alibaba's address and Azure's second one are
+        // exceptions.
         IpAddr::V4(it) => {
             it.is_link_local() || matches!(it.octets(), [100, 100, 100, 200] | [168, 63, 129, 16])
         }
-        // Amazon's and Google's.
+        // The IPv6 metadata addresses of Amazon and Google.
         IpAddr::V6(it) => {
             it.is_unicast_link_local() || matches!(it.segments(), [0xfd00, 0xec2, ..] | [0xfd20, 0xce, ..])
         }
@@ -63,7 +67,7 @@ fn is_forbidden(address: IpAddr) -> bool {
     is_metadata || address.is_unspecified() || address.is_multicast()
 }
 
-/// The addresses of a host that may be connected to; at least one.
+/// Resolves `host` to its permitted addresses. Fails if there are none.
 pub(super) async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     let found = tokio::net::lookup_host((host, port)).await?;
     let allowed: Vec<SocketAddr> = found.filter(|it| !is_forbidden(it.ip())).collect();
@@ -85,31 +89,32 @@ impl Resolve for Resolver {
     }
 }
 
-/// A client for `url` that trusts `authorities`, in PEM, or else those of the system.
-pub(super) fn client(url: &Url, authorities: Option<&str>) -> reqwest::Result<Client> {
-    builder(url, authorities)?.build()
+/// Creates a client for `url` that trusts the PEM certificates in `ca_certificates`, or the system's CAs if
+/// there are none.
+pub(super) fn client(url: &Url, ca_certificates: Option<&str>) -> reqwest::Result<Client> {
+    builder(url, ca_certificates)?.build()
 }
 
-/// The settings of [`client`], for a caller that adds its own.
-pub(super) fn builder(url: &Url, authorities: Option<&str>) -> reqwest::Result<ClientBuilder> {
+/// Returns a builder with the settings of [`client`], for a caller that adds its own.
+pub(super) fn builder(url: &Url, ca_certificates: Option<&str>) -> reqwest::Result<ClientBuilder> {
     let client = Client::builder()
         .user_agent(concat!("Ullage/", env!("CARGO_PKG_VERSION")))
         .no_proxy()
         .redirect(Policy::none())
         .dns_resolver(Resolver)
-        .connect_timeout(PATIENCE);
-    Ok(match authorities {
+        .connect_timeout(TARGET_TIMEOUT);
+    Ok(match ca_certificates {
         Some(pem) => client.tls_certs_only(Certificate::from_pem_bundle(pem.as_bytes())?),
-        // Small systems have no authorities, and plain HTTP needs none.
+        // Minimal systems have no CA certificates, and plain HTTP does not need any.
         None if url.scheme() == "http" => client.tls_certs_only([]),
         None => client,
     })
 }
 
-/// The body of an answer, or the beginning of a long one.
+/// Reads a response body, or only the start of a long one.
 pub(super) async fn body(response: &mut Response) -> reqwest::Result<Vec<u8>> {
     let mut body = Vec::new();
-    while body.len() < ANSWER_BYTES_MAX
+    while body.len() < RESPONSE_BYTES_MAX
         && let Some(chunk) = response.chunk().await?
     {
         body.extend_from_slice(&chunk);
@@ -122,7 +127,7 @@ mod tests {
     use super::is_forbidden;
 
     #[test]
-    fn metadata_addresses_are_told_from_those_of_an_operators_network() {
+    fn forbids_metadata_addresses_but_allows_private_networks() {
         for address in [
             "169.254.0.1",
             "::ffff:169.254.0.1",

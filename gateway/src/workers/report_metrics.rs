@@ -1,15 +1,16 @@
-//! Figures of access logs and inventories.
+//! Metrics of access logs and inventories.
 
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry};
 
 #[derive(Clone, Debug)]
 pub(super) struct ReportMetrics {
     pub(super) records_written: IntCounter,
-    /// Records that found the buffer full.
+    /// Records that were dropped because the buffer was full.
     pub(super) records_overflowed: IntCounter,
-    /// Records that their target bucket did not take.
+    /// Records that could not be written to their target bucket.
     pub(super) records_undeliverable: IntCounter,
-    /// Bytes of records that are gathered or being written. The buffer is bounded by this very figure.
+    /// The size of the records that are buffered or being written. The buffer limit is enforced by reading
+    /// this gauge.
     pub(super) buffered_bytes: IntGauge,
     pub(super) inventories_written: IntCounter,
     pub(super) inventories_failed: IntCounter,
@@ -24,11 +25,11 @@ impl ReportMetrics {
         };
         let records = by_outcome(
             "ullage_gateway_access_log_records_total",
-            "Records of access logs, by what became of them",
+            "Access log records, by outcome",
         )?;
         let inventories = by_outcome(
             "ullage_gateway_inventories_total",
-            "Inventory reports, by what became of them",
+            "Inventory reports, by outcome",
         )?;
         let metrics = Self {
             records_written: records.with_label_values(&["written"]),
@@ -36,7 +37,7 @@ impl ReportMetrics {
             records_undeliverable: records.with_label_values(&["undeliverable"]),
             buffered_bytes: IntGauge::new(
                 "ullage_gateway_access_log_buffered_bytes",
-                "Bytes of access log records that are not written yet",
+                "Bytes of access log records that have not been written yet",
             )?,
             inventories_written: inventories.with_label_values(&["written"]),
             inventories_failed: inventories.with_label_values(&["failed"]),

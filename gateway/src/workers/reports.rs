@@ -1,4 +1,4 @@
-//! Access logs and inventories: what the gateway writes into buckets by itself.
+//! Access logs and inventories, the objects that the gateway itself writes into buckets.
 
 use super::access_log::{self, AccessLogs};
 use super::context::WorkerContext;
@@ -13,21 +13,21 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
-/// What requests and the work beside them share.
+/// The state that request handlers share with the background tasks.
 #[derive(Debug)]
 pub(crate) struct Reports {
-    /// Told when an inventory was set through this gateway.
+    /// Notified when an inventory is configured through this gateway.
     pub(crate) inventory_due: Notify,
-    /// Access log records that are not written yet.
+    /// Access log records that have not been written yet.
     pub(crate) logs: AccessLogs,
     metrics: ReportMetrics,
 }
 
 impl Reports {
-    /// Nothing gathered yet; access logs are to be written every `log_interval`.
+    /// Access logs will be written every `log_interval`.
     ///
     /// # Errors
-    /// When `registry` has their metrics already.
+    /// Fails if the metrics are already in `registry`.
     pub(crate) fn new(registry: &Registry, log_interval: Duration) -> prometheus::Result<Self> {
         let metrics = ReportMetrics::register(registry)?;
         Ok(Self {
@@ -38,8 +38,9 @@ impl Reports {
     }
 }
 
-/// Works until requests have `ended` and their records are written. An inventory that is being made is left to other gateways then.
-pub(crate) fn work(
+/// Runs until `ended` signals that all requests have finished, and their log records are written. An
+/// inventory that is still in progress is left to other gateways.
+pub(crate) fn run_workers(
     shared: Arc<WorkerContext>,
     reports: Arc<Reports>,
     ended: CancellationToken,
@@ -48,15 +49,15 @@ pub(crate) fn work(
         let mut tasks = JoinSet::new();
         tasks.spawn({
             let (shared, reports, ended) = (Arc::clone(&shared), Arc::clone(&reports), ended.clone());
-            async move { access_log::work(&shared, &reports.logs, ended).await }
+            async move { access_log::run(&shared, &reports.logs, ended).await }
         });
         tasks.spawn(async move {
-            let inventories = inventory::work(&shared, &reports.inventory_due, &reports.metrics);
+            let inventories = inventory::run(&shared, &reports.inventory_due, &reports.metrics);
             ended.run_until_cancelled(Box::pin(inventories)).await;
         });
         while let Some(ended) = tasks.join_next().await {
             if let Err(error) = ended {
-                error!(%error, "access logs or inventories are not written any more; restart the gateway");
+                error!(%error, "the access log or inventory task has crashed; restart the gateway to resume it");
             }
         }
     })

@@ -7,7 +7,7 @@ use crate::support::harness::{Harness, Setup};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
-use ullage_gateway::limits::{PATIENCE, PROBE_EVERY};
+use ullage_gateway::limits::{PROBE_INTERVAL, TRANSFER_STALL_TIMEOUT};
 use ullage_model::command::Command;
 use ullage_model::ids::{ChunkId, VendorId};
 use ullage_model::namespace::request::Conditions;
@@ -124,7 +124,7 @@ async fn a_vendor_that_stands_still_in_the_middle_of_an_upload_is_left_within_se
         stored.unwrap_or_else(|error| panic!("{vendor}: {error}"));
         let took = began.elapsed();
         // As its luck has it, up to three chunks in a row meet it; the upload itself takes less than a second.
-        let most = 3 * PATIENCE.0 + Duration::from_secs(1);
+        let most = 3 * TRANSFER_STALL_TIMEOUT.0 + Duration::from_secs(1);
         assert!(took < most, "{vendor}: {took:?}");
         harness.agents.set_stopped(vendor, false);
         tokio::time::sleep(Duration::from_secs(40)).await;
@@ -148,7 +148,7 @@ async fn reads_leave_a_vendor_that_stands_still() {
 #[tokio::test(start_paused = true)]
 async fn paths_are_probed_at_times_of_their_own_and_not_when_their_vendors_are_gone() {
     let harness = Harness::new(Setup::default()).await;
-    tokio::time::sleep(20 * PROBE_EVERY).await;
+    tokio::time::sleep(20 * PROBE_INTERVAL).await;
     let mut starts = Vec::new();
     for vendor in harness.agents.vendors() {
         let probes = harness.agents.probes(vendor);
@@ -160,7 +160,7 @@ async fn paths_are_probed_at_times_of_their_own_and_not_when_their_vendors_are_g
         for pair in probes.windows(2) {
             let between = pair[1] - pair[0];
             assert!(
-                between >= PROBE_EVERY / 2 && between <= 2 * PROBE_EVERY,
+                between >= PROBE_INTERVAL / 2 && between <= 2 * PROBE_INTERVAL,
                 "{between:?}"
             );
         }
@@ -177,9 +177,9 @@ async fn paths_are_probed_at_times_of_their_own_and_not_when_their_vendors_are_g
         .metad
         .apply(&Command::RevokeVendor { vendor: VendorId(4) })
         .await;
-    tokio::time::sleep(2 * PROBE_EVERY).await;
+    tokio::time::sleep(2 * PROBE_INTERVAL).await;
     let probes = harness.agents.probes(VendorId(4)).len();
-    tokio::time::sleep(10 * PROBE_EVERY).await;
+    tokio::time::sleep(10 * PROBE_INTERVAL).await;
     assert_eq!(harness.agents.probes(VendorId(4)).len(), probes, "it is gone");
     let paths = harness.store.paths();
     assert!(

@@ -72,7 +72,7 @@ async fn a_body_that_comes_too_slowly_loses_its_place_and_one_that_lies_about_it
             ..request.clone()
         };
         let refused = failed(harness.store.put(&request, &mut upload).await.unwrap_err());
-        assert_eq!(refused, Error::BodyLength { announced });
+        assert_eq!(refused, Error::BodyLength { declared: announced });
     }
     harness.settle().await;
     assert_eq!(harness.copies_stored(), 0);
@@ -82,7 +82,7 @@ struct ServerSideCopy(TestUpload);
 
 impl Upload for ServerSideCopy {
     type Finish = ObjectFinish;
-    type Refusal = Infallible;
+    type Rejection = Infallible;
 
     const IS_SERVER_SIDE_COPY: bool = true;
 

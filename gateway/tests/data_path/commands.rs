@@ -7,7 +7,7 @@ use std::time::Duration;
 use ullage_gateway::data::settings::bucket_ref;
 use ullage_gateway::data::store::{CompleteRequest, NewUpload, Store};
 use ullage_gateway::error::Error;
-use ullage_gateway::limits::ROOM_WAIT;
+use ullage_gateway::limits::SPACE_WAIT_TIMEOUT;
 use ullage_model::checksum::Etag;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
@@ -85,7 +85,7 @@ async fn a_metadata_service_that_is_slow_is_no_full_store() {
     let harness = Harness::new(Setup::default()).await;
     let body = harness.body(CHUNK + 1);
     harness.metad.set_faults(MetadFaults {
-        slow: 2 * ROOM_WAIT,
+        slow: 2 * SPACE_WAIT_TIMEOUT,
         ..MetadFaults::default()
     });
     // Clients ask again after this one, and not after a full store.
@@ -94,7 +94,7 @@ async fn a_metadata_service_that_is_slow_is_no_full_store() {
         other => panic!("{other:?}"),
     }
     harness.metad.set_faults(MetadFaults::default());
-    tokio::time::sleep(2 * ROOM_WAIT).await;
+    tokio::time::sleep(2 * SPACE_WAIT_TIMEOUT).await;
     harness.put("key", &body).await.unwrap();
 }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex as Link, mpsc};
 use tokio::time::{Instant, sleep, sleep_until};
 use ullage_gateway::cluster::agent_client::{
-    AgentClient, ChunkStream, ProbeResult, ReportStream, StoredStream,
+    AgentClient, ChunkStream, PathMeasurement, ReportStream, StoredStream,
 };
 use ullage_model::codec;
 use ullage_model::ids::VendorId;
@@ -286,9 +286,9 @@ impl AgentClient for Lines {
         (distance * 100).min(Duration::from_secs(6))
     }
 
-    fn probe(&self, to: VendorId) -> Option<BoxFuture<'static, Result<ProbeResult, ChunkRejection>>> {
+    fn probe(&self, to: VendorId) -> Option<BoxFuture<'static, Result<PathMeasurement, ChunkRejection>>> {
         let round_trip = self.wires[&to].line().round_trip;
-        let echo = ProbeResult {
+        let echo = PathMeasurement {
             round_trip,
             hops: None,
             lost: 0,

@@ -6,7 +6,7 @@ use crate::support::metad::{Loss, MetadFaults};
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_gateway::error::Error;
-use ullage_gateway::limits::RESOLVE_PATIENCE;
+use ullage_gateway::limits::RESOLVE_TIMEOUT;
 use ullage_model::namespace::request::{Conditions, EtagMatch};
 use ullage_model::rejection::Rejection;
 
@@ -85,7 +85,7 @@ async fn an_outcome_that_cannot_be_learned_is_unknown_and_never_a_failed_precond
     let began = Instant::now();
     let unknown = |put: &Result<(), Error>| matches!(put, Err(Error::OutcomeUnknown(_)));
     check(&[Loss::After], 100, unknown, true).await;
-    assert!(began.elapsed() < 4 * RESOLVE_PATIENCE, "{:?}", began.elapsed());
+    assert!(began.elapsed() < 4 * RESOLVE_TIMEOUT, "{:?}", began.elapsed());
 }
 
 #[tokio::test(start_paused = true)]

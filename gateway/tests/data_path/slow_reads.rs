@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use ullage_gateway::data::get::ObjectStream;
 use ullage_gateway::data::store::Store;
 use ullage_gateway::error::Error;
-use ullage_gateway::limits::{READ_LIFE, READ_MEMORY, SEGMENT_BYTES};
+use ullage_gateway::limits::{READ_MEMORY, READ_REGISTRATION_TTL, SEGMENT_BYTES};
 use ullage_gateway::metrics::Metrics;
 use ullage_model::command::Command;
 use ullage_model::fat::rows::{ClassRow, ClassRow1};
@@ -263,12 +263,12 @@ async fn a_read_may_outlast_its_registration_unless_the_object_is_deleted() {
     let mut read = kept.next().await.unwrap().unwrap().to_vec();
     deleted.next().await.unwrap();
     scene.writer.delete("1").await.unwrap();
-    sleep(READ_LIFE).await;
+    sleep(READ_REGISTRATION_TTL).await;
     while let Some(piece) = kept.next().await.unwrap() {
         read.extend_from_slice(&piece);
     }
     assert!(read == scene.body);
-    assert!(matches!(deleted.next().await, Err(Error::Cut(_))));
+    assert!(matches!(deleted.next().await, Err(Error::ReadAborted(_))));
 }
 
 #[tokio::test(start_paused = true)]
@@ -276,11 +276,11 @@ async fn a_segment_that_fails_after_the_registration_has_expired_is_located_agai
     let scene = Scene::new(&[line(10, 50)], 1, 1, FRAME_BYTES * 8).await;
     let mut stream = scene.open(0, FRAME_BYTES * 8).await;
     scene.writer.delete("0").await.unwrap();
-    sleep(READ_LIFE.saturating_sub(SECOND)).await;
+    sleep(READ_REGISTRATION_TTL.saturating_sub(SECOND)).await;
     scene.lines.set_line(VendorId(1), TRICKLE);
     let outcome = stream.next().await;
     assert!(
-        matches!(outcome, Err(Error::Cut(reason)) if reason.contains("replaced or deleted")),
+        matches!(outcome, Err(Error::ReadAborted(reason)) if reason.contains("replaced or deleted")),
         "{outcome:?}"
     );
 }
@@ -290,7 +290,7 @@ async fn a_read_that_waits_for_memory_outlasts_its_registration() {
     let bytes = SEGMENT_BYTES.0;
     let scene = Scene::new(&[line(1, 50)], 1, 1, 2 * MIB).await;
     let mut stream = scene.open(0, 2 * MIB).await;
-    let expires = Instant::now() + READ_LIFE;
+    let expires = Instant::now() + READ_REGISTRATION_TTL;
     let mut read = stream.next().await.unwrap().unwrap().to_vec();
     sleep_until(expires - 4 * SECOND).await;
     // These reads take the memory of the idle stream, and hold it until they are cancelled.

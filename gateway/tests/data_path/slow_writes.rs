@@ -107,7 +107,11 @@ async fn check_equal_lines(line: Line, copies: u32) {
         sent,
         "{line:?}, {copies} copies"
     );
-    assert_eq!(harness.metrics.chunks_short.get(), 0, "{line:?}, {copies} copies");
+    assert_eq!(
+        harness.metrics.chunks_under_replicated.get(),
+        0,
+        "{line:?}, {copies} copies"
+    );
     assert_eq!(forwarders(&harness), []);
     assert_nobody_is_blamed(&harness);
     // No line carries more than one copy of each of the eight chunks.
@@ -185,7 +189,7 @@ async fn a_write_completes_without_its_slow_copy_and_blames_nobody() {
     let harness = start(&[Line::LOCAL, Line::LOCAL, SLOW], 3, 2).await;
     let took = put(&harness, "key", 1, 8 * CHUNK).await;
     assert!(took < 3 * QUORUM_GRACE_MIN, "{took:?}");
-    assert_eq!(harness.metrics.chunks_short.get(), 8);
+    assert_eq!(harness.metrics.chunks_under_replicated.get(), 8);
     assert_eq!(harness.metrics.copies_abandoned.get(), 8);
     assert_eq!(copies_at(&harness, THIRD), 0);
     assert_nobody_is_blamed(&harness);

@@ -6,7 +6,7 @@ use crate::support::harness::{Harness, ROOT, Setup};
 use crate::support::metad::{Metad, MetadFaults};
 use std::sync::Arc;
 use std::time::Duration;
-use ullage_gateway::data::store::Reserve;
+use ullage_gateway::data::store::ReserveSpaceRequest;
 use ullage_gateway::error::Error;
 use ullage_gateway::limits::OUTDATED_CHOICE_RETRIES;
 use ullage_model::command::Command;
@@ -53,7 +53,7 @@ async fn a_lying_vendor_loses_its_score() {
             .iter()
             .any(|path| path.cooling_down && path.score < 100)
     );
-    assert!(harness.metrics.receipts_refused.get() > 0);
+    assert!(harness.metrics.receipts_rejected.get() > 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -73,11 +73,11 @@ async fn a_full_store_says_so_quickly_and_has_room_again_after_deletes() {
         }
         assert!(stored < 40, "more was stored than there is room");
     };
-    assert!(matches!(error, Error::NoRoom(_)), "{error:?}");
+    assert!(matches!(error, Error::NoSpace(_)), "{error:?}");
     assert!(stored >= 12, "only {stored} bodies of 2 MiB went into 40 MiB");
     let began = tokio::time::Instant::now();
     for _ in 0..20 {
-        assert!(matches!(harness.put("more", &body).await, Err(Error::NoRoom(_))));
+        assert!(matches!(harness.put("more", &body).await, Err(Error::NoSpace(_))));
     }
     assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
     harness.put("small", &harness.body(100)).await.unwrap();
@@ -235,12 +235,12 @@ fn stale_vendors(harness: &Harness) -> u32 {
 }
 
 async fn reserve(harness: &Harness) -> Result<(), Error> {
-    let reserve = Reserve {
+    let reserve = ReserveSpaceRequest {
         owner: ROOT.user,
         class: "STANDARD".to_owned(),
         bytes: 16 * CHUNK,
         max_price: None,
-        life_ms: 3_600_000,
+        ttl_ms: 3_600_000,
         by_operator: false,
     };
     harness.store.reserve(reserve).await.map(drop)

@@ -3,7 +3,7 @@
 use crate::front::Gateway;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
-use ullage_gateway::http::Ending;
+use ullage_gateway::http::ShutdownTiming;
 
 /// Longer than any test.
 const LONG: Duration = Duration::from_secs(600);
@@ -11,7 +11,8 @@ const LONG: Duration = Duration::from_secs(600);
 const SOON: Duration = Duration::from_secs(20);
 
 async fn started(delay: Duration, grace: Duration) -> Gateway {
-    let gateway = Gateway::start_set(|settings| settings.ending = Ending { delay, grace }).await;
+    let gateway =
+        Gateway::start_set(|settings| settings.shutdown_timing = ShutdownTiming { delay, grace }).await;
     let made = gateway.client().send("PUT", "/cellar", &[], b"").await;
     made.expect(200);
     gateway

@@ -166,7 +166,7 @@ impl Gateway {
 
     /// One that lets clients wait for so long.
     async fn start_with(answer_patience: Duration) -> Self {
-        Self::start_set(|settings| settings.answer_patience = answer_patience).await
+        Self::start_set(|settings| settings.keepalive_interval = answer_patience).await
     }
 
     /// One with some settings of its own.

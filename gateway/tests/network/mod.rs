@@ -20,7 +20,7 @@ use ullage_gateway::cluster::local_fats::LocalFats as _;
 use ullage_gateway::cluster::metad_client::MetadClient as _;
 use ullage_gateway::cluster::paths::PathView;
 use ullage_gateway::data::store::Store;
-use ullage_gateway::{Connected, Environment, connect};
+use ullage_gateway::{ClusterConnections, Environment, connect};
 use ullage_model::codec;
 use ullage_model::ids::{ChunkId, LeaseId, ReservationId, SessionId, UserId, VendorId};
 use ullage_model::limits::FRAME_BYTES;
@@ -80,7 +80,7 @@ impl Cluster {
             .collect()
     }
 
-    fn connect(&self, addresses: &[String]) -> Connected {
+    fn connect(&self, addresses: &[String]) -> ClusterConnections {
         connect(
             &ClusterSecret::new(CLUSTER_SECRET),
             addresses,
@@ -361,7 +361,7 @@ fn header(vendor: VendorId, bytes: u64) -> ChunkHeader {
 }
 
 /// Connections that know where `vendor` is said to be.
-async fn knowing(cluster: &Cluster, vendor: VendorId, address: &str) -> Connected {
+async fn knowing(cluster: &Cluster, vendor: VendorId, address: &str) -> ClusterConnections {
     cluster.metad.set_address(vendor, address).await;
     let gateway = cluster.gateway(&cluster.addresses()).await;
     let connected = cluster.connect(&cluster.addresses());
@@ -419,7 +419,7 @@ async fn reports_come_while_the_chunk_is_still_going_out() {
 async fn refusals_keep_their_meaning_and_everything_else_is_a_failed_link() {
     let cluster = Cluster::start(2, 1).await;
     let vendor = VendorId(1);
-    let send = |connected: Connected| async move {
+    let send = |connected: ClusterConnections| async move {
         let parts = stream::iter([Ok(ChunkPart::Data(Bytes::from_static(b"x")))]).boxed();
         let answer = connected.agents.put_chunk(vendor, header(vendor, 1), parts).await;
         answer.map(|_| ()).unwrap_err()

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use ullage_gateway::config::GatewayConfig;
 use ullage_gateway::data::get::{ObjectName, ObjectStream};
-use ullage_gateway::data::put::finalize::{ObjectFinish, PartFinish, Stored, StoredPart};
+use ullage_gateway::data::put::finalize::{ObjectFinish, PartFinish, StoredObject, StoredPart};
 use ullage_gateway::data::put::plan::PutRequest;
 use ullage_gateway::data::put::{PutError, Upload};
 use ullage_gateway::data::settings::Bucket;
@@ -122,7 +122,7 @@ impl Harness {
         Bytes::from(body)
     }
 
-    pub async fn put(&self, key: &str, body: &Bytes) -> Result<Stored, Error> {
+    pub async fn put(&self, key: &str, body: &Bytes) -> Result<StoredObject, Error> {
         self.put_as(key, body, "STANDARD", Conditions::default()).await
     }
 
@@ -132,7 +132,7 @@ impl Harness {
         body: &Bytes,
         class: &str,
         conditions: Conditions,
-    ) -> Result<Stored, Error> {
+    ) -> Result<StoredObject, Error> {
         let mut upload = self.upload(key, body, conditions);
         let request = PutRequest {
             class: class.to_owned(),
@@ -303,7 +303,7 @@ pub fn etag(body: &Bytes) -> Etag {
 pub fn failed(error: PutError<Infallible>) -> Error {
     match error {
         PutError::Failed(error) => error,
-        PutError::Refused(never) => match never {},
+        PutError::Rejected(never) => match never {},
     }
 }
 
@@ -322,7 +322,7 @@ where
     F: ullage_gateway::data::put::finalize::Finish + Clone + Sync,
 {
     type Finish = F;
-    type Refusal = Infallible;
+    type Rejection = Infallible;
 
     async fn next(&mut self) -> Result<Option<Bytes>, Infallible> {
         if !self.pause.is_zero() {

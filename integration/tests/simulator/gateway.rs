@@ -27,7 +27,7 @@ use ullage_gateway::data::store::{Store, StoreParts};
 use ullage_gateway::error::Error;
 use ullage_gateway::kek::Kek;
 use ullage_gateway::metrics::Metrics;
-use ullage_gateway::{Connected, Environment, connect};
+use ullage_gateway::{ClusterConnections, Environment, connect};
 use ullage_model::fat::rows::VendorState;
 use ullage_model::limits::INLINE_BYTES_MAX;
 use ullage_model::namespace::rows::Versioning;
@@ -99,7 +99,7 @@ pub async fn run(home: GatewayHome) -> anyhow::Result<()> {
             .open_vendor_port(&listen, &advertise, &environment)
             .await?;
     }
-    tokio::spawn(connected.upkeep(CancellationToken::new()));
+    tokio::spawn(connected.run_background(CancellationToken::new()));
     let parts = StoreParts {
         name: Host::Gateway(home.number).to_string(),
         metad: Arc::<ullage_gateway::cluster::network::NetworkMetad>::clone(&connected.metad)
@@ -164,7 +164,7 @@ fn client(home: &GatewayHome, store: &Store, random: &mut impl RngCore) -> Clien
 }
 
 /// What an operator does: invites the vendors, waits for them, makes the bucket.
-async fn prepare(home: &GatewayHome, connected: &Connected, store: &Store) -> anyhow::Result<()> {
+async fn prepare(home: &GatewayHome, connected: &ClusterConnections, store: &Store) -> anyhow::Result<()> {
     for vendor in 0..VENDORS {
         let path = token_path(&home.scratch, vendor);
         while !path.exists() {

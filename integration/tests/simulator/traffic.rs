@@ -113,7 +113,7 @@ impl<F> Body<F> {
 
 impl<F: Finish + Clone + Sync> Upload for Body<F> {
     type Finish = F;
-    type Refusal = Infallible;
+    type Rejection = Infallible;
 
     async fn next(&mut self) -> Result<Option<Bytes>, Infallible> {
         Ok(self.pieces.pop())
@@ -142,7 +142,7 @@ fn conditions(condition: Condition) -> Conditions {
 fn failed(error: PutError<Infallible>) -> Error {
     match error {
         PutError::Failed(error) => error,
-        PutError::Refused(never) => match never {},
+        PutError::Rejected(never) => match never {},
     }
 }
 
@@ -229,7 +229,7 @@ impl Client {
     }
 
     /// Sends the bytes of `value`.
-    async fn send<F: Finish + Clone + Sync>(&self, value: Value, finish: F) -> Result<F::Done, Error> {
+    async fn send<F: Finish + Clone + Sync>(&self, value: Value, finish: F) -> Result<F::Output, Error> {
         let body = body_of(value);
         let request = PutRequest {
             class: CLASS.to_owned(),

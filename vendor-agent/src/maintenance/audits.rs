@@ -66,14 +66,14 @@ impl Audits {
         lock(&self.inner).waiting.first().copied()
     }
 
-    fn record_result(&self, record_result: AuditResponse) {
+    fn record(&self, record: AuditResponse) {
         let mut inner = lock(&self.inner);
-        inner.waiting.retain(|order| order.nonce != record_result.nonce);
-        inner.results.retain(|other| other.nonce != record_result.nonce);
+        inner.waiting.retain(|order| order.nonce != record.nonce);
+        inner.results.retain(|other| other.nonce != record.nonce);
         if inner.results.len() == ORDERS_MAX {
             inner.results.remove(0);
         }
-        inner.results.push(record_result);
+        inner.results.push(record);
     }
 }
 
@@ -100,7 +100,7 @@ impl Auditor {
             let result = excerpt.unwrap_or(Err(AuditReadError::NotNow));
             let outcome = if result.is_ok() { "shown" } else { "not_shown" };
             self.metrics.audits.with_label_values(&[outcome]).inc();
-            self.audits.record_result(AuditResponse {
+            self.audits.record(AuditResponse {
                 nonce: order.nonce,
                 result,
             });

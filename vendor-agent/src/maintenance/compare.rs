@@ -53,7 +53,7 @@ pub struct ComparisonSummary {
     /// Copies that the FAT lists but this vendor does not have.
     pub missing: u64,
     /// Copies that were deleted because nothing refers to them.
-    pub erased: u64,
+    pub deleted: u64,
     /// Unreferenced copies that are kept because they are from an earlier epoch.
     pub quarantined: u64,
 }
@@ -89,7 +89,7 @@ impl Comparer {
             let started = Instant::now();
             pause = match self.compare_once().await {
                 Ok(Some(summary)) => {
-                    if summary.missing + summary.erased > 0 {
+                    if summary.missing + summary.deleted > 0 {
                         tracing::warn!(?summary, "the local FAT differed from the FAT");
                     }
                     match summary.quarantined {
@@ -317,7 +317,7 @@ impl Comparer {
                 }
             }
             if !gone.is_empty() {
-                summary.erased += gone.len() as u64;
+                summary.deleted += gone.len() as u64;
                 delete::delete_copies(&self.storage, gone).await?;
             }
         }

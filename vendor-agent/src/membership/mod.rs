@@ -21,7 +21,7 @@ use findings::Findings;
 use known_services::KnownServices;
 use readmission::RegistrationStatus;
 use removal::Removal;
-use shutdown_approval::ShutdownApproval;
+use shutdown_approval::ApprovalState;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use ullage_model::ids::{ClusterId, ClusterIncarnation, Epoch, VendorId};
@@ -38,7 +38,7 @@ pub(crate) struct Membership {
     pub(crate) time: ClusterClock,
     pub(crate) registration: RegistrationStatus,
     pub(crate) removal: Removal,
-    pub(crate) shutdown_approval: ShutdownApproval,
+    pub(crate) shutdown_approval: ApprovalState,
     pub(crate) findings: Findings,
     pub(crate) services: KnownServices,
 }
@@ -62,7 +62,7 @@ impl Membership {
             time: ClusterClock::new(clock),
             registration: RegistrationStatus::default(),
             removal: Removal::default(),
-            shutdown_approval: ShutdownApproval::default(),
+            shutdown_approval: ApprovalState::default(),
             findings: Findings::default(),
             services: KnownServices::default(),
         })

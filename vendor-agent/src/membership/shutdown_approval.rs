@@ -16,14 +16,14 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The request for shutdown approval, and the latest response to it.
 #[derive(Default)]
-pub(crate) struct ShutdownApproval {
+pub(crate) struct ApprovalState {
     requested: AtomicBool,
     /// `Some(None)` if the responding node does not support shutdown approval.
     response: Shared<Option<Option<ShutdownApproval>>>,
     responded: Notify,
 }
 
-impl ShutdownApproval {
+impl ApprovalState {
     /// Returns whether heartbeats should request approval.
     pub(crate) fn is_requested(&self) -> bool {
         self.requested.load(Ordering::Relaxed)

@@ -326,8 +326,8 @@ impl Compactor {
                     .any(|&(device, segment)| !own(device, segment) && self.exists.may_exist(device, segment))
         });
         if !needed.is_empty() {
-            let applied = IndexUpdate::MovedTombstones(needed.clone(), location);
-            self.control(RecordBody::Deleted(needed), applied).await?;
+            let update = IndexUpdate::MovedTombstones(needed.clone(), location);
+            self.control(RecordBody::Deleted(needed), update).await?;
         }
         let copies: Vec<CopyId> = done.iter().map(|item| item.copy).collect();
         self.fat.drop_tombstones(self.device.id(), location, &copies)
@@ -357,13 +357,9 @@ impl Compactor {
         Ok(())
     }
 
-    async fn control(&self, body: RecordBody, applied: IndexUpdate) -> Result<(), AgentError> {
+    async fn control(&self, body: RecordBody, update: IndexUpdate) -> Result<(), AgentError> {
         let (done, completion) = oneshot::channel();
-        self.writer.submit(WriteJob::Control {
-            body,
-            update: applied,
-            done,
-        });
+        self.writer.submit(WriteJob::Control { body, update, done });
         self.wait(completion).await
     }
 

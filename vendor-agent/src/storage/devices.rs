@@ -205,7 +205,7 @@ impl Devices {
     fn open(&self, device: Arc<dyn Device>) -> Result<Arc<OpenDevice>, AgentError> {
         let parts = &self.parts;
         let monitor = Monitor::new(Arc::clone(&device), parts.workers)?;
-        let (device_writer, writer) = DeviceWriter::start(
+        let (device_writer, writer_worker) = DeviceWriter::start(
             Arc::clone(&device),
             Arc::clone(&monitor),
             Arc::clone(&parts.fat),
@@ -238,7 +238,7 @@ impl Devices {
             compactor,
             workers: Shared::new(vec![
                 compactor_worker.on_device(&monitor),
-                writer.on_device(&monitor),
+                writer_worker.on_device(&monitor),
             ]),
             monitor,
         }))

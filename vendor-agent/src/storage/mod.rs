@@ -174,14 +174,13 @@ impl Storage {
         &self,
         device: DeviceId,
         body: RecordBody,
-        applied: IndexUpdate,
+        update: IndexUpdate,
     ) -> Result<oneshot::Receiver<Result<(), DeviceError>>, AgentError> {
         let (done, written) = oneshot::channel();
-        self.devices.get(device)?.writer.submit(WriteJob::Control {
-            body,
-            update: applied,
-            done,
-        });
+        self.devices
+            .get(device)?
+            .writer
+            .submit(WriteJob::Control { body, update, done });
         Ok(written)
     }
 

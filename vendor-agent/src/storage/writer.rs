@@ -333,8 +333,8 @@ impl DeviceWriter {
     }
 
     fn index(&self, durable: DurableBatch, updates: Vec<IndexUpdate>) -> Result<Vec<Location>, DeviceError> {
-        let indexed: Vec<(Location, IndexUpdate)> = durable.locations.iter().copied().zip(updates).collect();
-        match self.fat.apply(self.device.id(), &indexed, durable.end) {
+        let entries: Vec<(Location, IndexUpdate)> = durable.locations.iter().copied().zip(updates).collect();
+        match self.fat.apply(self.device.id(), &entries, durable.end) {
             Ok(dead) => {
                 if !dead.is_empty() {
                     self.listener.records_died(dead);

@@ -167,7 +167,7 @@ async fn both_tables_are_brought_in_line_by_the_fats_word() {
     });
     running.agent.trigger_heartbeat();
     let same = running.agent.compare_once().await.unwrap().unwrap();
-    assert_eq!((same.copies, same.missing, same.erased), (40, 0, 0));
+    assert_eq!((same.copies, same.missing, same.deleted), (40, 0, 0));
     // One that nothing refers to any more, one that is undecided, and one that was never here.
     let (gone, undecided, missing) = (names[3], names[17], copy(2, 5));
     metad.with(|state| {
@@ -177,7 +177,7 @@ async fn both_tables_are_brought_in_line_by_the_fats_word() {
         state.named.insert(missing);
     });
     let differs = running.agent.compare_once().await.unwrap().unwrap();
-    assert_eq!((differs.copies, differs.missing, differs.erased), (38, 1, 1));
+    assert_eq!((differs.copies, differs.missing, differs.deleted), (38, 1, 1));
     metad
         .until("the missing one is reported", |state| {
             state.damaged.contains(&missing)
@@ -209,7 +209,7 @@ async fn what_is_missing_is_reported_while_its_lease_is_open_too() {
     put_ok(&running.agent, here, 5000, 1).await;
     metad.with(|state| state.named_open.extend([here, missing]));
     let compared = running.agent.compare_once().await.unwrap().unwrap();
-    assert_eq!((compared.missing, compared.erased), (1, 0));
+    assert_eq!((compared.missing, compared.deleted), (1, 0));
     metad
         .until("it is reported", |state| state.damaged.contains(&missing))
         .await;

@@ -67,12 +67,12 @@ fn text<'a>(
         "The bucket's quota on the number of object versions, if it has one.",
         &["bucket"],
     )?;
-    let left_out = IntGauge::new(
+    let truncated = IntGauge::new(
         "ullage_gateway_buckets_left_out",
         "1 if this page omits buckets because there are too many, otherwise 0.",
     )?;
-    left_out.set(i64::from(more));
-    registry.register(Box::new(left_out))?;
+    truncated.set(i64::from(more));
+    registry.register(Box::new(truncated))?;
     for (row, usage) in buckets {
         let name = row.name.as_str();
         for (of, value) in [("versions", usage.bytes), ("parts", usage.part_bytes)] {

@@ -128,8 +128,8 @@ impl From<Error> for AdminError {
         let message = error.to_string();
         match error {
             Error::Rejected(rejection) => Self::new(status_of(&rejection), "Refused", rejection.to_string()),
-            Error::NoRoom(_) => Self::new(StatusCode::INSUFFICIENT_STORAGE, "NoRoom", message),
-            Error::Unavailable(_) | Error::SlowDown(_) | Error::VendorsAway(_) => {
+            Error::NoSpace(_) => Self::new(StatusCode::INSUFFICIENT_STORAGE, "NoRoom", message),
+            Error::Unavailable(_) | Error::SlowDown(_) | Error::VendorsOffline(_) => {
                 Self::new(StatusCode::SERVICE_UNAVAILABLE, "Unavailable", message)
             }
             Error::StaleSettings => Self::new(StatusCode::CONFLICT, "Conflict", message),

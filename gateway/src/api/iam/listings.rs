@@ -75,7 +75,7 @@ impl<'a> Paging<'a> {
                 limit: self.limit.saturating_sub(found.len()),
             };
             let IdentityResponse::Page(page, next) = call.store.query_identities(query).await? else {
-                return Err(Error::UnexpectedAnswer("a query for a page of entities").into());
+                return Err(Error::UnexpectedResponse("a query for a page of entities").into());
             };
             found.extend(page.into_iter().filter(is_wanted));
             match next {
@@ -218,6 +218,6 @@ async fn count(call: &Call<'_>, link: Link) -> Result<u64> {
         .await?
     {
         IdentityResponse::Count(count) => Ok(count),
-        _ => Err(Error::UnexpectedAnswer("a query for a policy's usage count").into()),
+        _ => Err(Error::UnexpectedResponse("a query for a policy's usage count").into()),
     }
 }

@@ -299,7 +299,7 @@ async fn dispatch(call: &Call<'_>) -> Result<String> {
         ActionKind::Read(kind, aspect) => Box::pin(reads::read(call, kind, aspect)),
         ActionKind::List(target) => Box::pin(listings::list(call, target)),
         ActionKind::Report(report) => Box::pin(reports::report(call, report)),
-        ActionKind::Session(grant) => Box::pin(sts::issue_credentials(call, grant)),
+        ActionKind::Session(credentials) => Box::pin(sts::credentials(call, credentials)),
     };
     call.check_credentials()?;
     call.require_level().await?;

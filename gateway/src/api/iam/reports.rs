@@ -49,7 +49,7 @@ pub(super) async fn report(call: &Call<'_>, report: Report) -> Result<String> {
 async fn look_up(call: &Call<'_>, access_key: &str) -> Result<Option<(UserId, Option<KeyUseRow>)>> {
     let query = IdentityQuery::AccessKey(access_key.to_owned());
     let IdentityResponse::AccessKey(stored, used) = call.store.query_identities(query).await? else {
-        return Err(Error::UnexpectedAnswer("an access key query").into());
+        return Err(Error::UnexpectedResponse("an access key query").into());
     };
     let owner = (access_key == call.shared.root.get().access_key)
         .then_some(ROOT_USER)
@@ -120,7 +120,7 @@ async fn account_summary(call: &Call<'_>) -> Result<String> {
     call.authorize("*", &call.facts())?;
     let query = IdentityQuery::Summary(call.user.account());
     let IdentityResponse::Summary(summary) = call.store.query_identities(query).await? else {
-        return Err(Error::UnexpectedAnswer("an account summary query").into());
+        return Err(Error::UnexpectedResponse("an account summary query").into());
     };
     Ok(call.response(|xml| {
         xml.open("SummaryMap");

@@ -42,7 +42,7 @@ pub(super) fn caller_identity(call: &Call<'_>) -> String {
     })
 }
 
-pub(super) async fn issue_credentials(call: &Call<'_>, issue_credentials: CredentialsKind) -> Result<String> {
+pub(super) async fn credentials(call: &Call<'_>, credentials: CredentialsKind) -> Result<String> {
     if call
         .parameters
         .get("SerialNumber")
@@ -58,7 +58,7 @@ pub(super) async fn issue_credentials(call: &Call<'_>, issue_credentials: Creden
         parent: call.user.parent(),
         ..Terms::default()
     };
-    match issue_credentials {
+    match credentials {
         CredentialsKind::Own => issue(call, terms, user_session_seconds(call)?, &|_| {}),
         CredentialsKind::Federated => federate(call, terms).await,
         CredentialsKind::Role => assume_role(call, terms).await,

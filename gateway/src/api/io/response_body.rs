@@ -103,7 +103,7 @@ impl Body for ResponseBody {
                             Some(left) => left,
                             None => {
                                 cancellation.disarm();
-                                return Poll::Ready(Some(Err(Error::UnexpectedAnswer("an object read"))));
+                                return Poll::Ready(Some(Err(Error::UnexpectedResponse("an object read"))));
                             }
                         };
                         if *left == 0 {
@@ -120,7 +120,7 @@ impl Body for ResponseBody {
                     }
                     None => {
                         cancellation.disarm();
-                        Poll::Ready(Some(Err(Error::Cut(
+                        Poll::Ready(Some(Err(Error::ReadAborted(
                             "the object's data ended before the expected length",
                         ))))
                     }

@@ -8,7 +8,7 @@ use super::call::progress::{Progress, wait_or_respond_early};
 use super::call::trail::{self, CompletedRequest};
 use super::call::{Call, OperationResponse};
 use super::operations::internal_request::InternalRequestContext;
-use super::operations::operation::{Discovery, Dispatch};
+use super::operations::operation::{Discovery, Work};
 use super::operations::website_endpoint;
 use super::route::selects_operation;
 use super::{Operation, minio, operations};
@@ -147,7 +147,7 @@ impl S3Api {
         let head = Head::parse(parts, &self.shared.endpoint)?;
         if iam::is_iam_request(&head) {
             progress.set_operation(iam::OPERATION);
-            let routed = iam::IncomingIamRequest {
+            let requested = iam::IncomingIamRequest {
                 shared: &self.shared,
                 store,
                 metrics: &self.metrics,
@@ -156,25 +156,25 @@ impl S3Api {
                 request_id,
                 memory: &self.anonymous_documents,
             };
-            return Ok(OperationResponse::Whole(routed.respond(body).await));
+            return Ok(OperationResponse::Whole(requested.respond(body).await));
         }
         minio::reject_extensions(store, &head).await?;
         // Routing errors are reported only after authentication, so that an anonymous caller cannot even
         // learn which operations exist.
         let route = s3::route(&head);
-        let routed = route.as_ref().ok().copied();
-        if let Some(operation) = routed {
+        let requested = route.as_ref().ok().copied();
+        if let Some(operation) = requested {
             progress.set_operation(operation.name);
             Span::current().record("operation", operation.name);
         }
-        let dispatch = routed.map(|operation| &operation.dispatch);
-        if let Some(Dispatch::Preflight) = dispatch {
+        let operation_work = requested.map(|operation| &operation.work);
+        if let Some(Work::Preflight) = operation_work {
             return operations::preflight(store, &head)
                 .await
                 .map(OperationResponse::Whole);
         }
         let now = UnixMs(self.shared.clock.wall().0);
-        if let Some(Dispatch::Form) = dispatch {
+        if let Some(Work::Form) = operation_work {
             let form = operations::FormUpload {
                 shared: &self.shared,
                 store,
@@ -191,12 +191,12 @@ impl S3Api {
             let result = Box::pin(operations::post_object(&form, body)).await;
             return result.map(OperationResponse::Whole);
         }
-        let discovery = routed.map_or(Discovery::None, |operation| operation.discovery);
+        let discovery = requested.map_or(Discovery::None, |operation| operation.discovery);
         if discovery == Discovery::RegionHeader {
             progress.name_region();
         }
         let (authenticated, caller) = self.authenticate(&head, discovery, store, now).await?;
-        if caller.is_anonymous() && !routed.is_some_and(Operation::is_supported) {
+        if caller.is_anonymous() && !requested.is_some_and(Operation::is_supported) {
             return Err(ErrorCode::AccessDenied.into());
         }
         let request = s3::Request::parse(&head, route?, &authenticated);
@@ -311,7 +311,7 @@ impl S3Api {
         let span = debug_span!("s3", request_id = %ids.request_id, operation = field::Empty);
         let performed = self.perform(parts, body, (request_id, peer), progress);
         let performed = AssertUnwindSafe(performed.instrument(span)).catch_unwind().await;
-        let result = performed.unwrap_or_else(|_| {
+        let response = performed.unwrap_or_else(|_| {
             error!(request_id = %ids.request_id, "S3 request handler panicked");
             Err(ErrorCode::InternalError.into())
         });
@@ -322,9 +322,9 @@ impl S3Api {
             ids: &ids,
             progress,
             started,
-            error: result.as_ref().err().map(S3Error::code),
+            error: response.as_ref().err().map(S3Error::code),
         };
-        let mut result = result.unwrap_or_else(|error| {
+        let mut response = response.unwrap_or_else(|error| {
             self.metrics.record_rejection(&error);
             if error.code() == ErrorCode::InternalError {
                 // The cause was logged where it occurred. This line identifies the request.
@@ -347,10 +347,10 @@ impl S3Api {
         // The region is the same for all buckets, so the header reveals nothing about this one.
         if progress.names_region() && completed.error != Some(ErrorCode::NoSuchBucket) {
             let name = HeaderName::from_static(BUCKET_REGION);
-            result.reply_mut().set(name, &self.shared.config.region);
+            response.reply_mut().set(name, &self.shared.config.region);
         }
-        completed.finish(&mut result);
-        result
+        completed.finish(&mut response);
+        response
     }
 
     /// Returns the body for a response whose head was sent before the outcome was known.

@@ -3,7 +3,7 @@
 
 use super::accepted;
 use super::operations::Operation;
-use super::operations::operation::{Dispatch, TypedRequest};
+use super::operations::operation::{TypedRequest, Work};
 use std::borrow::Cow;
 use ullage_s3_protocol::head::Level;
 use ullage_s3_protocol::names::check_bucket_name;
@@ -33,7 +33,7 @@ impl Request {
         operation: &'static Operation,
         authenticated: &Authenticated,
     ) -> Result<Self> {
-        let Dispatch::Handler(handler) = operation.dispatch else {
+        let Work::Handler(handler) = operation.work else {
             return Err(S3Error::unsupported_operation(operation.name));
         };
         accepted::check(head, operation)?;

@@ -1,7 +1,7 @@
 //! The space for one copy, from when it is taken from a lease until it is committed or released.
 
 use super::{LeasePool, Now, find};
-use crate::limits::GRANT_MARGIN_MS;
+use crate::limits::TOKEN_EXPIRY_MARGIN_MS;
 use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::fat::rows::ClassRow;
@@ -45,7 +45,7 @@ impl Placement {
         let is_expiring = {
             let mut classes = self.lease_pool.lock();
             let lease = find(&mut classes, &self.class, self.lease);
-            lease.is_none_or(|lease| now.cluster.plus(GRANT_MARGIN_MS) >= lease.token_deadline)
+            lease.is_none_or(|lease| now.cluster.plus(TOKEN_EXPIRY_MARGIN_MS) >= lease.token_deadline)
         };
         if is_expiring && let Some(mut fresh) = self.lease_pool.take(class, self.vendor, self.space, now) {
             fresh.score = self.score;

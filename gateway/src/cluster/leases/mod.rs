@@ -19,8 +19,8 @@ mod reserved;
 
 use crate::error::Error;
 use crate::limits::{
-    DIRTY_LEASE_KEPT, GRANT_MARGIN_MS, GRANT_SUCCESSOR_MS, LEASE_BYTES, LEASE_GROWS_BELOW, LEASE_IDLE,
-    LEASE_RENEWED_MS, LEASES_PER_CLASS,
+    DIRTY_LEASE_TIMEOUT, LEASE_BYTES, LEASE_GROWS_BELOW, LEASE_IDLE_TIMEOUT, LEASE_RENEW_MARGIN_MS,
+    LEASES_PER_CLASS, NEXT_LEASE_MARGIN_MS, TOKEN_EXPIRY_MARGIN_MS,
 };
 
 use allocation::Stage;
@@ -120,7 +120,7 @@ impl Lease {
         // Leases are renewed well before this point. One whose renewal failed must not accept copies, because
         // it might expire before they are committed.
         let until = self.token_deadline.min(self.deadline);
-        !self.retiring && now.cluster.plus(GRANT_MARGIN_MS) < until
+        !self.retiring && now.cluster.plus(TOKEN_EXPIRY_MARGIN_MS) < until
     }
 
     fn row(&mut self, vendor: VendorId) -> Option<&mut Row> {
@@ -491,22 +491,22 @@ impl ClassLeases {
 
     fn due_actions(&mut self, class: &str, now: Now, due_actions: &mut Vec<LeaseAction>) {
         // Copies that are queued for a slow vendor may need the access tokens of a successor lease.
-        let idle = now.local.saturating_sub(self.used_at) > LEASE_IDLE
+        let idle = now.local.saturating_sub(self.used_at) > LEASE_IDLE_TIMEOUT
             && self.leases.iter().all(|lease| lease.outstanding == 0);
         let min_space = disk_space(FRAME_BYTES, 1);
         for lease in &mut self.leases {
             let age = |since: Duration| now.local.saturating_sub(since);
-            let expiring = now.cluster.plus(GRANT_MARGIN_MS) >= lease.token_deadline;
+            let expiring = now.cluster.plus(TOKEN_EXPIRY_MARGIN_MS) >= lease.token_deadline;
             let dirty = lease
                 .dirty_since
-                .is_some_and(|since| age(since) > DIRTY_LEASE_KEPT);
+                .is_some_and(|since| age(since) > DIRTY_LEASE_TIMEOUT);
             let used_up = lease.rows.iter().all(|row| row.unused < min_space);
             if expiring && !lease.retiring && lease.unused() > lease.locked / 4 * 3 {
                 self.request_bytes = (self.request_bytes / 2).max(LEASE_BYTES.2);
             }
             lease.retiring |= expiring || dirty || used_up || idle;
         }
-        let expires_soon = |lease: &Lease| now.cluster.plus(GRANT_SUCCESSOR_MS) >= lease.token_deadline;
+        let expires_soon = |lease: &Lease| now.cluster.plus(NEXT_LEASE_MARGIN_MS) >= lease.token_deadline;
         let all_expire = self
             .leases
             .iter()
@@ -518,7 +518,7 @@ impl ClassLeases {
             let is_finished = lease.retiring && lease.outstanding == 0;
             if is_finished {
                 due_actions.push(LeaseAction::Return(lease.lease));
-            } else if now.cluster.plus(LEASE_RENEWED_MS) >= lease.deadline {
+            } else if now.cluster.plus(LEASE_RENEW_MARGIN_MS) >= lease.deadline {
                 due_actions.push(LeaseAction::Renew(lease.lease));
             }
             !is_finished

@@ -2,7 +2,7 @@
 
 use super::{LeaseAction, LeasePool, Now};
 use crate::error::Error;
-use crate::limits::DIRTY_LEASE_KEPT;
+use crate::limits::DIRTY_LEASE_TIMEOUT;
 use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,7 +85,7 @@ fn unsent_space_is_reused_but_sent_space_is_not() {
     drop(placement);
     assert!(pool.take(&class(None), VendorId(1), 60_000, now(1)).is_none());
     assert!(pool.due_actions(now(2)).is_empty());
-    let later = now(2 + DIRTY_LEASE_KEPT.as_secs());
+    let later = now(2 + DIRTY_LEASE_TIMEOUT.as_secs());
     assert_eq!(
         pool.due_actions(later),
         [
@@ -127,11 +127,11 @@ fn rejection_is_cached_briefly() {
     pool.finish_request(
         "A",
         now(0),
-        Err((Duration::from_millis(500), Error::NoRoom("full".to_owned()))),
+        Err((Duration::from_millis(500), Error::NoSpace("full".to_owned()))),
     );
     assert_eq!(
         pool.cached_rejection("A", Duration::from_millis(499)),
-        Some(Error::NoRoom("full".to_owned()))
+        Some(Error::NoSpace("full".to_owned()))
     );
     assert!(pool.begin_request("A", now(0)).is_none());
     assert_eq!(pool.cached_rejection("A", Duration::from_millis(500)), None);

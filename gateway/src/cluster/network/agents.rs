@@ -4,10 +4,10 @@
 
 use super::vendor_port::PortState;
 use super::{CHANNEL_CALLS, CHANNEL_READS, CHANNEL_WRITES, probing, put};
-use crate::cluster::agent_client::{AgentClient, ChunkStream, ProbeResult, ReportStream, StoredStream};
+use crate::cluster::agent_client::{AgentClient, ChunkStream, PathMeasurement, ReportStream, StoredStream};
 use crate::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatError, LocalFats};
 use crate::environment::{Clock, Randomness};
-use crate::limits::{PROOF_WAIT, REFUSAL_BYTES_MAX, TABLE_WAIT};
+use crate::limits::{LOCAL_FAT_TIMEOUT, PROOF_TIMEOUT, REFUSAL_BYTES_MAX};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
@@ -87,7 +87,9 @@ impl NetworkAgents {
             after,
             limit: limit.clamp(1, COPIES_PER_BATCH),
         };
-        let response = self.client.call(&target, routes::COPIES, &request, TABLE_WAIT);
+        let response = self
+            .client
+            .call(&target, routes::COPIES, &request, LOCAL_FAT_TIMEOUT);
         response
             .await
             .map_err(|error: CallError<ChunkRejection>| match error {
@@ -145,7 +147,7 @@ impl AgentClient for NetworkAgents {
         let client = self.client.clone();
         async move {
             let response = client
-                .call(&target?, routes::CHUNK_PROVE, &request, PROOF_WAIT)
+                .call(&target?, routes::CHUNK_PROVE, &request, PROOF_TIMEOUT)
                 .await;
             response.map_err(|error: CallError<ChunkRejection>| match error {
                 CallError::Application(refusal) => refusal,
@@ -211,7 +213,7 @@ impl AgentClient for NetworkAgents {
         })
     }
 
-    fn probe(&self, to: VendorId) -> Option<BoxFuture<'static, Result<ProbeResult, ChunkRejection>>> {
+    fn probe(&self, to: VendorId) -> Option<BoxFuture<'static, Result<PathMeasurement, ChunkRejection>>> {
         let target = self.target(to, CHANNEL_CALLS)?;
         let prober = Arc::clone(&self.prober);
         Some(async move { prober.probe(to, target).await }.boxed())

@@ -2,7 +2,7 @@
 
 use super::CHANNEL_READS;
 use crate::cluster::metad_client::BackupBytes;
-use crate::limits::{METAD_PATIENCE, REFUSAL_BYTES_MAX};
+use crate::limits::{METAD_TIMEOUT, REFUSAL_BYTES_MAX};
 use futures::StreamExt as _;
 use http::{HeaderMap, StatusCode};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -23,7 +23,7 @@ pub(super) async fn backup(client: &Client, addresses: Vec<String>) -> Result<Ba
             expect: Expect::AnyMetad,
             channel: CHANNEL_READS,
         };
-        let result = tokio::time::timeout(METAD_PATIENCE, request_backup(client, &target)).await;
+        let result = tokio::time::timeout(METAD_TIMEOUT, request_backup(client, &target)).await;
         let timed_out = || {
             Err(MetadError::Unavailable(format!(
                 "backup request to metadata node {} timed out",

@@ -5,7 +5,7 @@ use super::{CHANNEL_CALLS, backup};
 use crate::cluster::metad_client::{BackupBytes, MetadClient, MetadFuture};
 use crate::cluster::network::batches::{BatchLimits, Batches};
 use crate::environment::Randomness;
-use crate::limits::{MEMBERS_EVERY, METAD_PATIENCE, METAD_PATIENCE_ALLOCATE, METAD_PATIENCE_MEMBERS};
+use crate::limits::{MEMBERS_REFRESH_INTERVAL, METAD_ALLOCATE_TIMEOUT, METAD_MEMBERS_TIMEOUT, METAD_TIMEOUT};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use std::fmt;
@@ -79,8 +79,8 @@ impl NetworkMetad {
     pub async fn refresh_members(&self) {
         loop {
             let [jitter, ..] = self.random.number().to_le_bytes();
-            let jitter = MEMBERS_EVERY * u32::from(jitter) / 1024;
-            tokio::time::sleep(MEMBERS_EVERY + jitter).await;
+            let jitter = MEMBERS_REFRESH_INTERVAL * u32::from(jitter) / 1024;
+            tokio::time::sleep(MEMBERS_REFRESH_INTERVAL + jitter).await;
             if let Err(error) = self.members(MembersRequest::List).await {
                 tracing::debug!(%error, "cannot list the members of the metadata service");
             }
@@ -125,7 +125,7 @@ fn record_leader(nodes: &MetadNodes, leader: Option<&String>) {
 async fn submit_many(nodes: &MetadNodes, commands: Vec<Bytes>) -> Vec<Result<SubmitReply, MetadError>> {
     let count = commands.len();
     let request = SubmitManyRequest { commands };
-    let response = nodes.call::<_, SubmitManyReply>(routes::SUBMIT_MANY, &request, METAD_PATIENCE);
+    let response = nodes.call::<_, SubmitManyReply>(routes::SUBMIT_MANY, &request, METAD_TIMEOUT);
     let reply = match response.await {
         Ok(reply) => reply,
         Err(error) => return vec![Err(error); count],
@@ -147,16 +147,16 @@ async fn submit_many(nodes: &MetadNodes, commands: Vec<Bytes>) -> Vec<Result<Sub
 async fn query_many(nodes: &MetadNodes, queries: Vec<Query>) -> Vec<Result<QueryReply, MetadError>> {
     let count = queries.len();
     let request = QueryManyRequest { queries };
-    let response = nodes.call::<_, QueryManyReply>(routes::QUERY_MANY, &request, METAD_PATIENCE);
+    let response = nodes.call::<_, QueryManyReply>(routes::QUERY_MANY, &request, METAD_TIMEOUT);
     match response.await {
         Ok(QueryManyReply {
             index,
             answers: results,
         }) => {
-            let reply = |answer| {
+            let reply = |result| {
                 Ok(QueryReply {
                     index,
-                    answer: answer?,
+                    answer: result?,
                 })
             };
             results.into_iter().map(reply).collect()
@@ -167,16 +167,16 @@ async fn query_many(nodes: &MetadNodes, queries: Vec<Query>) -> Vec<Result<Query
 
 impl MetadClient for NetworkMetad {
     fn open_session(&self, request: OpenSessionRequest) -> MetadFuture<'_, OpenSessionReply> {
-        async move { self.call(routes::SESSION_OPEN, &request, METAD_PATIENCE).await }.boxed()
+        async move { self.call(routes::SESSION_OPEN, &request, METAD_TIMEOUT).await }.boxed()
     }
 
     fn renew_session(&self, request: RenewSessionRequest) -> MetadFuture<'_, RenewSessionReply> {
-        async move { self.call(routes::SESSION_RENEW, &request, METAD_PATIENCE).await }.boxed()
+        async move { self.call(routes::SESSION_RENEW, &request, METAD_TIMEOUT).await }.boxed()
     }
 
     fn allocate(&self, request: AllocateRequest) -> MetadFuture<'_, ProvisionalFat> {
         async move {
-            self.call(routes::ALLOCATE, &request, METAD_PATIENCE_ALLOCATE)
+            self.call(routes::ALLOCATE, &request, METAD_ALLOCATE_TIMEOUT)
                 .await
         }
         .boxed()
@@ -184,7 +184,7 @@ impl MetadClient for NetworkMetad {
 
     fn allocate_reserved(&self, request: AllocateReservedRequest) -> MetadFuture<'_, ProvisionalFat> {
         async move {
-            self.call(routes::ALLOCATE_RESERVED, &request, METAD_PATIENCE_ALLOCATE)
+            self.call(routes::ALLOCATE_RESERVED, &request, METAD_ALLOCATE_TIMEOUT)
                 .await
         }
         .boxed()
@@ -192,7 +192,7 @@ impl MetadClient for NetworkMetad {
 
     fn reserve(&self, request: ReserveRequest) -> MetadFuture<'_, SubmitReply> {
         async move {
-            self.call_and_record_leader(routes::RESERVE, &request, METAD_PATIENCE_ALLOCATE)
+            self.call_and_record_leader(routes::RESERVE, &request, METAD_ALLOCATE_TIMEOUT)
                 .await
         }
         .boxed()
@@ -224,7 +224,7 @@ impl MetadClient for NetworkMetad {
                     command,
                 };
                 return self
-                    .call_and_record_leader(routes::SUBMIT, &request, METAD_PATIENCE)
+                    .call_and_record_leader(routes::SUBMIT, &request, METAD_TIMEOUT)
                     .await;
             }
             let nodes = Arc::clone(&self.nodes);
@@ -233,14 +233,14 @@ impl MetadClient for NetworkMetad {
                 async move { submit_many(&nodes, commands).await }
             };
             let length = bytes.len();
-            self.commands.call(bytes, length, METAD_PATIENCE, send).await
+            self.commands.call(bytes, length, METAD_TIMEOUT, send).await
         }
         .boxed()
     }
 
     fn resolve(&self, request: ResolveRequest) -> MetadFuture<'_, SubmitReply> {
         async move {
-            self.call_and_record_leader(routes::RESOLVE, &request, METAD_PATIENCE)
+            self.call_and_record_leader(routes::RESOLVE, &request, METAD_TIMEOUT)
                 .await
         }
         .boxed()
@@ -249,23 +249,21 @@ impl MetadClient for NetworkMetad {
     fn query(&self, query: Query) -> MetadFuture<'_, QueryReply> {
         async move {
             if query.is_sent_alone() {
-                return self.call(routes::QUERY, &query, METAD_PATIENCE).await;
+                return self.call(routes::QUERY, &query, METAD_TIMEOUT).await;
             }
             let nodes = Arc::clone(&self.nodes);
             let send = move |queries| {
                 let nodes = Arc::clone(&nodes);
                 async move { query_many(&nodes, queries).await }
             };
-            self.queries.call(query, 0, METAD_PATIENCE, send).await
+            self.queries.call(query, 0, METAD_TIMEOUT, send).await
         }
         .boxed()
     }
 
     fn report_damaged(&self, request: ReportDamagedRequest) -> MetadFuture<'_, ()> {
         async move {
-            let EmptyMessage = self
-                .call(routes::REPORT_DAMAGED, &request, METAD_PATIENCE)
-                .await?;
+            let EmptyMessage = self.call(routes::REPORT_DAMAGED, &request, METAD_TIMEOUT).await?;
             Ok(())
         }
         .boxed()
@@ -274,26 +272,26 @@ impl MetadClient for NetworkMetad {
     fn end_session(&self, session: SessionId) -> MetadFuture<'_, ()> {
         async move {
             let request = EndSessionRequest { session };
-            let EmptyMessage = self.call(routes::SESSION_END, &request, METAD_PATIENCE).await?;
+            let EmptyMessage = self.call(routes::SESSION_END, &request, METAD_TIMEOUT).await?;
             Ok(())
         }
         .boxed()
     }
 
     fn operate(&self, command: Command) -> MetadFuture<'_, Reply> {
-        async move { self.call(routes::OPERATE, &command, METAD_PATIENCE).await }.boxed()
+        async move { self.call(routes::OPERATE, &command, METAD_TIMEOUT).await }.boxed()
     }
 
     fn status(&self) -> MetadFuture<'_, StatusReply> {
-        async move { self.call(routes::STATUS, &EmptyMessage, METAD_PATIENCE).await }.boxed()
+        async move { self.call(routes::STATUS, &EmptyMessage, METAD_TIMEOUT).await }.boxed()
     }
 
     fn members(&self, request: MembersRequest) -> MetadFuture<'_, MembersReply> {
         async move {
             // A new member must catch up first, which takes longer.
             let timeout = match request {
-                MembersRequest::List => METAD_PATIENCE,
-                _ => METAD_PATIENCE_MEMBERS,
+                MembersRequest::List => METAD_TIMEOUT,
+                _ => METAD_MEMBERS_TIMEOUT,
             };
             let members: MembersReply = self.call(routes::MEMBERS, &request, timeout).await?;
             self.nodes.addresses().learn(&members);
@@ -304,7 +302,7 @@ impl MetadClient for NetworkMetad {
 
     fn repair_status(&self) -> MetadFuture<'_, RepairStatusReply> {
         async move {
-            self.call(routes::REPAIR_STATUS, &EmptyMessage, METAD_PATIENCE)
+            self.call(routes::REPAIR_STATUS, &EmptyMessage, METAD_TIMEOUT)
                 .await
         }
         .boxed()
@@ -312,23 +310,23 @@ impl MetadClient for NetworkMetad {
 
     fn request_scrub(&self, request: ScrubRequest) -> MetadFuture<'_, ScrubResponse> {
         // The leader waits for the vendor's confirmation.
-        async move { self.call(routes::SCRUB, &request, METAD_PATIENCE_ALLOCATE).await }.boxed()
+        async move { self.call(routes::SCRUB, &request, METAD_ALLOCATE_TIMEOUT).await }.boxed()
     }
 
     fn report_reachability(&self, report: ReachabilityReport) -> MetadFuture<'_, ()> {
         async move {
-            let EmptyMessage = self.call(routes::REACHABILITY, &report, METAD_PATIENCE).await?;
+            let EmptyMessage = self.call(routes::REACHABILITY, &report, METAD_TIMEOUT).await?;
             Ok(())
         }
         .boxed()
     }
 
     fn invite(&self, request: InviteRequest) -> MetadFuture<'_, InviteReply> {
-        async move { self.call(routes::INVITE, &request, METAD_PATIENCE).await }.boxed()
+        async move { self.call(routes::INVITE, &request, METAD_TIMEOUT).await }.boxed()
     }
 
     fn exchange_address_checks(&self, report: AddressCheckReport) -> MetadFuture<'_, AddressCheckOrders> {
-        async move { self.call(routes::ADDRESS_CHECKS, &report, METAD_PATIENCE).await }.boxed()
+        async move { self.call(routes::ADDRESS_CHECKS, &report, METAD_TIMEOUT).await }.boxed()
     }
 
     fn backup(&self) -> MetadFuture<'_, BackupBytes> {

@@ -2,9 +2,9 @@
 //! that the vendor issued over an authenticated connection. Where UDP does not get through, the round trip of
 //! an RPC is measured instead. `path_probes.rs` schedules the probes.
 
-use crate::cluster::agent_client::ProbeResult;
+use crate::cluster::agent_client::PathMeasurement;
 use crate::environment::{Clock, Randomness};
-use crate::limits::{PROBE_CALL_WAIT, PROBE_RETRIED, PROBE_WAIT, PROBES_UNANSWERED};
+use crate::limits::{PROBES_PER_UDP_RETRY, RPC_PROBE_TIMEOUT, UDP_PROBE_TIMEOUT, UDP_PROBES_LOST_MAX};
 use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
@@ -103,11 +103,11 @@ impl PathProber {
         &self,
         vendor: VendorId,
         target: Target,
-    ) -> Result<ProbeResult, ChunkRejection> {
+    ) -> Result<PathMeasurement, ChunkRejection> {
         let mut state = self.state(vendor, &target.address);
         state.probes = state.probes.wrapping_add(1);
         let rpc_only = target.is_reversed()
-            || state.unanswered >= PROBES_UNANSWERED && !state.probes.is_multiple_of(PROBE_RETRIED);
+            || state.unanswered >= UDP_PROBES_LOST_MAX && !state.probes.is_multiple_of(PROBES_PER_UDP_RETRY);
         let probed = if rpc_only {
             self.probe_by_rpc(&target, 0, &mut state).await
         } else {
@@ -122,7 +122,7 @@ impl PathProber {
         vendor: VendorId,
         target: &Target,
         state: &mut ProbeState,
-    ) -> Result<ProbeResult, ChunkRejection> {
+    ) -> Result<PathMeasurement, ChunkRejection> {
         let now = self.clock.monotonic();
         let cookie = match state.cookie {
             Some((cookie, at)) if now.saturating_sub(at) < COOKIE_REFRESH_AFTER => cookie,
@@ -145,7 +145,7 @@ impl PathProber {
         // A vendor that has never replied may be behind a firewall, so its lost probes say nothing about its
         // availability. The cookie is discarded because the vendor may have restarted and forgotten it.
         let lost = u32::from(state.replies_to_udp);
-        state.replies_to_udp &= state.unanswered < PROBES_UNANSWERED;
+        state.replies_to_udp &= state.unanswered < UDP_PROBES_LOST_MAX;
         state.cookie = None;
         self.probe_by_rpc(target, lost, state).await
     }
@@ -156,7 +156,7 @@ impl PathProber {
         target: &Target,
         lost: u32,
         state: &mut ProbeState,
-    ) -> Result<ProbeResult, ChunkRejection> {
+    ) -> Result<PathMeasurement, ChunkRejection> {
         let mut round_trip = Duration::MAX;
         for _ in 0..2 {
             let began = self.clock.monotonic();
@@ -165,7 +165,7 @@ impl PathProber {
             state.cookie = Some((cookie, now));
             round_trip = round_trip.min(now.saturating_sub(began));
         }
-        Ok(ProbeResult {
+        Ok(PathMeasurement {
             round_trip,
             hops: None,
             lost,
@@ -175,7 +175,7 @@ impl PathProber {
     async fn cookie(&self, target: &Target) -> Result<ProbeCookie, ChunkRejection> {
         let response = self
             .client
-            .call(target, routes::PROBE_COOKIE, &EmptyMessage, PROBE_CALL_WAIT);
+            .call(target, routes::PROBE_COOKIE, &EmptyMessage, RPC_PROBE_TIMEOUT);
         response.await.map_err(|error| match error {
             CallError::Application(refusal) => refusal,
             error => ChunkRejection::Link(error.to_string()),
@@ -183,7 +183,7 @@ impl PathProber {
     }
 
     /// Sends one datagram. Returns `None` if no reply arrives in time.
-    async fn echo(&self, target: &Target, cookie: ProbeCookie) -> io::Result<Option<ProbeResult>> {
+    async fn echo(&self, target: &Target, cookie: ProbeCookie) -> io::Result<Option<PathMeasurement>> {
         let to = self.network.resolve(&target.address).await?;
         let datagrams = self.socket(to).await?;
         let (sender, reply_rx) = oneshot::channel();
@@ -200,7 +200,7 @@ impl PathProber {
         };
         let began = self.clock.monotonic();
         datagrams.send(&probe.encode(), to).await?;
-        let reply = tokio::time::timeout(PROBE_WAIT + self.client.allowance(target), reply_rx).await;
+        let reply = tokio::time::timeout(UDP_PROBE_TIMEOUT + self.client.allowance(target), reply_rx).await;
         let Ok(Ok(reply)) = reply else {
             return Ok(None);
         };
@@ -209,7 +209,7 @@ impl PathProber {
         let ttl_left = Some(reply.probe.ttl_left)
             .filter(|ttl_left| *ttl_left > 0)
             .or(reply.ttl);
-        Ok(Some(ProbeResult {
+        Ok(Some(PathMeasurement {
             round_trip: reply.at.saturating_sub(began),
             hops: ttl_left.and_then(|ttl_left| DATAGRAM_TTL.checked_sub(ttl_left)),
             lost: 0,

@@ -1,7 +1,7 @@
 //! Tests of how transfers, probes and failures affect the ranking of vendors.
 
 use super::{AvoidReason, Direction, Fault, PathTable, SCORE_MAX, TransferSample};
-use crate::limits::PATIENCE;
+use crate::limits::TRANSFER_STALL_TIMEOUT;
 use std::time::Duration;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
@@ -169,7 +169,7 @@ fn avoids_slow_vendor_only_while_measurement_is_fresh() {
 #[test]
 fn stall_timeout_follows_measurements_within_limits() {
     let paths = PathTable::default();
-    let (initial, min, max) = PATIENCE;
+    let (initial, min, max) = TRANSFER_STALL_TIMEOUT;
     assert_eq!(paths.stall_timeout(VendorId(1), Direction::Write), initial);
     transfers(&paths, 1, 5);
     assert_eq!(paths.stall_timeout(VendorId(1), Direction::Write), min);

@@ -2,7 +2,7 @@
 
 use super::{RetryBackoff, Session, is_outdated_choice, note_distant_vendors};
 use crate::error::Error;
-use crate::limits::{OUTDATED_CHOICE_RETRIES, SUBMIT_PATIENCE};
+use crate::limits::{OUTDATED_CHOICE_RETRIES, SUBMIT_TIMEOUT};
 use ullage_model::fat::reservation::NewReservation;
 use ullage_model::ids::ReservationId;
 use ullage_model::reply::Reply;
@@ -33,7 +33,7 @@ impl Session {
                             .to_owned(),
                     ));
                 }
-                _ => return Err(Error::UnexpectedAnswer("a reservation request")),
+                _ => return Err(Error::UnexpectedResponse("a reservation request")),
             }
         }
     }
@@ -45,7 +45,7 @@ impl Session {
         let distant = class.map_or_else(Vec::new, |class| self.context.paths.too_far(class));
         new.avoid = distant.iter().map(|(vendor, _)| *vendor).collect();
         let sequence = self.sequences.take(&self.wake).await;
-        let mut backoff = RetryBackoff::new(&*self.context.clock, SUBMIT_PATIENCE);
+        let mut backoff = RetryBackoff::new(&*self.context.clock, SUBMIT_TIMEOUT);
         let reply = loop {
             let request = ReserveRequest {
                 session: self.id,
@@ -68,7 +68,7 @@ impl Session {
                         Some(class) => note_distant_vendors(shortage, &distant, class),
                         None => shortage,
                     };
-                    return Err(Error::NoRoom(shortage));
+                    return Err(Error::NoSpace(shortage));
                 }
                 Err(error) => return Err(error.into()),
             }

@@ -1,10 +1,10 @@
-//! Which copy a segment is read from, and how large segments and the read-ahead are on the links at hand.
+//! Chooses the copy that a segment is read from, and sizes segments and read-ahead to suit the links.
 //!
-//! Copies have an order of preference by the scores of their paths. The preferred copy is used unless another one
-//! would deliver the segment clearly sooner. On a fast network backlogs are short, so near copies get the reads; on
-//! slow lines backlogs decide, so every uplink is used.
+//! Copies are ordered by the scores of their paths. The preferred copy is used unless another one would
+//! deliver the segment clearly sooner. On a fast network backlogs are short, so near copies get the reads; on
+//! slow links the backlogs decide, so every uplink is used.
 
-use super::fetch::{Segment, run};
+use super::fetch::{Segment, run_index};
 use crate::cluster::flow::{Flows, Load, bytes_in};
 use crate::cluster::paths::{AvoidReason, Direction};
 use crate::cluster::session::Session;
@@ -14,11 +14,13 @@ use std::time::Duration;
 use ullage_model::fat::rows::{ChunkRow, CopyRow, CopyState, VendorState};
 use ullage_model::ids::VendorId;
 
-/// Scores within so many points of the best are as good: the load is shared among them. Half the speed of the best
-/// costs about as many: below it, that the bytes are in memory where they were read before is worth more.
-const AS_GOOD: u16 = 100;
+/// Scores within this many points of the best count as equal, and the load is shared among those vendors. A
+/// vendor that is half as fast as the best loses about this many points. For smaller differences, it is worth
+/// more to read from the vendor that has the bytes cached from an earlier read.
+const SCORE_TOLERANCE: u16 = 100;
 
-/// Bytes per second from which a link counts as fast: a long segment then takes an eighth of a second.
+/// A link with at least this many bytes per second counts as fast. A long segment then takes an eighth of a
+/// second.
 const FAST_RATE: u64 = 8 * SEGMENT_BYTES.1;
 /// How much later than the soonest copy a preferred copy may deliver: on a slow link, and on a fast one.
 const PREFERENCE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(200));
@@ -73,12 +75,12 @@ fn is_fast(rate: Option<u64>) -> bool {
     rate.is_some_and(|rate| rate >= FAST_RATE)
 }
 
-/// The copies that the next request may go to, in order of preference. Slow vendors are among them. A vendor that
-/// has failed recently or is offline, and after those a copy that is damaged or about to be deleted, is returned
-/// only when nothing else is left.
+/// Returns the copies that the next request may use, in order of preference, including those at slow vendors.
+/// A vendor that has failed recently or is offline is returned only if nothing else is left, and a copy that
+/// is damaged or about to be deleted only after that.
 ///
-/// Of paths that are as good, every gateway prefers the same for the same bytes, so that these are read from a disk
-/// once and cached by one vendor.
+/// Among equally good paths, every gateway prefers the same one for the same bytes, so that they are read
+/// from disk once and cached by one vendor.
 pub(super) fn candidates<'a>(
     engine: &Engine,
     session: &Session,
@@ -103,13 +105,13 @@ pub(super) fn candidates<'a>(
         .paths
         .rank(&states, Direction::Read, context.clock.monotonic());
     let best = ranking.chosen.first().map_or(0, |&(_, score)| score);
-    let as_good = ranking
+    let equally_good = ranking
         .chosen
-        .partition_point(|&(_, score)| score + AS_GOOD >= best);
-    ranking.chosen[..as_good].sort_by_cached_key(|&(vendor, _)| turn(segment, vendor));
+        .partition_point(|&(_, score)| score + SCORE_TOLERANCE >= best);
+    ranking.chosen[..equally_good].sort_by_cached_key(|&(vendor, _)| rendezvous_hash(segment, vendor));
     let mut vendors: Vec<VendorId> = ranking.chosen.iter().map(|&(vendor, _)| vendor).collect();
-    for (vendor, _, why) in &ranking.avoided {
-        if matches!(why, AvoidReason::Outlier | AvoidReason::TooSlow) {
+    for (vendor, _, reason) in &ranking.avoided {
+        if matches!(reason, AvoidReason::Outlier | AvoidReason::TooSlow) {
             vendors.push(*vendor);
         }
     }
@@ -120,9 +122,10 @@ pub(super) fn candidates<'a>(
     vendors.into_iter().filter_map(copy_at).collect()
 }
 
-/// The first of `candidates` that would deliver `bytes` about as soon as any other. A request that is already
-/// `queued_at` a vendor stays there on the same condition. It is compared by that vendor's whole backlog, including
-/// what is queued behind it, so that requests move until the backlogs take equally long.
+/// Returns the first of `candidates` that would deliver `bytes` about as soon as any other. A request that is
+/// already `queued_at` a vendor stays there on the same condition. It is compared by that vendor's whole
+/// backlog, including the requests queued behind it, so that requests move until the backlogs take equally
+/// long.
 pub(super) fn soonest<'a>(
     flows: &Flows,
     candidates: &[&'a CopyRow],
@@ -155,15 +158,15 @@ pub(super) fn soonest<'a>(
     Some(candidates[chosen])
 }
 
-/// Where `vendor` comes among those as good for a segment: any order, other for the next bytes of the chunk, and the
-/// same whenever these are read.
-fn turn(segment: &Segment, vendor: VendorId) -> [u8; 32] {
+/// Returns the sort key of `vendor` among equally good vendors (rendezvous hashing). The order is
+/// pseudo-random, differs for the next run of the chunk, and is the same whenever these bytes are read.
+fn rendezvous_hash(segment: &Segment, vendor: VendorId) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new();
     let chunk = segment.row.chunk;
     for part in [
         chunk.lease.0,
         u64::from(chunk.counter),
-        run(segment.span.first),
+        run_index(segment.span.first),
         vendor.0,
     ] {
         hasher.update(&part.to_be_bytes());

@@ -1,15 +1,17 @@
-//! Fetches one segment of one chunk. Only verified bytes are handed on.
+//! Fetches one segment of one chunk, and returns only verified bytes.
 //!
-//! The segment first waits for capacity on the link of the vendor that is expected to deliver it soonest. While it
-//! waits it moves to another copy if that vendor's backlog has become shorter, which spreads reads over all copies in
-//! proportion to their rates. Segments that are close to their client's position are admitted before read-ahead.
+//! The segment first waits for capacity on the link of the vendor that is expected to deliver it soonest.
+//! While it waits it moves to another copy if that vendor's backlog has become shorter, which spreads reads
+//! over all copies in proportion to their rates. Segments that are close to their client's position are
+//! admitted before read-ahead.
 //!
-//! A request is never limited in its total duration. If it falls behind, a second request (a hedge) goes to another
-//! copy, and if it fails, the next copy takes over. All requests fill one buffer and ask only for the missing frames.
+//! The total duration of a request is not limited. If it falls behind, a second request (a hedge) is sent to
+//! another copy, and if it fails, the next copy takes over. All requests fill one buffer and request only the
+//! missing frames.
 
 use super::choose;
 use super::hedge::{self, Reason};
-use super::transfer::{ReadFault, Transfer, blame, has_stalled};
+use super::transfer::{ReadFault, ReadTransfer, has_stalled, record_read_failure};
 use crate::cluster::flow::{Admission, Permit};
 use crate::cluster::paths::Direction;
 use crate::cluster::session::Session;
@@ -17,7 +19,7 @@ use crate::data::engine::Engine;
 use crate::data::get::locate::Locator;
 use crate::data::get::verify::FrameSpan;
 use crate::error::Error;
-use crate::limits::{HEDGE_BETWEEN, RELOCATIONS, SEGMENT_BYTES};
+use crate::limits::{HEDGE_DELAY_RANGE, RELOCATIONS, SEGMENT_BYTES};
 use crate::memory::Reservation;
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -34,42 +36,42 @@ use ullage_model::traffic::TrafficState;
 use ullage_model::units::stored_bytes;
 use ullage_protocol::frames::BlobKey;
 
-/// How often a segment checks its requests and its place in the queue.
-const CHECK_INTERVAL: Duration = HEDGE_BETWEEN.0;
+/// How often a segment checks its requests and its position in the queue.
+const CHECK_INTERVAL: Duration = HEDGE_DELAY_RANGE.0;
 
-/// Frames to be fetched.
+/// A range of frames of one chunk that is fetched as a unit.
 #[derive(Clone, Debug)]
 pub struct Segment {
     /// The blob's key.
     pub key: Arc<BlobKey>,
-    /// The frames.
     pub span: FrameSpan,
     /// The chunk and its copies as last known.
     pub row: ChunkRow,
-    /// Plaintext bytes to leave out at the start of the first frame.
+    /// Plaintext bytes to skip at the start of the first frame.
     pub skip: usize,
-    /// Plaintext bytes wanted after those.
+    /// Plaintext bytes to return after the skipped ones.
     pub bytes: usize,
-    /// What a fresh answer goes by.
+    /// The source that is used to look up the chunk's location again.
     pub source: LocateSource,
-    /// First plaintext byte wanted, as `source` counts.
+    /// The offset in `source` of the first plaintext byte to return.
     pub offset: u64,
-    /// How far the client has read, counted like `offset`.
+    /// How far the client has read, as an offset in `source`.
     pub client_position: Arc<AtomicU64>,
     /// For tracing only.
     pub request_id: u64,
 }
 
-/// Number of the run of a chunk's frames that `frame` is in: whoever reads all of a run asks for it at once.
-pub(super) fn run(frame: u64) -> u64 {
+/// Returns the index of the run that contains `frame`. A run is an aligned range of a chunk's frames, the
+/// size of a long segment. A read that needs a whole run requests it at once.
+pub(super) fn run_index(frame: u64) -> u64 {
     frame * FRAME_BYTES / SEGMENT_BYTES.1
 }
 
-/// Fetches a segment, asking again where it is when no copy answers.
+/// Fetches a segment, and looks up its location again if no copy can be read.
 ///
 /// # Errors
-/// `Unreadable` when no copy could be read and verified, or `TrafficLimit` if a monthly limit is in the way; `SessionLost`
-/// when the session ended meanwhile.
+/// `Unreadable` if no copy could be read and verified, `TrafficLimit` if a vendor's monthly limit prevents
+/// the read, or `SessionLost` if the session has ended.
 pub async fn fetch(
     engine: Arc<Engine>,
     session: Arc<Session>,
@@ -81,45 +83,50 @@ pub async fn fetch(
     let mut relocations = 0;
     loop {
         let before = buffer.bytes.len();
-        let round = Round {
+        let attempt = FetchAttempt {
             engine: &engine,
             session: &session,
             segment: &segment,
             plain: &mut buffer.bytes,
             transfers: Vec::new(),
-            waiting: None,
+            queued: None,
             tried: Vec::new(),
             last_failure: None,
         };
-        let Err(failed) = round.run().await else {
+        let Err(failure) = attempt.run().await else {
             engine.context.metrics.read_bytes.inc_by(segment.bytes as u64);
             return Ok(Bytes::from_owner(buffer).slice(segment.skip..segment.skip + segment.bytes));
         };
         if session.has_ended() {
             return Err(Error::SessionLost);
         }
-        // A round that brought frames does not count; the number of frames bounds such rounds.
+        // An attempt that fetched frames does not count. The number of frames limits how many such attempts
+        // there can be.
         relocations += u32::from(buffer.bytes.len() == before);
         if relocations > RELOCATIONS {
             let blob = segment.key.blob();
             if is_any_at_traffic_limit(&session, &segment.row) {
                 return Err(Error::TrafficLimit(blob));
             }
-            tracing::error!(%blob, chunk = %segment.row.chunk, reason = %failed, "no copy of a chunk can be read");
-            return Err(Error::Unreadable { blob, reason: failed });
+            tracing::error!(%blob, chunk = %segment.row.chunk, reason = %failure, "no copy of a chunk can be read");
+            return Err(Error::Unreadable {
+                blob,
+                reason: failure,
+            });
         }
         let copies = segment.row.copies.iter();
         let vendors: Vec<VendorId> = copies.map(|copy| copy.vendor).collect();
         engine.keeper.ensure_vendors_known(&vendors).await?;
-        let span = Locator::again(&segment.source, &session, segment.offset).await?;
+        let span = Locator::relocate(&segment.source, &session, segment.offset).await?;
         match span.place {
             SpanLocation::Chunk { index, row, .. } if index == segment.span.index => segment.row = row,
-            _ => return Err(Error::UnexpectedAnswer("where bytes are")),
+            _ => return Err(Error::UnexpectedResponse("a chunk location query")),
         }
     }
 }
 
-/// Whether a vendor with a readable copy of `chunk` has reported that it refuses reads.
+/// Whether a vendor with a readable copy of `chunk` has reported that its traffic limit makes it reject
+/// reads.
 fn is_any_at_traffic_limit(session: &Session, chunk: &ChunkRow) -> bool {
     let view = session.view();
     let readable = chunk.copies.iter().filter(|copy| copy.state.is_readable());
@@ -129,20 +136,20 @@ fn is_any_at_traffic_limit(session: &Session, chunk: &ChunkRow) -> bool {
 }
 
 /// One attempt at a segment, in which each copy is requested at most once.
-struct Round<'a> {
+struct FetchAttempt<'a> {
     engine: &'a Engine,
     session: &'a Session,
     segment: &'a Segment,
     /// The verified frames from the start of the span.
     plain: &'a mut Vec<u8>,
-    transfers: Vec<Transfer<'a>>,
-    waiting: Option<Waiting<'a>>,
+    transfers: Vec<ReadTransfer<'a>>,
+    queued: Option<QueuedRequest<'a>>,
     tried: Vec<&'a CopyRow>,
     last_failure: Option<String>,
 }
 
 /// A request that waits for capacity on its vendor's link.
-struct Waiting<'a> {
+struct QueuedRequest<'a> {
     copy: &'a CopyRow,
     admission: Admission,
     since: Duration,
@@ -155,18 +162,21 @@ enum Event {
     Check,
 }
 
-impl<'a> Round<'a> {
+impl<'a> FetchAttempt<'a> {
     async fn run(mut self) -> Result<(), String> {
-        self.engine.hedges.earn();
+        self.engine.hedge_budget.earn();
         let mut check = std::pin::pin!(tokio::time::sleep(CHECK_INTERVAL));
         loop {
-            if self.transfers.is_empty() && self.waiting.is_none() {
+            if self.transfers.is_empty() && self.queued.is_none() {
                 let Some(copy) = self.best_copy() else {
-                    return Err(self.last_failure.unwrap_or_else(|| "it has no copies".to_owned()));
+                    return Err(self
+                        .last_failure
+                        .unwrap_or_else(|| "the chunk has no copies".to_owned()));
                 };
                 self.wait_for(copy);
             }
-            // Bytes that have arrived are taken first, so that a gateway that was paused does not blame the vendor.
+            // Poll the transfers before the timer, so that a gateway that was paused does not blame the
+            // vendor.
             let event = std::future::poll_fn(|cx| match self.poll(cx) {
                 Poll::Pending => check.as_mut().poll(cx).map(|()| Event::Check),
                 event @ Poll::Ready(_) => event,
@@ -186,7 +196,7 @@ impl<'a> Round<'a> {
                 }
             }
             if self.missing_bytes() == 0 {
-                self.transfers.drain(..).for_each(Transfer::cancel);
+                self.transfers.drain(..).for_each(ReadTransfer::cancel);
                 return Ok(());
             }
         }
@@ -198,8 +208,8 @@ impl<'a> Round<'a> {
                 return Poll::Ready(Event::Ended(at, outcome));
             }
         }
-        match &mut self.waiting {
-            Some(waiting) => waiting.admission.poll_unpin(cx).map(Event::Admitted),
+        match &mut self.queued {
+            Some(queued) => queued.admission.poll_unpin(cx).map(Event::Admitted),
             None => Poll::Pending,
         }
     }
@@ -209,7 +219,8 @@ impl<'a> Round<'a> {
         stored_bytes(self.segment.span.plaintext_bytes()) - stored_bytes(self.plain.len() as u64)
     }
 
-    /// The distance from the client's position: the segment that the client needs next goes first.
+    /// Returns the distance from the client's position, so that the segment that the client needs next is
+    /// admitted first.
     fn priority(&self) -> u64 {
         let position = self.segment.client_position.load(Ordering::Relaxed);
         self.segment.offset.saturating_sub(position)
@@ -217,7 +228,7 @@ impl<'a> Round<'a> {
 
     fn best_copy(&self) -> Option<&'a CopyRow> {
         let candidates = choose::candidates(self.engine, self.session, self.segment, &self.tried);
-        let queued_at = self.waiting.as_ref().map(|waiting| waiting.copy.vendor);
+        let queued_at = self.queued.as_ref().map(|queued| queued.copy.vendor);
         let flows = &self.engine.context.flows;
         choose::soonest(flows, &candidates, self.missing_bytes(), queued_at)
     }
@@ -225,7 +236,7 @@ impl<'a> Round<'a> {
     fn wait_for(&mut self, copy: &'a CopyRow) {
         let context = &self.engine.context;
         let (bytes, priority) = (self.missing_bytes(), self.priority());
-        self.waiting = Some(Waiting {
+        self.queued = Some(QueuedRequest {
             copy,
             admission: context
                 .flows
@@ -235,7 +246,7 @@ impl<'a> Round<'a> {
     }
 
     fn start(&mut self, permit: Permit) {
-        let Some(Waiting { copy, .. }) = self.waiting.take() else {
+        let Some(QueuedRequest { copy, .. }) = self.queued.take() else {
             return;
         };
         if !self.transfers.is_empty() {
@@ -244,13 +255,15 @@ impl<'a> Round<'a> {
             }
             // The first request may have caught up while the hedge was queued.
             match self.hedge_reason(copy, 0) {
-                Some(reason) if self.engine.hedges.may(reason) => self.engine.context.metrics.hedges.inc(),
+                Some(reason) if self.engine.hedge_budget.try_spend(reason) => {
+                    self.engine.context.metrics.hedges.inc()
+                }
                 _ => return,
             }
         }
         self.tried.push(copy);
         let frames = self.plain.len() as u64 / FRAME_BYTES;
-        match Transfer::start(self.engine, self.session, self.segment, copy, frames, permit) {
+        match ReadTransfer::start(self.engine, self.session, self.segment, copy, frames, permit) {
             Ok(transfer) => self.transfers.push(transfer),
             Err(fault) => self.failed(copy, &fault),
         }
@@ -265,7 +278,7 @@ impl<'a> Round<'a> {
     }
 
     fn failed(&mut self, copy: &CopyRow, fault: &ReadFault) {
-        blame(self.engine, self.session, self.segment, copy, fault);
+        record_read_failure(self.engine, self.session, self.segment, copy, fault);
         self.last_failure = Some(format!("{}: {fault}", copy.vendor));
     }
 
@@ -279,44 +292,46 @@ impl<'a> Round<'a> {
             context
                 .paths
                 .timed_out(transfer.copy.vendor, Direction::Read, now, waited);
-            self.end(at, Err(ReadFault::Silent));
+            self.end(at, Err(ReadFault::Unresponsive));
         }
         // The queue of a frozen vendor does not move. Its requests in flight record the failure.
-        let frozen = self.waiting.take_if(|waiting| {
-            let load = context.flows.load(waiting.copy.vendor, Direction::Read);
+        let frozen = self.queued.take_if(|queued| {
+            let load = context.flows.load(queued.copy.vendor, Direction::Read);
             has_stalled(
                 &context.paths,
-                waiting.copy.vendor,
+                queued.copy.vendor,
                 &load,
-                now.saturating_sub(waiting.since),
+                now.saturating_sub(queued.since),
             )
         });
-        if let Some(Waiting { copy, .. }) = frozen {
+        if let Some(QueuedRequest { copy, .. }) = frozen {
             self.tried.push(copy);
-            self.last_failure = Some(format!("{}: {}", copy.vendor, ReadFault::Silent));
+            self.last_failure = Some(format!("{}: {}", copy.vendor, ReadFault::Unresponsive));
         }
         if self.missing_bytes() == 0 {
             return;
         }
         let next = self.best_copy().filter(|copy| {
             let reason = || self.hedge_reason(copy, self.missing_bytes());
-            self.transfers.is_empty() || reason().is_some_and(|it| self.engine.hedges.could(it))
+            self.transfers.is_empty() || reason().is_some_and(|it| self.engine.hedge_budget.can_spend(it))
         });
         let priority = self.priority();
-        match (next, &mut self.waiting) {
-            (Some(copy), Some(waiting)) if waiting.copy == copy => waiting.admission.set_priority(priority),
+        match (next, &mut self.queued) {
+            (Some(copy), Some(queued)) if queued.copy == copy => queued.admission.set_priority(priority),
             (Some(copy), _) => self.wait_for(copy),
-            (None, _) => self.waiting = None,
+            (None, _) => self.queued = None,
         }
     }
 
-    /// Why all requests in flight should be hedged at `copy`, whose link would have `bytes` more to move.
+    /// Returns the reason, if any, to hedge all requests in flight at `copy`, whose link would have to move
+    /// `bytes` more.
     fn hedge_reason(&self, copy: &CopyRow, bytes: u64) -> Option<Reason> {
         let context = &self.engine.context;
         let now = context.clock.monotonic();
         let other = context.flows.load(copy.vendor, Direction::Read);
-        let reason = |transfer: &Transfer<'_>| hedge::reason(&transfer.pace(now), &other, bytes);
-        // `None` is the least, and then the reason that needs the budget.
+        let reason = |transfer: &ReadTransfer<'_>| hedge::reason(&transfer.pace(now), &other, bytes);
+        // `None` sorts first, followed by the reason that needs the budget, so the minimum is the weakest
+        // reason.
         self.transfers.iter().map(reason).min().flatten()
     }
 }

@@ -1,18 +1,20 @@
-//! When a read request is hedged, that is, sent to a second copy as well, and the budget for that.
+//! Decides when a read request is hedged, that is, also sent to a second copy, and limits how often that
+//! happens.
 //!
-//! A hedge adds traffic, which makes a congested link worse. A request is therefore hedged only if it is behind the
-//! pace of its link and another copy would clearly finish sooner, and only a small share of all requests may be. The
-//! exception is a vendor that makes no progress at all, which sends nothing that could be duplicated.
+//! A hedge adds traffic, which makes a congested link worse. A request is therefore hedged only if it is
+//! behind the pace of its link and another copy would clearly finish sooner, and only a small share of all
+//! requests may be. The exception is a vendor that makes no progress at all, which sends nothing that could
+//! be duplicated.
 
 use crate::cluster::flow::Load;
-use crate::limits::{HEDGE_BETWEEN, HEDGES};
+use crate::limits::{HEDGE_BUDGET, HEDGE_DELAY_RANGE};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 /// Round trips until the first byte on a new connection (TCP, TLS, the request), with one to spare.
 const ROUND_TRIPS_TO_FIRST_BYTE: u32 = 4;
 
-/// How a request in flight is doing.
+/// The progress of a request in flight.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pace {
     /// The time since it was sent.
@@ -39,7 +41,7 @@ pub enum Reason {
 /// Whether a request should be hedged on the link `other`, which would have `bytes` more to move.
 #[must_use]
 pub fn reason(pace: &Pace, other: &Load, bytes: u64) -> Option<Reason> {
-    let stall = HEDGE_BETWEEN.1 + pace.round_trip * ROUND_TRIPS_TO_FIRST_BYTE;
+    let stall = HEDGE_DELAY_RANGE.1 + pace.round_trip * ROUND_TRIPS_TO_FIRST_BYTE;
     if pace.stalled_for >= stall {
         return Some(Reason::Stalled);
     }
@@ -47,44 +49,44 @@ pub fn reason(pace: &Pace, other: &Load, bytes: u64) -> Option<Reason> {
     (pace.elapsed >= pace.allowed && is_sooner).then_some(Reason::Behind)
 }
 
-/// Leave for second reads: each read earns a share of one, up to a bound.
+/// A token bucket for hedges. Each read earns a fraction of a hedge, up to a limit.
 #[derive(Debug)]
-pub struct Hedges {
-    /// In shares, of which [`HEDGES`]`.0` make one second read.
-    earned: AtomicU32,
+pub struct HedgeBudget {
+    /// In tokens. One hedge costs [`HEDGE_BUDGET`]`.0` tokens.
+    tokens: AtomicU32,
 }
 
-impl Default for Hedges {
+impl Default for HedgeBudget {
     fn default() -> Self {
         Self {
-            earned: AtomicU32::new(HEDGES.0 * HEDGES.1),
+            tokens: AtomicU32::new(HEDGE_BUDGET.0 * HEDGE_BUDGET.1),
         }
     }
 }
 
-impl Hedges {
-    /// A read was made.
+impl HedgeBudget {
+    /// Adds the token for one read.
     pub fn earn(&self) {
-        let most = HEDGES.0 * HEDGES.1;
-        let more = |earned: u32| (earned < most).then_some(earned + 1);
-        // At the bound nothing changes.
+        let max_tokens = HEDGE_BUDGET.0 * HEDGE_BUDGET.1;
+        let more = |tokens: u32| (tokens < max_tokens).then_some(tokens + 1);
+        // The update fails only if the bucket is full.
         let _ = self
-            .earned
+            .tokens
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
     }
 
-    /// Whether [`Hedges::may`] would allow a hedge now.
-    pub fn could(&self, reason: Reason) -> bool {
-        reason == Reason::Stalled || self.earned.load(Ordering::Relaxed) >= HEDGES.0
+    /// Whether [`HedgeBudget::try_spend`] would allow a hedge now.
+    pub fn can_spend(&self, reason: Reason) -> bool {
+        reason == Reason::Stalled || self.tokens.load(Ordering::Relaxed) >= HEDGE_BUDGET.0
     }
 
-    /// Whether a hedge may be sent. Takes it from the budget, unless the vendor has stalled.
-    pub fn may(&self, reason: Reason) -> bool {
+    /// Returns whether a hedge may be sent, and charges it to the budget unless the vendor has stalled.
+    pub fn try_spend(&self, reason: Reason) -> bool {
         reason == Reason::Stalled
             || self
-                .earned
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |earned| {
-                    earned.checked_sub(HEDGES.0)
+                .tokens
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |tokens| {
+                    tokens.checked_sub(HEDGE_BUDGET.0)
                 })
                 .is_ok()
     }
@@ -92,9 +94,9 @@ impl Hedges {
 
 #[cfg(test)]
 mod tests {
-    use super::{Hedges, Pace, Reason, reason};
+    use super::{HedgeBudget, Pace, Reason, reason};
     use crate::cluster::flow::Load;
-    use crate::limits::HEDGES;
+    use crate::limits::HEDGE_BUDGET;
     use std::time::Duration;
 
     #[test]
@@ -134,19 +136,26 @@ mod tests {
     }
 
     #[test]
-    fn second_reads_are_a_share_of_all_reads_unless_the_first_is_as_good_as_lost() {
-        let hedges = Hedges::default();
-        let made: u32 = (0..100).map(|_| u32::from(hedges.may(Reason::Behind))).sum();
-        assert_eq!(made, HEDGES.1, "so many in a row");
-        assert!(hedges.may(Reason::Stalled));
-        for _ in 1..HEDGES.0 {
+    fn hedges_are_rate_limited_unless_the_vendor_has_stalled() {
+        let hedges = HedgeBudget::default();
+        let allowed: u32 = (0..100)
+            .map(|_| u32::from(hedges.try_spend(Reason::Behind)))
+            .sum();
+        assert_eq!(allowed, HEDGE_BUDGET.1, "the initial burst is limited");
+        assert!(hedges.try_spend(Reason::Stalled));
+        for _ in 1..HEDGE_BUDGET.0 {
             hedges.earn();
-            assert!(!hedges.may(Reason::Behind));
+            assert!(!hedges.try_spend(Reason::Behind));
         }
         hedges.earn();
-        assert!(hedges.may(Reason::Behind));
+        assert!(hedges.try_spend(Reason::Behind));
         (0..10_000).for_each(|_| hedges.earn());
-        let made: u32 = (0..100).map(|_| u32::from(hedges.may(Reason::Behind))).sum();
-        assert_eq!(made, HEDGES.1, "they are not saved up without bound");
+        let allowed: u32 = (0..100)
+            .map(|_| u32::from(hedges.try_spend(Reason::Behind)))
+            .sum();
+        assert_eq!(
+            allowed, HEDGE_BUDGET.1,
+            "tokens do not accumulate beyond the burst limit"
+        );
     }
 }

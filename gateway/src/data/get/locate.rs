@@ -1,4 +1,5 @@
-//! Where an object's bytes are: pages of spans, asked for as they are needed and again when they turned out old.
+//! Looks up where an object's bytes are stored. Spans are queried one page at a time as they are needed, and
+//! queried again if they turn out to be stale.
 
 use crate::cluster::session::Session;
 use crate::error::Error;
@@ -8,17 +9,17 @@ use ullage_model::namespace::lookup::{LocateSource, LocatedSpan};
 use ullage_model::namespace::rows::Content;
 use ullage_model::query::{Query, QueryResponse};
 
-/// Spans of one version's bytes.
+/// A cursor over the spans of one version.
 #[derive(Debug)]
 pub struct Locator {
     source: Option<LocateSource>,
     spans: VecDeque<LocatedSpan>,
-    /// One past the last plaintext byte wanted.
+    /// The exclusive end of the requested plaintext range.
     end: u64,
 }
 
 impl Locator {
-    /// Spans of `content` up to `end`, of which `spans` are known already.
+    /// Creates a locator for `content` up to `end`, starting with the `spans` that are already known.
     #[must_use]
     pub fn new(content: &Content, spans: Vec<LocatedSpan>, end: u64) -> Self {
         let source = match content {
@@ -35,10 +36,11 @@ impl Locator {
         }
     }
 
-    /// The span that holds byte `offset`. Spans before it are forgotten.
+    /// Returns the span that contains byte `offset`, and discards the spans before it.
     ///
     /// # Errors
-    /// `Error::Cut` when the version's bytes are gone; or when the metadata service does not answer.
+    /// `Error::ReadAborted` if the version's data has been deleted, or an error if the metadata service does
+    /// not respond.
     pub async fn span_at(&mut self, session: &Arc<Session>, offset: u64) -> Result<LocatedSpan, Error> {
         while self
             .spans
@@ -49,22 +51,22 @@ impl Locator {
         }
         if self.spans.front().is_none_or(|span| span.offset > offset) {
             self.spans = self
-                .ask(session, offset, self.end.saturating_sub(offset))
+                .query_spans(session, offset, self.end.saturating_sub(offset))
                 .await?
                 .into();
         }
         match self.spans.front() {
             Some(span) if span.offset <= offset && offset < span.offset + span.bytes => Ok(span.clone()),
-            Some(_) => Err(Error::UnexpectedAnswer("where bytes are")),
-            None => Err(Error::Cut("its bytes are not there any more")),
+            Some(_) => Err(Error::UnexpectedResponse("a chunk location query")),
+            None => Err(Error::ReadAborted("the object's data has been deleted")),
         }
     }
 
-    /// The span that holds byte `offset` as it is now, whatever was known of it.
+    /// Queries the current span for byte `offset`, ignoring any cached location.
     ///
     /// # Errors
     /// As [`Locator::span_at`].
-    pub async fn again(
+    pub async fn relocate(
         source: &LocateSource,
         session: &Arc<Session>,
         offset: u64,
@@ -77,13 +79,18 @@ impl Locator {
         fresh.span_at(session, offset).await
     }
 
-    /// What later questions go by; `None` for no bytes.
+    /// Returns the source that later queries use, or `None` for an empty object.
     #[must_use]
     pub fn source(&self) -> Option<&LocateSource> {
         self.source.as_ref()
     }
 
-    async fn ask(&self, session: &Arc<Session>, offset: u64, bytes: u64) -> Result<Vec<LocatedSpan>, Error> {
+    async fn query_spans(
+        &self,
+        session: &Arc<Session>,
+        offset: u64,
+        bytes: u64,
+    ) -> Result<Vec<LocatedSpan>, Error> {
         let Some(source) = self.source.clone() else {
             return Ok(Vec::new());
         };
@@ -96,7 +103,7 @@ impl Locator {
             .await?;
         match reply.answer {
             QueryResponse::Located(spans) => Ok(spans),
-            _ => Err(Error::UnexpectedAnswer("where bytes are")),
+            _ => Err(Error::UnexpectedResponse("a chunk location query")),
         }
     }
 }

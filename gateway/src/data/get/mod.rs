@@ -1,8 +1,9 @@
-//! Reading an object: where its bytes are ([`locate`]), a bounded window of them ahead of the client ([`fetch`]),
-//! every frame verified before it is handed on ([`verify`]).
+//! The read path. It looks up where an object's bytes are stored ([`locate`]), fetches a limited window of
+//! them ahead of the client ([`fetch`]), and verifies every frame before delivering it ([`verify`]).
 //!
-//! A read is registered with its session before the metadata service is asked, so that no copy it may need is
-//! erased under it: an overwrite or a delete during a slow read does not harm it.
+//! A read registers with its session before it queries the metadata service, so that the copies that it may
+//! need are not deleted while it runs. Overwriting or deleting the object therefore does not affect a slow
+//! read.
 
 mod choose;
 pub mod fetch;
@@ -31,95 +32,89 @@ use ullage_model::namespace::lookup::{
 use ullage_model::namespace::rows::{DeleteMarkerRow, VersionRow, Versioning};
 use ullage_model::query::{Query, QueryResponse};
 
-/// Chunks whose places come with the version.
+/// The number of chunk locations that are returned together with the version.
 const FIRST_PAGE_CHUNKS: u32 = 16;
 const _: () = assert!(FIRST_PAGE_CHUNKS as usize <= LOCATE_PAGE_CHUNKS);
 
-/// Which object is read.
+/// Identifies the object to read.
 #[derive(Clone, Debug)]
 pub struct ObjectName {
-    /// Its bucket.
     pub bucket: BucketId,
-    /// Its key.
     pub key: String,
-    /// Which version; `None`: the current one.
+    /// `None` means the current version.
     pub version: Option<VersionName>,
     /// For tracing only.
     pub request_id: u64,
 }
 
-/// What is under a key, or under a version's name.
+/// The result of looking up a key or a version.
 #[derive(Debug)]
 pub enum Lookup<T> {
-    /// Nothing.
-    Nothing,
-    /// A delete marker: the newest of the key, or the one named.
+    NotFound,
+    /// The newest version of the key, or the requested version, is a delete marker.
     DeleteMarker(DeleteMarkerRow),
-    /// A version.
     Found(T),
 }
 
 impl<T> Lookup<T> {
-    /// The version, if there is one.
+    /// Returns the version, if one was found.
     pub fn found(self) -> Option<T> {
         match self {
             Self::Found(found) => Some(found),
-            Self::Nothing | Self::DeleteMarker(_) => None,
+            Self::NotFound | Self::DeleteMarker(_) => None,
         }
     }
 
-    fn of(answer: QueryResponse, make: impl FnOnce(LocatedObject) -> T) -> Result<Self, Error> {
-        match answer {
-            QueryResponse::Object(ObjectLookup::Nothing) => Ok(Self::Nothing),
+    fn from_response(response: QueryResponse, make: impl FnOnce(LocatedObject) -> T) -> Result<Self, Error> {
+        match response {
+            QueryResponse::Object(ObjectLookup::Nothing) => Ok(Self::NotFound),
             QueryResponse::Object(ObjectLookup::DeleteMarker(row)) => Ok(Self::DeleteMarker(row)),
-            QueryResponse::Object(ObjectLookup::Object(answer)) => Ok(Self::Found(make(*answer))),
-            _ => Err(Error::UnexpectedAnswer("an object")),
+            QueryResponse::Object(ObjectLookup::Object(response)) => Ok(Self::Found(make(*response))),
+            _ => Err(Error::UnexpectedResponse("an object lookup")),
         }
     }
 }
 
-/// A version that was looked up.
+/// The metadata of a version that was looked up.
 #[derive(Debug)]
 pub struct FoundVersion {
-    /// The version.
     pub version: VersionRow,
-    /// How answers name it; not at all if the bucket never kept old versions.
+    /// The version id to show in responses; `None` if the bucket has never had versioning.
     pub name: Option<VersionName>,
-    /// The part that was asked for by its number, if there is one.
+    /// The part that was requested by number, if it exists.
     pub part: Option<LocatedPart>,
 }
 
-/// A version that was looked up, and what is needed to read its bytes. Clones are one registered read.
+/// A version that was looked up, with everything needed to read its bytes. Clones share one registered read.
 #[derive(Clone, Debug)]
 pub struct Object {
-    /// The version.
     pub version: VersionRow,
-    /// How answers name it; not at all if the bucket never kept old versions.
+    /// The version id to show in responses; `None` if the bucket has never had versioning.
     pub version_name: Option<VersionName>,
-    /// The part that was asked for by its number, if there is one.
+    /// The part that was requested by number, if it exists.
     pub part: Option<LocatedPart>,
     engine: Arc<Engine>,
     name: ObjectName,
-    reading: Reading,
+    registered_read: RegisteredRead,
     spans: Vec<LocatedSpan>,
     object_key: ReadKey,
 }
 
-/// A read registered with a session.
+/// A read that is registered with a session.
 #[derive(Clone, Debug)]
-struct Reading {
+struct RegisteredRead {
     session: Arc<Session>,
     reader: Arc<Reader>,
 }
 
-impl Reading {
+impl RegisteredRead {
     async fn begin(engine: &Engine) -> Result<Self, Error> {
         let session = engine.keeper.live_session().await?;
         let reader = Arc::new(session.register_read());
         Ok(Self { session, reader })
     }
 
-    async fn ask(&self, name: &ObjectName, range: ByteRange) -> Result<QueryResponse, Error> {
+    async fn look_up(&self, name: &ObjectName, range: ByteRange) -> Result<QueryResponse, Error> {
         let range = Some((range, PageSize(FIRST_PAGE_CHUNKS)));
         Ok(self.session.query(name.query(range)).await?.answer)
     }
@@ -136,10 +131,11 @@ impl ObjectName {
     }
 }
 
-/// The version of this name without its bytes, in a bucket of which this is known; and its part of this number.
+/// Looks up the metadata of a version, and of the part with the number `part`. `versioning` is the bucket's
+/// versioning state.
 ///
 /// # Errors
-/// When the metadata service does not answer.
+/// If the metadata service does not respond.
 pub async fn head(
     engine: &Engine,
     versioning: Versioning,
@@ -147,58 +143,59 @@ pub async fn head(
     part: Option<u32>,
 ) -> Result<Lookup<FoundVersion>, Error> {
     let session = engine.keeper.live_session().await?;
-    // Where the part's bytes are is not asked.
+    // A page size of 0 omits the locations of the part's bytes.
     let range = part.map(|number| (ByteRange::Part(number), PageSize(0)));
-    Lookup::of(session.query(name.query(range)).await?.answer, |answer| {
+    Lookup::from_response(session.query(name.query(range)).await?.answer, |response| {
         FoundVersion {
-            name: versioning.visible_name(answer.version.name()),
-            version: answer.version,
-            part: answer.part,
+            name: versioning.visible_name(response.version.name()),
+            version: response.version,
+            part: response.part,
         }
     })
 }
 
-/// The version of this name, with where its bytes of `range` are, in a bucket of which this is known.
+/// Looks up a version and the locations of its bytes in `range`. `versioning` is the bucket's versioning
+/// state.
 ///
 /// # Errors
-/// When the metadata service does not answer.
+/// If the metadata service does not respond.
 pub async fn open(
     engine: &Arc<Engine>,
     versioning: Versioning,
     mut name: ObjectName,
     range: ByteRange,
 ) -> Result<Lookup<Object>, Error> {
-    let reading = Reading::begin(engine).await?;
-    Lookup::of(reading.ask(&name, range).await?, |answer| {
-        // What is read on is this version, whatever becomes current.
-        name.version = Some(answer.version.name());
+    let registered_read = RegisteredRead::begin(engine).await?;
+    Lookup::from_response(registered_read.look_up(&name, range).await?, |response| {
+        // Pin the version, so that later lookups are not affected by new writes to the key.
+        name.version = Some(response.version.name());
         Object {
-            object_key: ReadKey::of(&answer.version.metadata),
-            version_name: versioning.visible_name(answer.version.name()),
-            version: answer.version,
-            part: answer.part,
+            object_key: ReadKey::of(&response.version.metadata),
+            version_name: versioning.visible_name(response.version.name()),
+            version: response.version,
+            part: response.part,
             engine: Arc::clone(engine),
             name,
-            reading,
-            spans: answer.spans,
+            registered_read,
+            spans: response.spans,
         }
     })
 }
 
 impl Object {
-    /// Gives it its object key, without which an SSE-C object cannot be read.
+    /// Supplies the object key, without which an SSE-C object cannot be read.
     pub fn unlock(&mut self, key: ObjectKey) {
         self.object_key = ReadKey::Open(key);
     }
 
-    /// Where the first of the bytes are that were named when it was opened.
+    /// Returns the first page of locations for the range that the object was opened with.
     #[must_use]
     pub fn spans(&self) -> &[LocatedSpan] {
         &self.spans
     }
 }
 
-/// The source that later pages of a version's bytes go by.
+/// Returns the source that is used to query further pages of a version's locations.
 #[must_use]
 pub fn source_of(version: &VersionRow) -> Option<LocateSource> {
     Locator::new(&version.content, Vec::new(), 0).source().cloned()

@@ -1,22 +1,22 @@
 //! The bytes of an object as a stream, fetched in segments ahead of the client.
 //!
-//! The segment that the client needs next uses the memory that the read was admitted with; read-ahead borrows memory
-//! only while there is plenty. When the session ends or the read's registration expires, the stream drops what it has
-//! fetched ahead, registers again and locates the rest of the same version.
+//! The segment that the client needs next uses the memory that the read was admitted with; read-ahead borrows
+//! memory only while there is plenty. When the session ends or the read's registration expires, the stream
+//! drops its read-ahead, registers again and locates the rest of the same version.
 
 use super::choose::Links;
 use super::fetch::{self, Segment, fetch};
 use super::locate::Locator;
-use super::verify::{FrameSpan, Opening};
-use super::window::{Fetching, OneAtATime, Registered, Window};
-use super::{Lookup, Object, ObjectName, Reading};
+use super::verify::{FrameDecryptor, FrameSpan};
+use super::window::{BufferGate, ReadWindow, SegmentFuture, WindowRegistration};
+use super::{Lookup, Object, ObjectName, RegisteredRead};
 use crate::cluster::paths::Direction;
 use crate::data::engine::Engine;
 use crate::data::object_keys::ReadKey;
 use crate::error::Error;
 use crate::limits::{
-    PRESSURE_LOOK, READ_ADMISSION_WAIT, READ_AHEAD_BYTES, READ_AHEAD_CHUNKS, READ_LIFE, SEGMENT_BYTES,
-    SEGMENTS_IN_FLIGHT, SENT_COPIED_BYTES,
+    PRESSURE_POLL_INTERVAL, READ_ADMISSION_TIMEOUT, READ_AHEAD_BYTES, READ_AHEAD_CHUNKS,
+    READ_REGISTRATION_TTL, SEGMENT_BYTES, SEGMENTS_IN_FLIGHT, SENT_COPIED_BYTES,
 };
 use crate::memory::Reservation;
 use bytes::Bytes;
@@ -34,14 +34,15 @@ use ullage_model::namespace::rows::Extent;
 use ullage_model::units::{frames, stored_bytes};
 use ullage_protocol::frames::BlobKey;
 
-/// Times one read goes on under another session.
+/// The maximum number of sessions that one read may span.
 const SESSIONS_PER_READ: u32 = 3;
-/// How long only its client drives a segment. It is well below the second after which a link counts as stalled.
+/// How long a segment is polled only by its client before it gets its own task. This is well below the one
+/// second after which a link counts as stalled.
 const INLINE_TIME: Duration = Duration::from_millis(200);
 
 impl Object {
-    /// The plaintext bytes from `first` on, `bytes` of them, cut to the object. They need not be those named when
-    /// it was opened, but then where they are is asked for again.
+    /// Returns a stream of `bytes` plaintext bytes from offset `first`, clamped to the object's size. If the
+    /// range differs from the one that the object was opened with, its locations are queried again.
     #[must_use]
     pub fn read(self, first: u64, bytes: u64) -> ObjectStream {
         let first = first.min(self.version.bytes);
@@ -51,7 +52,7 @@ impl Object {
             version: self.version.version,
             engine: self.engine,
             name: self.name,
-            reading: self.reading,
+            registered_read: self.registered_read,
             locator,
             object_key: self.object_key,
             key: None,
@@ -60,8 +61,8 @@ impl Object {
             position: Arc::new(AtomicU64::new(first)),
             end,
             window: Arc::default(),
-            registered: None,
-            copies: OneAtATime::default(),
+            registration: None,
+            small_buffers: BufferGate::default(),
             sessions: 1,
             failed: false,
         }
@@ -73,23 +74,23 @@ pub struct ObjectStream {
     version: VersionId,
     engine: Arc<Engine>,
     name: ObjectName,
-    reading: Reading,
+    registered_read: RegisteredRead,
     locator: Locator,
     object_key: ReadKey,
     key: Option<Arc<BlobKey>>,
-    /// Everything before was scheduled.
+    /// The offset up to which segments have been scheduled.
     scheduled: u64,
-    /// Everything before was handed on.
+    /// The offset up to which bytes have been delivered to the client.
     delivered: u64,
-    /// `delivered` as the segments in flight see it.
+    /// A copy of `delivered` that is shared with the segments in flight.
     position: Arc<AtomicU64>,
     end: u64,
-    /// What is fetched ahead of the client.
-    window: Arc<Window>,
-    /// While the window holds memory.
-    registered: Option<Registered>,
-    /// Pieces that were handed on as copies.
-    copies: OneAtATime,
+    /// The segments that are fetched ahead of the client.
+    window: Arc<ReadWindow>,
+    /// Set while the window holds memory.
+    registration: Option<WindowRegistration>,
+    /// Tracks the small buffers that are delivered while memory is scarce.
+    small_buffers: BufferGate,
     sessions: u32,
     failed: bool,
 }
@@ -105,126 +106,129 @@ impl std::fmt::Debug for ObjectStream {
 }
 
 impl ObjectStream {
-    /// Plaintext bytes still to come.
+    /// Returns the number of plaintext bytes that have not been delivered yet.
     #[must_use]
     pub fn remaining(&self) -> u64 {
         self.end - self.delivered
     }
 
-    /// The next bytes; `None` after the last. After an error nothing more comes, and all that came was right.
+    /// Returns the next bytes, or `None` at the end. After an error the stream returns nothing more; all
+    /// bytes returned before it are correct.
     ///
-    /// While memory is scarce they come in small copies, one at a time: the next waits until the last was dropped.
-    /// Between two calls, what was fetched ahead may be taken away for others; it is fetched again then.
+    /// While memory is scarce, bytes are returned in small copied buffers, one at a time: the next call waits
+    /// until the previous buffer has been dropped. Between calls, the read-ahead may be evicted to free
+    /// memory for other reads, and is then fetched again.
     ///
     /// # Errors
-    /// When the bytes cannot be read and verified, or the read was cut.
+    /// If the bytes cannot be read and verified, or the read was aborted.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         if self.failed || self.delivered == self.end {
             return Ok(None);
         }
-        // Until then it is the client that is waited for.
-        self.copies.gone().await;
-        if self.window.asked() {
+        // The window stays idle during this wait, because the stream is still waiting for the client.
+        self.small_buffers.wait_until_dropped().await;
+        if self.window.mark_active() {
             self.scheduled = self.delivered;
         }
         let next = self.next_or_fail().await;
         self.failed = next.is_err();
         if self.failed || self.delivered == self.end {
-            // Nothing is ahead any more; what is handed on keeps its own memory.
+            // No read-ahead is left. Bytes that have been delivered keep their own memory.
             self.window = Arc::default();
-            self.registered = None;
+            self.registration = None;
         }
-        self.window.handed(self.engine.context.clock.monotonic());
+        self.window.mark_idle(self.engine.context.clock.monotonic());
         next.map(Some)
     }
 
-    /// The same as a stream.
+    /// Converts this into a `Stream`.
     pub fn into_stream(self) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
-        stream::unfold(self, |mut reading| async move {
-            let next = reading.next().await.transpose()?;
-            Some((next, reading))
+        stream::unfold(self, |mut stream_state| async move {
+            let next = stream_state.next().await.transpose()?;
+            Some((next, stream_state))
         })
     }
 
     async fn next_or_fail(&mut self) -> Result<Bytes, Error> {
         loop {
-            if self.reading.session.has_ended() {
+            if self.registered_read.session.has_ended() {
                 self.sessions += 1;
                 if self.sessions > SESSIONS_PER_READ {
                     return Err(Error::SessionLost);
                 }
                 self.register_again().await?;
-            } else if self.is_overdue() {
+            } else if self.is_expired() {
                 self.register_again().await?;
             }
-            if let Some(piece) = self.piece() {
-                self.delivered += piece.len() as u64;
+            if let Some(buffer) = self.next_buffer() {
+                self.delivered += buffer.len() as u64;
                 self.position.store(self.delivered, Ordering::Relaxed);
-                return Ok(piece);
+                return Ok(buffer);
             }
             self.object_key
-                .open(&self.engine.context.kek, &self.reading.session)
+                .open(&self.engine.context.kek, &self.registered_read.session)
                 .await?;
             self.schedule().await?;
             let window = &self.window;
             match std::future::poll_fn(|cx| window.poll_next(cx)).await {
-                Some(Ok(bytes)) => window.set_rest(bytes),
-                Some(Err(Error::SessionLost)) => self.reading.session.mark_ended(),
+                Some(Ok(bytes)) => window.set_head(bytes),
+                Some(Err(Error::SessionLost)) => self.registered_read.session.mark_ended(),
                 // Its copies may have been deleted since the registration expired, so it is located again.
-                Some(Err(_)) if self.is_overdue() => {}
+                Some(Err(_)) if self.is_expired() => {}
                 Some(Err(error)) => return Err(error),
-                None => return Err(Error::UnexpectedAnswer("where bytes are")),
+                None => return Err(Error::UnexpectedResponse("a chunk location query")),
             }
         }
     }
 
-    fn is_overdue(&self) -> bool {
+    fn is_expired(&self) -> bool {
         let now = self.engine.context.clock.monotonic();
-        self.reading.reader.is_expired(now)
+        self.registered_read.reader.is_expired(now)
     }
 
-    /// What is handed on of the segment in front: all of it, as long as there is memory. What a client was handed
-    /// and does not take cannot be taken away again, so when memory is scarce it gets small copies, and the segment
-    /// stays where it can be dropped.
-    fn piece(&self) -> Option<Bytes> {
+    /// Returns the next bytes of the head segment: all of them unless memory is scarce. Bytes that were
+    /// delivered cannot be evicted even if the client never consumes them, so under memory pressure the
+    /// client gets small copied buffers, and the segment stays in the window where it can be evicted.
+    fn next_buffer(&self) -> Option<Bytes> {
         if self.engine.read_memory.is_scarce() {
-            let piece = self.window.cut(SENT_COPIED_BYTES)?;
-            Some(self.copies.copy(&piece))
+            let next_buffer = self.window.split_head(SENT_COPIED_BYTES)?;
+            Some(self.small_buffers.copy(&next_buffer))
         } else {
-            self.window.cut(usize::MAX)
+            self.window.split_head(usize::MAX)
         }
     }
 
-    /// Copies may have been erased since the session ended or the read's registration expired. What is not handed on
-    /// yet is located again, and must still be the same version.
+    /// Registers the read again, because copies may have been deleted since the session ended or the
+    /// registration expired. The undelivered bytes are located again, and must still belong to the same
+    /// version.
     async fn register_again(&mut self) -> Result<(), Error> {
         self.window.clear();
         self.scheduled = self.delivered;
-        self.reading = Reading::begin(&self.engine).await?;
+        self.registered_read = RegisteredRead::begin(&self.engine).await?;
         let range = ByteRange::From {
             first: self.delivered,
             bytes: self.end - self.delivered,
         };
-        let answer = self.reading.ask(&self.name, range).await?;
-        match Lookup::of(answer, |answer| answer)? {
-            Lookup::Found(answer) if answer.version.version == self.version => {
-                self.locator = Locator::new(&answer.version.content, answer.spans, self.end);
+        let response = self.registered_read.look_up(&self.name, range).await?;
+        match Lookup::from_response(response, |response| response)? {
+            Lookup::Found(response) if response.version.version == self.version => {
+                self.locator = Locator::new(&response.version.content, response.spans, self.end);
                 Ok(())
             }
-            _ => Err(Error::Cut(
+            _ => Err(Error::ReadAborted(
                 "the object was replaced or deleted after the read's registration had expired",
             )),
         }
     }
 
-    /// Starts segments until the window is full: the one at the head in the read's own memory, further ones as
-    /// far as there is memory for them now. A client that takes nothing keeps what was fetched ahead for it, so
-    /// reading ahead leaves half of the memory to reads that are yet to come.
+    /// Starts segments until the window is full. The head segment uses the read's own memory, and further
+    /// segments start only if memory can be borrowed now. A client that stops reading keeps its read-ahead,
+    /// so borrowing leaves half of the memory for future reads.
     async fn schedule(&mut self) -> Result<(), Error> {
         while self.scheduled < self.end && self.window.in_flight() < SEGMENTS_IN_FLIGHT {
             let span = self
                 .locator
-                .span_at(&self.reading.session, self.scheduled)
+                .span_at(&self.registered_read.session, self.scheduled)
                 .await?;
             if let SpanLocation::Inline(sealed) = &span.place {
                 let bytes = self.open_inline(&span, sealed)?;
@@ -232,9 +236,9 @@ impl ObjectStream {
                 self.window.push(Box::pin(std::future::ready(Ok(bytes))), None);
                 continue;
             }
-            let wanted = self.end - self.scheduled;
+            let remaining = self.end - self.scheduled;
             let links = match &span.place {
-                SpanLocation::Chunk { row, .. } if wanted > SEGMENT_BYTES.0 => {
+                SpanLocation::Chunk { row, .. } if remaining > SEGMENT_BYTES.0 => {
                     Links::of(&self.engine.context.flows, row)
                 }
                 _ => Links::default(),
@@ -246,20 +250,20 @@ impl ObjectStream {
                 return Ok(());
             }
             let is_head = self.window.in_flight() == 0;
-            let (memory, most) = if is_head {
-                self.head_memory(wanted, links).await?
+            let (memory, max_bytes) = if is_head {
+                self.head_memory(remaining, links).await?
             } else {
-                let most = links.segment_bytes();
-                match self.engine.read_memory.try_borrow(most.min(wanted)) {
-                    Some(borrowed) => (Arc::new(borrowed), most),
+                let max_bytes = links.segment_bytes();
+                match self.engine.read_memory.try_borrow(max_bytes.min(remaining)) {
+                    Some(borrowed) => (Arc::new(borrowed), max_bytes),
                     None => return Ok(()),
                 }
             };
-            let segment = self.segment(span, most)?;
+            let segment = self.segment(span, max_bytes)?;
             self.scheduled += segment.bytes as u64;
             let engine = Arc::clone(&self.engine);
-            let session = Arc::clone(&self.reading.session);
-            let mut fetching: Fetching = Box::pin(fetch(engine, session, segment, Arc::clone(&memory)));
+            let session = Arc::clone(&self.registered_read.session);
+            let mut fetching: SegmentFuture = Box::pin(fetch(engine, session, segment, Arc::clone(&memory)));
             if !is_head || self.scheduled < self.end {
                 fetching = in_background(fetching);
             }
@@ -268,22 +272,24 @@ impl ObjectStream {
         Ok(())
     }
 
-    /// Memory for the segment at the head, and how many bytes that may have. It is short, so that first bytes come
-    /// soon, unless one request can fetch all that is `wanted` and the links are not known to be slow.
-    async fn head_memory(&mut self, wanted: u64, links: Links) -> Result<(Arc<Reservation>, u64), Error> {
+    /// Returns memory for the head segment, and the segment's maximum size. The segment is short, to reduce
+    /// the time to first byte, unless one request can fetch all `remaining` bytes and the links are not known
+    /// to be slow.
+    async fn head_memory(&mut self, remaining: u64, links: Links) -> Result<(Arc<Reservation>, u64), Error> {
         let own = self.own_memory().await?;
         let (short, long) = SEGMENT_BYTES;
-        if (short + 1..=long).contains(&wanted)
+        if (short + 1..=long).contains(&remaining)
             && !links.are_slow()
-            && let Some(borrowed) = self.engine.read_memory.try_borrow(wanted)
+            && let Some(borrowed) = self.engine.read_memory.try_borrow(remaining)
         {
             return Ok((Arc::new(borrowed), long));
         }
         Ok((own, short))
     }
 
-    /// The memory that the read is admitted with. A read that gave way has been admitted before: it waits for up to
-    /// [`READ_LIFE`]. A new read waits longer than usual while slow vendors are what holds the memory.
+    /// Returns the memory that the read is admitted with, and waits for it if necessary. A read that was
+    /// evicted has been admitted before, so it waits for up to [`READ_REGISTRATION_TTL`]. A new read waits
+    /// longer than usual while the memory is held by reads that are waiting for slow vendors.
     async fn own_memory(&mut self) -> Result<Arc<Reservation>, Error> {
         if let Some(own) = self.window.own() {
             return Ok(own);
@@ -292,69 +298,73 @@ impl ObjectStream {
         let context = &self.engine.context;
         let began = context.clock.monotonic();
         let own = loop {
-            let admitted = self.admitted(needed).await;
+            let admitted = self.reserve_memory(needed).await;
             let waited = context.clock.monotonic().saturating_sub(began);
             match admitted {
                 Err(Error::SlowDown(_))
-                    if self.registered.is_some()
-                        || (waited < READ_ADMISSION_WAIT && context.flows.has_backlog(Direction::Read)) =>
+                    if self.registration.is_some()
+                        || (waited < READ_ADMISSION_TIMEOUT
+                            && context.flows.has_backlog(Direction::Read)) =>
                 {
-                    if waited >= READ_LIFE {
-                        return Err(Error::Cut("it waited too long for the gateway's read memory"));
+                    if waited >= READ_REGISTRATION_TTL {
+                        return Err(Error::ReadAborted(
+                            "timed out waiting for the gateway's read memory",
+                        ));
                     }
-                    tokio::time::sleep(PRESSURE_LOOK).await;
+                    tokio::time::sleep(PRESSURE_POLL_INTERVAL).await;
                 }
                 admitted => break Arc::new(admitted?),
             }
         };
         self.window.set_own(Arc::clone(&own));
-        if self.registered.is_none() {
-            self.registered = Some(self.engine.windows.register(&self.window));
+        if self.registration.is_none() {
+            self.registration = Some(self.engine.windows.register(&self.window));
         }
         Ok(own)
     }
 
-    /// Reserves memory. While it waits, reads whose clients take nothing give way.
-    async fn admitted(&self, bytes: u64) -> Result<Reservation, Error> {
+    /// Reserves memory. While it waits, it evicts the windows of reads whose clients are idle.
+    async fn reserve_memory(&self, bytes: u64) -> Result<Reservation, Error> {
         let memory = &self.engine.read_memory;
         if let Some(reservation) = memory.try_reserve(bytes) {
             return Ok(reservation);
         }
         let mut admission = std::pin::pin!(memory.admit(bytes));
         loop {
-            // Polled first: what is given back goes to those who wait already.
-            if let Ok(admitted) = tokio::time::timeout(Duration::ZERO, &mut admission).await {
-                return admitted;
+            // Poll first to join the queue, because freed memory is given to those that are already waiting.
+            if let Ok(result) = tokio::time::timeout(Duration::ZERO, &mut admission).await {
+                return result;
             }
             let now = self.engine.context.clock.monotonic();
-            self.engine.windows.make_room(bytes, now);
-            if let Ok(admitted) = tokio::time::timeout(PRESSURE_LOOK, &mut admission).await {
-                return admitted;
+            self.engine.windows.reclaim(bytes, now);
+            if let Ok(result) = tokio::time::timeout(PRESSURE_POLL_INTERVAL, &mut admission).await {
+                return result;
             }
         }
     }
 
-    /// The part of `span` that starts where scheduling stands and ends with the span, the range, the last whole
-    /// frame within `most` bytes, or the run ([`fetch::run`]), so that all reads of the chunk ask for the same.
-    fn segment(&mut self, span: LocatedSpan, most: u64) -> Result<Segment, Error> {
+    /// Returns the segment of `span` that starts at the scheduled offset. It ends with the span, the
+    /// requested range, the last whole frame within `max_bytes`, or the run ([`fetch::run_index`]), whichever
+    /// comes first. Ending at runs makes all reads of the chunk request the same ranges.
+    fn segment(&mut self, span: LocatedSpan, max_bytes: u64) -> Result<Segment, Error> {
         let key = self.key_of(&span.extent)?;
         let SpanLocation::Chunk { index, offset, row } = span.place else {
-            return Err(Error::UnexpectedAnswer("where bytes are"));
+            return Err(Error::UnexpectedResponse("a chunk location query"));
         };
-        let unsound = Error::UnexpectedAnswer("where bytes are");
+        let invalid = Error::UnexpectedResponse("a chunk location query");
         let start = self
             .scheduled
             .checked_sub(span.offset)
             .and_then(|into| offset.checked_add(into));
-        let start = start.ok_or_else(|| unsound.clone())?;
+        let start = start.ok_or_else(|| invalid.clone())?;
         let left = span
             .offset
             .saturating_add(span.bytes)
             .min(self.end)
             .saturating_sub(self.scheduled);
         let first = start / FRAME_BYTES;
-        let run_end = (fetch::run(first) + 1) * SEGMENT_BYTES.1;
-        let window_end = (first * FRAME_BYTES).saturating_add(most).min(run_end);
+        let run_end = (fetch::run_index(first) + 1) * SEGMENT_BYTES.1;
+        let window_end = (first * FRAME_BYTES).saturating_add(max_bytes).min(run_end);
         let stop = start.saturating_add(left).min(window_end);
         let frame_span = FrameSpan {
             index,
@@ -365,15 +375,15 @@ impl ObjectStream {
             count: stop.div_ceil(FRAME_BYTES).saturating_sub(first),
         };
         let skip = start % FRAME_BYTES;
-        if stop <= start || !frame_span.is_sound() || skip + (stop - start) > frame_span.plaintext_bytes() {
-            return Err(unsound);
+        if stop <= start || !frame_span.is_valid() || skip + (stop - start) > frame_span.plaintext_bytes() {
+            return Err(invalid);
         }
-        let source = self.locator.source().cloned().ok_or(unsound)?;
+        let source = self.locator.source().cloned().ok_or(invalid)?;
         Ok(Segment {
             key,
             span: frame_span,
             row,
-            // Both are below the length of a chunk.
+            // Both are less than the length of a chunk.
             skip: usize::try_from(skip).unwrap_or(usize::MAX),
             bytes: usize::try_from(stop - start).unwrap_or(usize::MAX),
             source,
@@ -383,17 +393,17 @@ impl ObjectStream {
         })
     }
 
-    /// The wanted bytes of a blob that came with its place: opened at once.
+    /// Decrypts an inline blob, which was returned with its location, and returns the requested bytes.
     fn open_inline(&mut self, span: &LocatedSpan, sealed: &Bytes) -> Result<Bytes, Error> {
         let extent = &span.extent;
-        let unsound = || Error::UnexpectedAnswer("where bytes are");
-        let start = extent.offset.checked_add(self.scheduled).ok_or_else(unsound)?;
+        let invalid = || Error::UnexpectedResponse("a chunk location query");
+        let start = extent.offset.checked_add(self.scheduled).ok_or_else(invalid)?;
         let stop = extent
             .offset
             .saturating_add(span.offset.saturating_add(span.bytes).min(self.end))
             .min(extent.blob_bytes);
         if stop <= start || sealed.len() as u64 != stored_bytes(extent.blob_bytes) {
-            return Err(unsound());
+            return Err(invalid());
         }
         let key = self.key_of(extent)?;
         let frame_span = FrameSpan {
@@ -405,10 +415,10 @@ impl ObjectStream {
             count: frames(extent.blob_bytes),
         };
         let mut plain = Vec::with_capacity(sealed.len());
-        let mut opening = Opening::new(&key, frame_span);
-        opening
+        let mut decryptor = FrameDecryptor::new(&key, frame_span);
+        decryptor
             .push(sealed, &mut plain)
-            .and_then(|()| opening.finish())
+            .and_then(|()| decryptor.finish())
             .map_err(|error| Error::Unreadable {
                 blob: extent.blob,
                 reason: error.to_string(),
@@ -436,11 +446,12 @@ impl ObjectStream {
     }
 }
 
-/// Moves a segment to a task of its own if it is not complete after [`INLINE_TIME`]. The window is polled only while the
-/// client asks for bytes, and a segment that made no progress in between would occupy its vendor's link and make it look
-/// stalled to all other reads. Starting the task at once would decrypt bytes so early that they leave the processor's
-/// cache before they are sent, which costs a tenth of the throughput on a fast network.
-fn in_background(fetching: Fetching) -> Fetching {
+/// Moves a segment to its own task if it is not complete after [`INLINE_TIME`]. The window is polled only
+/// while the client requests bytes, and a segment that made no progress in between would occupy its vendor's
+/// link and make it look stalled to all other reads. Starting the task at once would decrypt bytes so early
+/// that they leave the processor's cache before they are sent, which costs a tenth of the throughput on a
+/// fast network.
+fn in_background(fetching: SegmentFuture) -> SegmentFuture {
     let inline = Arc::new(Mutex::new(Some(fetching)));
     let handover = Arc::downgrade(&inline);
     let continuing = async move {
@@ -462,7 +473,7 @@ fn in_background(fetching: Fetching) -> Fetching {
         task.poll_unpin(cx).map(|joined| match joined {
             Ok(Some(fetched)) => fetched,
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            Ok(None) | Err(_) => Err(Error::Cut("the gateway is shutting down")),
+            Ok(None) | Err(_) => Err(Error::ReadAborted("the gateway is shutting down")),
         })
     }))
 }

@@ -1,14 +1,14 @@
-//! One read request to one copy: its progress, its timeouts, and what its outcome says about the vendor.
+//! One read request to one copy: its progress, its timeouts, and how its outcome is recorded for the vendor.
 
 use super::fetch::Segment;
 use super::hedge::Pace;
-use super::verify::{Opening, VerifyError};
+use super::verify::{FrameDecryptor, VerifyError};
 use crate::cluster::agent_client::StoredStream;
 use crate::cluster::flow::{Load, Permit};
 use crate::cluster::paths::{self, Direction, Fault, PathTable};
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
-use crate::limits::{PATIENCE, READ_STARVED};
+use crate::limits::{READ_STARVATION_TIMEOUT, TRANSFER_STALL_TIMEOUT};
 use futures::{StreamExt as _, TryFutureExt as _};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -19,22 +19,23 @@ use ullage_model::units::stored_bytes;
 use ullage_protocol::chunk::{ChunkRejection, ReadRequest};
 
 /// A request in flight. Dropping it cancels the request.
-pub(super) struct Transfer<'a> {
+pub(super) struct ReadTransfer<'a> {
     engine: &'a Engine,
     pub(super) copy: &'a CopyRow,
     permit: Permit,
     stored: StoredStream,
-    opening: Opening<'a>,
+    decryptor: FrameDecryptor<'a>,
     began: Duration,
-    /// How long the link needed for its bytes in flight at the start; zero if it had not been measured.
+    /// The time that the link needed for its bytes in flight when the request began; zero if it had not been
+    /// measured.
     expected: Duration,
-    /// When its last frame was complete, or when it began.
+    /// When the last frame was completed, or when the request began.
     last_frame: Duration,
     /// Plaintext bytes that it has added to the segment.
     contributed: u64,
 }
 
-impl<'a> Transfer<'a> {
+impl<'a> ReadTransfer<'a> {
     /// Requests the frames of `segment` after the first `frames`.
     pub(super) fn start(
         engine: &'a Engine,
@@ -45,7 +46,7 @@ impl<'a> Transfer<'a> {
         permit: Permit,
     ) -> Result<Self, ReadFault> {
         let view = session.view();
-        let info = view.vendors.get(&copy.vendor).ok_or(ReadFault::Unknown)?;
+        let info = view.vendors.get(&copy.vendor).ok_or(ReadFault::UnknownVendor)?;
         let request = ReadRequest {
             session: session.id,
             grant: info.read_grant.clone(),
@@ -68,7 +69,7 @@ impl<'a> Transfer<'a> {
                 .read(copy.vendor, request)
                 .try_flatten_stream()
                 .boxed(),
-            opening: Opening::after(&segment.key, segment.span, frames),
+            decryptor: FrameDecryptor::after(&segment.key, segment.span, frames),
             began,
             last_frame: began,
             contributed: 0,
@@ -80,17 +81,17 @@ impl<'a> Transfer<'a> {
         while let Some(bytes) = ready!(self.stored.poll_next_unpin(cx)) {
             let bytes = bytes.map_err(ReadFault::Refused)?;
             self.permit.progressed(bytes.len() as u64);
-            let (frames, length) = (self.opening.frames_done(), plain.len());
-            let pushed = self.opening.push(&bytes, plain);
+            let (frames, length) = (self.decryptor.frames_done(), plain.len());
+            let pushed = self.decryptor.push(&bytes, plain);
             self.contributed += (plain.len() - length) as u64;
-            pushed.map_err(ReadFault::Untrue)?;
-            if self.opening.frames_done() > frames {
+            pushed.map_err(ReadFault::InvalidData)?;
+            if self.decryptor.frames_done() > frames {
                 self.last_frame = self.engine.context.clock.monotonic();
             }
         }
         // A stream that ends early without an error counts as a failed link, not as a damaged copy.
         Poll::Ready(
-            self.opening
+            self.decryptor
                 .finish()
                 .map_err(|_| ReadFault::Refused(ChunkRejection::Cut)),
         )
@@ -104,7 +105,7 @@ impl<'a> Transfer<'a> {
             self.copy.vendor,
             &load,
             now.saturating_sub(self.began),
-        ) || now.saturating_sub(self.last_frame) >= READ_STARVED + 4 * time_in_flight(&load)
+        ) || now.saturating_sub(self.last_frame) >= READ_STARVATION_TIMEOUT + 4 * time_in_flight(&load)
     }
 
     pub(super) fn pace(&self, now: Duration) -> Pace {
@@ -134,8 +135,8 @@ impl<'a> Transfer<'a> {
 
     /// Ends a request whose segment is complete.
     pub(super) fn cancel(self) {
-        if self.opening.finish().is_ok() {
-            // Only the end of its stream is missing.
+        if self.decryptor.finish().is_ok() {
+            // All frames have arrived, and only the end of the stream is outstanding.
             return self.succeeded();
         }
         let context = &self.engine.context;
@@ -146,7 +147,7 @@ impl<'a> Transfer<'a> {
     }
 }
 
-impl Drop for Transfer<'_> {
+impl Drop for ReadTransfer<'_> {
     fn drop(&mut self) {
         let context = &self.engine.context;
         context.paths.ended(self.copy.vendor);
@@ -168,12 +169,14 @@ fn time_in_flight(load: &Load) -> Duration {
 /// Whether a vendor's link has been stalled for too long during the time that a request has `waited`.
 pub(super) fn has_stalled(paths: &PathTable, vendor: VendorId, load: &Load, waited: Duration) -> bool {
     let stalled = load.stalled_for.min(waited);
-    // The first comparison spares healthy reads the lookup.
-    stalled >= PATIENCE.1 && stalled >= paths.stall_timeout(vendor, Direction::Read) + 4 * load.round_trip
+    // The first comparison avoids the path table lookup for healthy reads.
+    stalled >= TRANSFER_STALL_TIMEOUT.1
+        && stalled >= paths.stall_timeout(vendor, Direction::Read) + 4 * load.round_trip
 }
 
-/// Records why a copy was not read. Only wrong bytes and the vendor's own admission count as damage; slowness never does.
-pub(super) fn blame(
+/// Records why a copy could not be read. A copy counts as damaged only if its bytes fail verification or the
+/// vendor says so, never because it is slow.
+pub(super) fn record_read_failure(
     engine: &Engine,
     session: &Session,
     segment: &Segment,
@@ -183,19 +186,19 @@ pub(super) fn blame(
     let now = engine.context.clock.monotonic();
     let copy_id = segment.row.copy_id(copy);
     let (label, path_fault, lost) = match fault {
-        ReadFault::Untrue(_) => ("damaged", Some(Fault::InvalidData), Some(false)),
+        ReadFault::InvalidData(_) => ("damaged", Some(Fault::InvalidData), Some(false)),
         ReadFault::Refused(ChunkRejection::CopyDamaged(_)) => ("damaged", None, Some(false)),
-        // A copy that has moved is not in the FAT under this name any more: then the report is passed over.
+        // If the copy has moved, the FAT does not list it under this id any more, and the report is ignored.
         ReadFault::Refused(ChunkRejection::NotFound(_)) => ("not_found", None, Some(true)),
         ReadFault::Refused(ChunkRejection::Overloaded | ChunkRejection::NotReady) => {
             ("busy", Some(Fault::Busy), None)
         }
         ReadFault::Refused(_) => ("failed", Some(Fault::Failed), None),
-        ReadFault::Silent => ("silent", Some(Fault::Unresponsive), None),
-        ReadFault::Unknown => ("unknown_vendor", None, None),
+        ReadFault::Unresponsive => ("silent", Some(Fault::Unresponsive), None),
+        ReadFault::UnknownVendor => ("unknown_vendor", None, None),
     };
     engine.context.metrics.reads.with_label_values(&[label]).inc();
-    tracing::debug!(vendor = %copy.vendor, copy = %copy_id, %fault, "a copy could not be read");
+    tracing::debug!(vendor = %copy.vendor, copy = %copy_id, %fault, "cannot read a copy from a vendor");
     if let Some(path_fault) = path_fault {
         engine.context.paths.failed(copy.vendor, now, path_fault);
     }
@@ -204,19 +207,19 @@ pub(super) fn blame(
     }
 }
 
-/// Why a copy was not read.
+/// Why a copy could not be read.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReadFault {
-    /// The vendor refused or the link failed.
+    /// The vendor rejected the request, or the link failed.
     #[error(transparent)]
     Refused(#[from] ChunkRejection),
-    /// The vendor sent bytes that are not the copy's.
+    /// The vendor sent bytes that failed verification.
     #[error(transparent)]
-    Untrue(#[from] VerifyError),
+    InvalidData(#[from] VerifyError),
     /// The vendor sent nothing, or less than the minimum rate, for too long.
     #[error("the vendor stopped sending")]
-    Silent,
-    /// The gateway has no grant for the vendor.
-    #[error("not a vendor of this cluster any more")]
-    Unknown,
+    Unresponsive,
+    /// The gateway has no access token for the vendor.
+    #[error("the vendor is no longer a member of this cluster")]
+    UnknownVendor,
 }

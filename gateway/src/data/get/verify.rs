@@ -1,38 +1,38 @@
-//! Stored bytes to plaintext: every frame is opened, and so verified, before any byte of it is handed on. Pure.
+//! Decrypts stored bytes. Every frame is authenticated before any of its bytes are delivered. This module is
+//! pure.
 
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::units::frames;
 use ullage_protocol::frames::frame_position;
 use ullage_protocol::frames::{BlobKey, CryptError, FRAME, STORED_FRAME, TAG};
 
-/// Frames of one chunk that are wanted, and whose they are.
+/// A range of frames in one chunk, and that chunk's position in its blob.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameSpan {
-    /// Index of the chunk in its blob.
+    /// The chunk's index in its blob.
     pub index: u32,
-    /// Plaintext bytes of the chunk.
     pub chunk_plaintext_bytes: u64,
-    /// Plaintext bytes of each of the blob's chunks but the last.
+    /// The plaintext size of every chunk of the blob except the last.
     pub chunk_bytes: u64,
-    /// Plaintext bytes of the whole blob.
+    /// The plaintext size of the whole blob.
     pub blob_bytes: u64,
-    /// First frame wanted, counted in the chunk.
+    /// The index of the first frame within the chunk.
     pub first: u64,
-    /// Number of frames wanted.
+    /// The number of frames.
     pub count: u64,
 }
 
 impl FrameSpan {
-    /// Plaintext bytes of all wanted frames.
+    /// Returns the total plaintext size of the frames.
     #[must_use]
     pub fn plaintext_bytes(&self) -> u64 {
         let end = ((self.first + self.count) * FRAME_BYTES).min(self.chunk_plaintext_bytes);
         end.saturating_sub(self.first * FRAME_BYTES)
     }
 
-    /// Whether the frames lie in the chunk and the chunk in the blob.
+    /// Whether the frames are within the chunk, and the chunk is within the blob.
     #[must_use]
-    pub fn is_sound(&self) -> bool {
+    pub fn is_valid(&self) -> bool {
         let start = u64::from(self.index).checked_mul(self.chunk_bytes);
         let end = start.and_then(|start| start.checked_add(self.chunk_plaintext_bytes));
         self.count > 0
@@ -51,34 +51,33 @@ impl FrameSpan {
     }
 }
 
-/// Why stored bytes did not become plaintext.
+/// Why stored bytes could not be decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VerifyError {
-    /// A frame did not open.
+    /// A frame failed authentication.
     #[error(transparent)]
     Frame(#[from] CryptError),
-    /// There were fewer bytes than the frames have.
+    /// Fewer bytes arrived than the frames require.
     #[error("{missing} frames are missing")]
     TooShort {
-        /// Frames that were not complete.
+        /// The number of incomplete frames.
         missing: u64,
     },
-    /// There were more.
-    #[error("there are more bytes than were asked for")]
+    #[error("received more bytes than were requested")]
     TooLong,
 }
 
-/// Opens the frames of a span as their stored bytes come, in pieces of any size.
+/// Decrypts the frames of a span as their stored bytes arrive, in buffers of any size.
 #[derive(Debug)]
-pub struct Opening<'a> {
+pub struct FrameDecryptor<'a> {
     key: &'a BlobKey,
     span: FrameSpan,
     opened: u64,
     pending: Vec<u8>,
 }
 
-impl<'a> Opening<'a> {
-    /// Nothing opened yet. `span` must be sound.
+impl<'a> FrameDecryptor<'a> {
+    /// `span` must be valid; see [`FrameSpan::is_valid`].
     #[must_use]
     pub fn new(key: &'a BlobKey, span: FrameSpan) -> Self {
         Self {
@@ -89,7 +88,7 @@ impl<'a> Opening<'a> {
         }
     }
 
-    /// As [`Opening::new`], for stored bytes that begin after the first `frames` of the span.
+    /// As [`FrameDecryptor::new`], for stored bytes that begin after the first `frames` of the span.
     #[must_use]
     pub fn after(key: &'a BlobKey, span: FrameSpan, frames: u64) -> Self {
         Self {
@@ -98,17 +97,18 @@ impl<'a> Opening<'a> {
         }
     }
 
-    /// The frames of the span that are done, including those before the first stored byte.
+    /// Returns the number of completed frames, including those before the first stored byte.
     #[must_use]
     pub fn frames_done(&self) -> u64 {
         self.opened
     }
 
-    /// Opens what `stored` completes, appending the plaintext to `plain`. Frames that `plain` already holds are
-    /// skipped, so several requests for one span can fill the same buffer.
+    /// Decrypts the frames that `stored` completes, and appends their plaintext to `plain`. Frames that
+    /// `plain` already holds are skipped, so several requests for one span can fill the same buffer.
     ///
     /// # Errors
-    /// When a frame does not verify or too many bytes come. What was appended before is verified.
+    /// If a frame fails authentication or too many bytes arrive. The bytes appended before the error are
+    /// verified.
     pub fn push(&mut self, mut stored: &[u8], plain: &mut Vec<u8>) -> Result<(), VerifyError> {
         while !stored.is_empty() {
             if self.opened == self.span.count {
@@ -137,10 +137,10 @@ impl<'a> Opening<'a> {
         Ok(())
     }
 
-    /// All bytes were pushed.
+    /// Checks that the span is complete after all bytes have been pushed.
     ///
     /// # Errors
-    /// When frames are missing.
+    /// If frames are missing.
     pub fn finish(&self) -> Result<(), VerifyError> {
         let missing = self.span.count - self.opened;
         if missing > 0 {
@@ -175,7 +175,7 @@ impl<'a> Opening<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::{FrameSpan, Opening, VerifyError};
+    use super::{FrameDecryptor, FrameSpan, VerifyError};
     use crate::data::chunker::Chunker;
     use crate::memory::BufferPool;
     use bytes::Bytes;
@@ -214,16 +214,16 @@ mod tests {
 
     fn open(stored: &[u8], span: FrameSpan, step: usize) -> Result<Vec<u8>, VerifyError> {
         let key = key();
-        let mut opening = Opening::new(&key, span);
+        let mut decryptor = FrameDecryptor::new(&key, span);
         let mut plain = Vec::new();
         for part in stored.chunks(step) {
-            opening.push(part, &mut plain)?;
+            decryptor.push(part, &mut plain)?;
         }
-        opening.finish().map(|()| plain)
+        decryptor.finish().map(|()| plain)
     }
 
     #[test]
-    fn frames_open_whatever_pieces_their_bytes_come_in() {
+    fn decrypts_frames_regardless_of_buffer_boundaries() {
         let len = 2 * FRAME + 100;
         let stored = sealed(len);
         for step in [1000, FRAME, STORED_FRAME, STORED_FRAME + 1, stored.len()] {
@@ -235,14 +235,14 @@ mod tests {
     }
 
     #[test]
-    fn missing_swapped_and_surplus_frames_are_noticed() {
+    fn detects_missing_swapped_and_surplus_frames() {
         let len = 2 * FRAME + 100;
         let stored = sealed(len);
         let cut = open(&stored[..2 * STORED_FRAME], span(len, 0, 3), 1000);
         assert_eq!(cut.unwrap_err(), VerifyError::TooShort { missing: 1 });
         assert!(
             open(&stored[..STORED_FRAME], span(len, 1, 1), 1000).is_err(),
-            "another frame"
+            "a frame at the wrong position is rejected"
         );
         assert_eq!(
             open(&stored, span(len, 0, 1), 1000).unwrap_err(),
@@ -254,28 +254,28 @@ mod tests {
         };
         assert!(
             open(&stored[..2 * STORED_FRAME], shorter, 1000).is_err(),
-            "a blob cut at a frame's end"
+            "a blob truncated at a frame boundary is rejected"
         );
     }
 
     #[test]
-    fn unsound_spans_are_known() {
-        assert!(span(FRAME + 1, 0, 2).is_sound());
-        assert!(!span(FRAME + 1, 0, 3).is_sound());
-        assert!(!span(FRAME + 1, 0, 0).is_sound());
+    fn detects_invalid_spans() {
+        assert!(span(FRAME + 1, 0, 2).is_valid());
+        assert!(!span(FRAME + 1, 0, 3).is_valid());
+        assert!(!span(FRAME + 1, 0, 0).is_valid());
         assert!(
             !FrameSpan {
                 blob_bytes: 1,
                 ..span(FRAME, 0, 1)
             }
-            .is_sound()
+            .is_valid()
         );
         assert!(
             !FrameSpan {
                 first: u64::MAX,
                 ..span(FRAME, 0, 1)
             }
-            .is_sound()
+            .is_valid()
         );
     }
 }

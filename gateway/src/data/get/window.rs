@@ -1,9 +1,20 @@
-//! What one read holds ahead of its client, and the reads that must give it up while others wait for memory: those
-//! whose clients take nothing. Nothing is lost by that, it is fetched again. Which bytes are wanted is not known
-//! here.
+//! The read window: the bytes that one read holds ahead of its client, and their eviction under memory
+//! pressure.
+//!
+//! All reads share one memory budget. A client that stops consuming its response would keep its read-ahead,
+//! so enough such clients could starve every other read. Each admitted read therefore registers its window
+//! here. A read that has to wait for memory evicts the windows whose clients have been idle for
+//! `READ_IDLE_TIMEOUT_UNDER_PRESSURE`, longest idle first, until enough memory is free. Eviction loses
+//! nothing: when the client continues, the stream notices and fetches the bytes again.
+//!
+//! A window is evicted only between the client's requests for bytes, never while the client is waiting for a
+//! segment. Bytes that have already been delivered cannot be evicted, so under memory pressure the stream
+//! delivers small copied buffers one at a time ([`BufferGate`]), and the segment stays in the window.
+//!
+//! This module does not decide which bytes to fetch; `stream.rs` does.
 
 use crate::error::Error;
-use crate::limits::READ_IDLE_PRESSED;
+use crate::limits::READ_IDLE_TIMEOUT_UNDER_PRESSURE;
 use crate::memory::Reservation;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -14,31 +25,32 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// A segment on its way.
-pub type Fetching = BoxFuture<'static, Result<Bytes, Error>>;
+/// A segment that is being fetched.
+pub type SegmentFuture = BoxFuture<'static, Result<Bytes, Error>>;
 
-/// The bytes that one read holds, fetched or being fetched, and the memory reserved for them.
+/// The bytes that one read has fetched or is fetching, and the memory reserved for them.
 ///
-/// A client either asks for bytes ([`Window::asked`]) or has been handed some ([`Window::handed`]). Only in the
-/// second state, when nobody waits for what is being fetched, may another task take the bytes away.
+/// The client is either waiting for bytes ([`ReadWindow::mark_active`]) or has received some and not
+/// requested more ([`ReadWindow::mark_idle`]). Another task may evict the bytes only in the second state, in
+/// which no task is waiting for the segments in flight.
 #[derive(Default)]
-pub struct Window(Mutex<State>);
+pub struct ReadWindow(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    in_flight: FuturesOrdered<Fetching>,
-    /// Of the segment at the head, what was not handed on yet.
-    rest: Bytes,
-    /// The memory that the read was admitted with: for the segment at its head.
+    in_flight: FuturesOrdered<SegmentFuture>,
+    /// The undelivered part of the head segment.
+    head: Bytes,
+    /// The memory that the read was admitted with, which is used for the head segment.
     own: Option<Arc<Reservation>>,
     /// All memory reserved for this read.
     reserved: Vec<Weak<Reservation>>,
-    /// Since when the client has not asked for more.
+    /// When the client last received bytes, unless it has requested more since.
     idle_since: Option<Duration>,
-    gave_way: bool,
+    evicted: bool,
 }
 
-impl std::fmt::Debug for Window {
+impl std::fmt::Debug for ReadWindow {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let state = self.state();
         write!(
@@ -50,82 +62,84 @@ impl std::fmt::Debug for Window {
     }
 }
 
-impl Window {
-    /// The client asks for bytes. Answers whether what the window held was taken away since the last time.
-    pub fn asked(&self) -> bool {
+impl ReadWindow {
+    /// Records that the client requests bytes. Returns whether the window has been evicted since the previous
+    /// call.
+    pub fn mark_active(&self) -> bool {
         let mut state = self.state();
         state.idle_since = None;
-        std::mem::take(&mut state.gave_way)
+        std::mem::take(&mut state.evicted)
     }
 
-    /// The client was handed bytes.
-    pub fn handed(&self, now: Duration) {
+    /// Records that the client has received bytes.
+    pub fn mark_idle(&self, now: Duration) {
         self.state().idle_since = Some(now);
     }
 
-    /// Drops all bytes; the read's own memory stays.
+    /// Drops all bytes, but keeps the read's own memory.
     pub fn clear(&self) {
         let mut state = self.state();
         state.in_flight = FuturesOrdered::new();
-        state.rest = Bytes::new();
+        state.head = Bytes::new();
     }
 
-    /// Segments in flight.
     #[must_use]
     pub fn in_flight(&self) -> usize {
         self.state().in_flight.len()
     }
 
-    /// Adds a segment in `memory`, which is `None` for bytes that need none.
-    pub fn push(&self, segment: Fetching, memory: Option<&Arc<Reservation>>) {
+    /// Adds a segment and its `memory`, which is `None` if the bytes need no reservation.
+    pub fn push(&self, segment: SegmentFuture, memory: Option<&Arc<Reservation>>) {
         let mut state = self.state();
         state.in_flight.push_back(segment);
         if let Some(memory) = memory {
-            state.reserved.retain(|known| known.strong_count() > 0);
+            state
+                .reserved
+                .retain(|reservation| reservation.strong_count() > 0);
             state.reserved.push(Arc::downgrade(memory));
         }
     }
 
-    /// The memory that the read was admitted with.
+    /// Returns the memory that the read was admitted with.
     #[must_use]
     pub fn own(&self) -> Option<Arc<Reservation>> {
         self.state().own.clone()
     }
 
-    /// Sets it.
     pub fn set_own(&self, own: Arc<Reservation>) {
         let mut state = self.state();
         state.reserved.push(Arc::downgrade(&own));
         state.own = Some(own);
     }
 
-    /// The next segment, when it is there; `None` when none is in flight.
+    /// Polls for the next segment. Returns `None` if none is in flight.
     pub fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Error>>> {
         Pin::new(&mut self.state().in_flight).poll_next(cx)
     }
 
-    /// Puts a segment in front: what is cut off next.
-    pub fn set_rest(&self, bytes: Bytes) {
-        self.state().rest = bytes;
+    /// Makes `bytes` the head segment.
+    pub fn set_head(&self, bytes: Bytes) {
+        self.state().head = bytes;
     }
 
-    /// Cuts up to `most` bytes off the segment in front.
-    pub fn cut(&self, most: usize) -> Option<Bytes> {
+    /// Removes and returns up to `max_bytes` from the start of the head segment.
+    pub fn split_head(&self, max_bytes: usize) -> Option<Bytes> {
         let mut state = self.state();
-        let most = most.min(state.rest.len());
-        (most > 0).then(|| {
-            let piece = state.rest.split_to(most);
-            if state.rest.is_empty() {
+        let max_bytes = max_bytes.min(state.head.len());
+        (max_bytes > 0).then(|| {
+            let buffer = state.head.split_to(max_bytes);
+            if state.head.is_empty() {
                 // An empty slice would still hold the segment's memory.
-                state.rest = Bytes::new();
+                state.head = Bytes::new();
             }
-            piece
+            buffer
         })
     }
 
-    /// Takes away all that a client leaves lying which has not asked for `READ_IDLE_PRESSED`. Answers how many bytes
-    /// of memory were given back.
-    fn give_way(&self) -> u64 {
+    /// Drops all bytes and memory of a window whose client has been idle for
+    /// `READ_IDLE_TIMEOUT_UNDER_PRESSURE`, which the caller checks. Returns the number of bytes of memory
+    /// that were freed.
+    fn evict(&self) -> u64 {
         let Ok(mut state) = self.0.try_lock() else {
             return 0;
         };
@@ -134,27 +148,29 @@ impl Window {
         }
         let reserved = std::mem::take(&mut state.reserved);
         let bytes = |of: &[Weak<Reservation>]| -> u64 {
-            let mut held: Vec<_> = of.iter().filter_map(Weak::upgrade).collect();
-            // The read's own memory serves several segments.
-            held.sort_by_key(|held| Arc::as_ptr(held).addr());
-            held.dedup_by(|a, b| Arc::ptr_eq(a, b));
-            held.iter().map(|held| held.bytes()).sum()
+            let mut live: Vec<_> = of.iter().filter_map(Weak::upgrade).collect();
+            // Several segments share the read's own memory, so count each reservation once.
+            live.sort_by_key(|live| Arc::as_ptr(live).addr());
+            live.dedup_by(|a, b| Arc::ptr_eq(a, b));
+            live.iter().map(|live| live.bytes()).sum()
         };
         let before = bytes(&reserved);
         state.in_flight = FuturesOrdered::new();
-        state.rest = Bytes::new();
+        state.head = Bytes::new();
         state.own = None;
-        state.gave_way = true;
+        state.evicted = true;
         let after = bytes(&reserved);
         state.reserved = reserved;
-        state.reserved.retain(|known| known.strong_count() > 0);
+        state
+            .reserved
+            .retain(|reservation| reservation.strong_count() > 0);
         before.saturating_sub(after)
     }
 
-    /// Since when it could give way; `None` when it cannot.
+    /// Returns since when the window has been idle, or `None` if it cannot be evicted.
     fn idle_since(&self) -> Option<Duration> {
         let state = self.0.try_lock().ok()?;
-        let holds = state.own.is_some() || !state.in_flight.is_empty() || !state.rest.is_empty();
+        let holds = state.own.is_some() || !state.in_flight.is_empty() || !state.head.is_empty();
         state.idle_since.filter(|_| holds)
     }
 
@@ -163,130 +179,130 @@ impl Window {
     }
 }
 
-/// The windows of all reads that were admitted to memory.
+/// The windows of all reads that have been admitted to the memory budget.
 #[derive(Debug, Default)]
-pub struct Windows {
-    known: Mutex<Known>,
+pub struct WindowRegistry {
+    state: Mutex<RegistryState>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct RegistryState {
     next: u64,
-    windows: BTreeMap<u64, Arc<Window>>,
-    /// When it was last found that none of them could give way.
-    in_vain: Option<Duration>,
+    windows: BTreeMap<u64, Arc<ReadWindow>>,
+    /// The time of the last scan, if it found no window to evict.
+    last_empty_scan: Option<Duration>,
 }
 
-/// How long nobody looks again after a look in vain.
-const LOOK_PAUSE: Duration = Duration::from_millis(50);
+/// How long to skip further scans after one that found nothing to evict.
+const SCAN_PAUSE: Duration = Duration::from_millis(50);
 
-/// A window among those that may have to give way, until this is dropped.
+/// Keeps a window in the registry, where it can be evicted, until this is dropped.
 #[derive(Debug)]
-pub struct Registered {
+pub struct WindowRegistration {
     number: u64,
-    of: Arc<Windows>,
+    registry: Arc<WindowRegistry>,
 }
 
-impl Windows {
-    /// Adds a window.
+impl WindowRegistry {
     #[must_use]
-    pub fn register(self: &Arc<Self>, window: &Arc<Window>) -> Registered {
-        let mut known = self.known();
-        let number = known.next;
-        known.next += 1;
-        known.windows.insert(number, Arc::clone(window));
-        Registered {
+    pub fn register(self: &Arc<Self>, window: &Arc<ReadWindow>) -> WindowRegistration {
+        let mut state = self.state();
+        let number = state.next;
+        state.next += 1;
+        state.windows.insert(number, Arc::clone(window));
+        WindowRegistration {
             number,
-            of: Arc::clone(self),
+            registry: Arc::clone(self),
         }
     }
 
-    /// Makes reads give way whose clients take nothing, the longest first, until `bytes` of memory were given back.
-    pub fn make_room(&self, bytes: u64, now: Duration) {
-        let mut stalled = {
-            let mut known = self.known();
-            if known.in_vain.is_some_and(|at| now < at + LOOK_PAUSE) {
+    /// Evicts the windows of idle clients, longest idle first, until `bytes` of memory have been freed.
+    pub fn reclaim(&self, bytes: u64, now: Duration) {
+        let mut idle = {
+            let mut state = self.state();
+            if state.last_empty_scan.is_some_and(|at| now < at + SCAN_PAUSE) {
                 return;
             }
-            let stalled = known.windows.values().filter_map(|window| {
+            let idle = state.windows.values().filter_map(|window| {
                 let since = window.idle_since()?;
-                (now >= since + READ_IDLE_PRESSED).then(|| (since, Arc::clone(window)))
+                (now >= since + READ_IDLE_TIMEOUT_UNDER_PRESSURE).then(|| (since, Arc::clone(window)))
             });
-            let stalled: Vec<_> = stalled.collect();
-            known.in_vain = stalled.is_empty().then_some(now);
-            stalled
+            let idle: Vec<_> = idle.collect();
+            state.last_empty_scan = idle.is_empty().then_some(now);
+            idle
         };
-        stalled.sort_by_key(|(since, _)| *since);
+        idle.sort_by_key(|(since, _)| *since);
         let mut freed = 0;
-        for (_, window) in stalled {
+        for (_, window) in idle {
             if freed >= bytes {
                 return;
             }
-            freed += window.give_way();
+            freed += window.evict();
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, RegistryState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Registered {
+impl Drop for WindowRegistration {
     fn drop(&mut self) {
-        let gone = self.of.known().windows.remove(&self.number);
-        drop(gone);
+        let removed = self.registry.state().windows.remove(&self.number);
+        drop(removed);
     }
 }
 
-/// Lets one piece of bytes at a time be on its way: the next waits until the last is gone.
+/// Allows one delivered buffer at a time: the stream waits until the previous one has been dropped.
 #[derive(Clone, Debug, Default)]
-pub struct OneAtATime(Arc<Mutex<Underway>>);
+pub struct BufferGate(Arc<Mutex<GateState>>);
 
 #[derive(Debug, Default)]
-struct Underway {
-    pieces: usize,
+struct GateState {
+    buffers: usize,
     waker: Option<Waker>,
 }
 
-impl OneAtATime {
-    /// A copy of `bytes`: holds none of their memory, and counts until it is dropped.
+impl BufferGate {
+    /// Copies `bytes` into a new buffer that does not hold their memory. The buffer closes the gate until it
+    /// is dropped.
     #[must_use]
     pub fn copy(&self, bytes: &[u8]) -> Bytes {
-        struct Piece(Vec<u8>, OneAtATime);
-        impl AsRef<[u8]> for Piece {
+        struct TrackedBuffer(Vec<u8>, BufferGate);
+        impl AsRef<[u8]> for TrackedBuffer {
             fn as_ref(&self) -> &[u8] {
                 &self.0
             }
         }
-        impl Drop for Piece {
+        impl Drop for TrackedBuffer {
             fn drop(&mut self) {
-                let mut underway = self.1.underway();
-                underway.pieces -= 1;
-                let waker = underway.waker.take();
-                drop(underway);
+                let mut state = self.1.state();
+                state.buffers -= 1;
+                let waker = state.waker.take();
+                drop(state);
                 if let Some(waker) = waker {
                     waker.wake();
                 }
             }
         }
-        self.underway().pieces += 1;
-        Bytes::from_owner(Piece(bytes.to_vec(), self.clone()))
+        self.state().buffers += 1;
+        Bytes::from_owner(TrackedBuffer(bytes.to_vec(), self.clone()))
     }
 
-    /// Waits until no copy is left.
-    pub async fn gone(&self) {
+    /// Waits until all buffers have been dropped.
+    pub async fn wait_until_dropped(&self) {
         std::future::poll_fn(|cx| {
-            let mut underway = self.underway();
-            if underway.pieces == 0 {
+            let mut state = self.state();
+            if state.buffers == 0 {
                 return Poll::Ready(());
             }
-            underway.waker = Some(cx.waker().clone());
+            state.waker = Some(cx.waker().clone());
             Poll::Pending
         })
         .await;
     }
 
-    fn underway(&self) -> MutexGuard<'_, Underway> {
+    fn state(&self) -> MutexGuard<'_, GateState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -297,10 +313,10 @@ mod tests {
     use crate::memory::Budget;
     use futures::FutureExt as _;
 
-    const LONG: Duration = READ_IDLE_PRESSED;
+    const LONG: Duration = READ_IDLE_TIMEOUT_UNDER_PRESSURE;
 
-    fn holding(budget: &Budget, bytes: u64) -> Arc<Window> {
-        let window = Arc::new(Window::default());
+    fn window_with_memory(budget: &Budget, bytes: u64) -> Arc<ReadWindow> {
+        let window = Arc::new(ReadWindow::default());
         let own = Arc::new(budget.try_reserve(bytes).unwrap());
         let segment = std::future::ready(Ok(Bytes::new())).boxed();
         window.push(segment, Some(&own));
@@ -309,45 +325,41 @@ mod tests {
     }
 
     #[test]
-    fn those_idle_for_longest_give_way_and_no_more_than_are_needed() {
+    fn evicts_longest_idle_windows_and_only_as_many_as_needed() {
         let budget = Budget::new(4096, "full");
-        let windows = Arc::new(Windows::default());
-        let held: Vec<_> = (0..4).map(|_| holding(&budget, 1024)).collect();
-        let mut registered: Vec<_> = held.iter().map(|window| windows.register(window)).collect();
+        let windows = Arc::new(WindowRegistry::default());
+        let readers: Vec<_> = (0..4).map(|_| window_with_memory(&budget, 1024)).collect();
+        let mut registered: Vec<_> = readers.iter().map(|window| windows.register(window)).collect();
         let at = |second| Duration::from_secs(second);
-        held[0].handed(at(3));
-        held[1].handed(at(1));
-        held[2].handed(at(2));
-        windows.make_room(2048, at(1));
-        assert_eq!(budget.in_use(), 4096, "none is idle for long");
-        windows.make_room(1500, at(3) + LONG);
+        readers[0].mark_idle(at(3));
+        readers[1].mark_idle(at(1));
+        readers[2].mark_idle(at(2));
+        windows.reclaim(2048, at(1));
+        assert_eq!(budget.in_use(), 4096, "no window has been idle for long enough");
+        windows.reclaim(1500, at(3) + LONG);
         assert_eq!(budget.in_use(), 2048);
-        let gave: Vec<_> = held.iter().map(|window| window.asked()).collect();
-        assert_eq!(gave, [false, true, true, false]);
-        windows.make_room(4096, at(60) + LONG);
-        assert_eq!(
-            budget.in_use(),
-            2048,
-            "clients that ask keep what is fetched for them"
-        );
-        held[0].handed(at(70));
+        let evicted: Vec<_> = readers.iter().map(|window| window.mark_active()).collect();
+        assert_eq!(evicted, [false, true, true, false]);
+        windows.reclaim(4096, at(60) + LONG);
+        assert_eq!(budget.in_use(), 2048, "active clients keep their read-ahead");
+        readers[0].mark_idle(at(70));
         drop(registered.remove(0));
-        windows.make_room(4096, at(80));
-        assert_eq!(budget.in_use(), 2048, "it is known no more");
+        windows.reclaim(4096, at(80));
+        assert_eq!(budget.in_use(), 2048, "an unregistered window is not evicted");
     }
 
     #[tokio::test]
-    async fn the_next_piece_waits_until_the_last_is_gone() {
-        let pieces = OneAtATime::default();
-        pieces.gone().await;
-        let piece = pieces.copy(b"abc");
-        assert!(pieces.gone().now_or_never().is_none());
-        let waits = tokio::spawn({
-            let pieces = pieces.clone();
-            async move { pieces.gone().await }
+    async fn gate_waits_until_previous_buffer_is_dropped() {
+        let gate = BufferGate::default();
+        gate.wait_until_dropped().await;
+        let buffer = gate.copy(b"abc");
+        assert!(gate.wait_until_dropped().now_or_never().is_none());
+        let waiter = tokio::spawn({
+            let gate = gate.clone();
+            async move { gate.wait_until_dropped().await }
         });
         tokio::task::yield_now().await;
-        drop(piece);
-        waits.await.unwrap();
+        drop(buffer);
+        waiter.await.unwrap();
     }
 }

@@ -1,22 +1,22 @@
-//! What happens to a body that does not become visible: whatever way its request ends, also when it is simply
-//! dropped. Chunks that were sent and not committed make their lease dirty (see `rooms/`); a blob with committed
-//! slices is given up here.
+//! Cleans up after a body that does not become visible, however its request ends, including when its future
+//! is dropped. Chunks that were sent but not committed make their lease dirty (see `cluster/leases/`). A blob
+//! with committed slices is abandoned here.
 
 use crate::cluster::session::Session;
 use std::sync::Arc;
 use ullage_model::ids::BlobId;
 
-/// Gives up a building blob when dropped, unless it was finalized.
+/// Abandons a building blob when dropped, unless it was finalized.
 #[derive(Debug)]
 pub struct AbandonOnDrop {
     session: Arc<Session>,
     blob: BlobId,
-    /// Slices were committed, or may have been.
+    /// Whether slices have been committed, or may have been.
     building: bool,
 }
 
 impl AbandonOnDrop {
-    /// Nothing was committed for `blob` yet.
+    /// Creates a guard for a blob of which nothing has been committed yet.
     #[must_use]
     pub fn new(session: &Arc<Session>, blob: BlobId) -> Self {
         Self {
@@ -26,12 +26,12 @@ impl AbandonOnDrop {
         }
     }
 
-    /// A slice is about to be committed.
+    /// Must be called before a slice is committed.
     pub fn building(&mut self) {
         self.building = true;
     }
 
-    /// The blob belongs to a version or a part now.
+    /// Disarms the guard, because the blob now belongs to a version or a part.
     pub fn finalized(&mut self) {
         self.building = false;
     }

@@ -1,9 +1,10 @@
 //! Decides which copies of a chunk travel along a chain, and which the gateway sends directly.
 //!
-//! A chain spares the gateway's uplink but is only as fast as the uplinks of its vendors. A home line often sends ten
-//! times more slowly than it receives, so a high write rate proves nothing. A vendor forwards only if it is on the
-//! gateway's own network, judging by its round trip, or if reads have shown that its uplink is fast. If that guess is
-//! wrong, the chain's progress reports show it, and `leg.rs` takes the vendor out of chains.
+//! A chain saves the gateway's uplink but is only as fast as the uplinks of its vendors. A residential link
+//! often sends ten times more slowly than it receives, so a high write rate proves nothing. A vendor forwards
+//! only if its round trip suggests that it is on the gateway's own network, or if reads have shown that its
+//! uplink is fast. If that guess is wrong, the chain's progress reports show it, and `transfer.rs` takes the
+//! vendor out of chains.
 
 use crate::cluster::leases::Placement;
 use crate::cluster::paths::Direction;
@@ -14,7 +15,7 @@ use ullage_model::ids::VendorId;
 
 /// A vendor whose round trip is at most this is presumed to be on the gateway's own, fast network.
 const NEAR_ROUND_TRIP: Duration = Duration::from_millis(10);
-/// A distant vendor joins chains from this measured rate on, in bytes per second (100 Mbit/s).
+/// The minimum measured rate at which a distant vendor joins chains, in bytes per second (100 Mbit/s).
 const DISTANT_RATE_MIN: u64 = 12_500_000;
 /// A near vendor leaves chains below this measured rate, in bytes per second.
 const NEAR_RATE_MIN: u64 = 1024 * 1024;
@@ -23,7 +24,7 @@ const FIRST_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// A busy machine can delay a single probe, so a near vendor gets this many attempts.
 const FIRST_PROBE_ATTEMPTS: u32 = 3;
 
-/// The part that a vendor can play in a chain.
+/// The role that a vendor can have in a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
     Forwarder,
@@ -98,7 +99,7 @@ async fn role(context: &GatewayContext, view: &ClusterView, vendor: VendorId) ->
     if !is_near(context, vendor) {
         probe_once(context, vendor).await;
     }
-    let rate = |way| context.flows.rate(vendor, way);
+    let rate = |direction| context.flows.rate(vendor, direction);
     let role = role_by_rates(
         is_near(context, vendor),
         rate(Direction::Write),
@@ -168,7 +169,7 @@ mod tests {
     use super::{group, role_by_rates};
 
     #[test]
-    fn a_chain_ends_with_at_most_one_vendor_that_does_not_forward() {
+    fn chain_ends_with_at_most_one_vendor_that_does_not_forward() {
         let routes = |roles: &[super::Role]| group((1..).zip(roles.iter().copied()), |_, _| true);
         assert_eq!(routes(&[Forwarder, Forwarder, Forwarder]), [[1, 2, 3]]);
         assert_eq!(routes(&[LastHop, Direct, Forwarder]), [vec![3, 1], vec![2]]);
@@ -177,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_has_only_hops_that_may_be_forwarded_to() {
+    fn chain_contains_only_hops_that_may_be_forwarded_to() {
         let same_owner = |from: &u32, to: &u32| from % 2 == to % 2;
         let routes = |roles: &[super::Role]| group((1..).zip(roles.iter().copied()), same_owner);
         assert_eq!(routes(&[Forwarder, Forwarder, Forwarder]), [vec![1, 3], vec![2]]);
@@ -185,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_distant_vendor_forwards_only_when_reads_have_shown_a_fast_uplink() {
+    fn distant_vendor_forwards_only_when_reads_have_shown_a_fast_uplink() {
         let mbit = |rate: u64| Some(rate * 125_000);
         assert_eq!(role_by_rates(false, None, None), Direct);
         assert_eq!(role_by_rates(false, mbit(50), mbit(5)), Direct);
@@ -195,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_near_vendor_forwards_unless_it_was_measured_as_slow() {
+    fn near_vendor_forwards_unless_it_was_measured_as_slow() {
         let mbit = |rate: u64| Some(rate * 125_000);
         assert_eq!(role_by_rates(true, None, None), Forwarder);
         assert_eq!(role_by_rates(true, mbit(50), mbit(5)), LastHop);

@@ -1,4 +1,14 @@
-//! Second step, per chunk: which vendors get it, in which order. Choosing is pure; room is taken here.
+//! The second step of a write, which runs for each chunk: choose the vendors for its copies, and take space
+//! for them from the session's leases.
+//!
+//! The candidates are the vendors at which the leases have enough space. They are shuffled with weights for
+//! path score, free space and readiness, so that equally good vendors share the load. The first ones that
+//! satisfy the class's placement rule are chosen. If the leases do not suffice, the write requests another
+//! lease and waits for it.
+//!
+//! While vendors are offline, a chunk may be placed with fewer copies, down to the class's write quorum.
+//! Vendors that seem to be offline are tried only if the quorum cannot be reached without them, and dead or
+//! revoked ones never are.
 
 use crate::cluster::leases::Placement;
 use crate::cluster::paths::{AvoidReason, Direction, Ranking};
@@ -7,7 +17,7 @@ use crate::data::engine::Engine;
 use crate::data::put::load_weights::LoadWeights;
 use crate::data::put::plan::Plan;
 use crate::error::Error;
-use crate::limits::ROOM_WAIT;
+use crate::limits::SPACE_WAIT_TIMEOUT;
 use std::time::Duration;
 use ullage_model::fat::capacity::{self, VendorSpace};
 use ullage_model::fat::placement;
@@ -17,57 +27,57 @@ use ullage_model::fat::trust::Limits;
 use ullage_model::ids::{ChunkId, VendorId};
 use ullage_model::units::max_disk_space;
 
-/// Requests for room that one chunk may cause.
-const REQUESTS_FOR_ROOM: u32 = 3;
-/// When too few vendors have room for a class, others may have come: the leader is asked again so much later.
-const WIDENED_AFTER: Duration = Duration::from_secs(5);
+/// The maximum number of lease requests that one chunk may cause.
+const LEASE_REQUESTS_MAX: u32 = 3;
+/// If too few vendors have space for a class, another lease is requested after this long, in case more
+/// vendors have become available.
+const MORE_VENDORS_RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// A chunk that has its name, vendors for all its copies, and room there.
+/// A chunk that has an id, and space at a vendor for each of its copies.
 #[derive(Debug)]
-pub struct Placed {
-    /// Its name.
+pub struct PlacedChunk {
     pub chunk: ChunkId,
-    /// Its copies to be, best vendor first.
+    /// One for each planned copy, best vendor first.
     pub placements: Vec<Placement>,
-    /// The vendors that came into question.
+    /// The vendors that were considered.
     pub ranking: Ranking,
 }
 
-/// What further copies of a chunk must respect.
+/// The constraints on additional copies of a chunk.
 #[derive(Clone, Copy, Debug)]
-pub struct Wanted<'a> {
-    /// Number of further copies.
+pub struct CopiesNeeded<'a> {
+    /// The number of additional copies.
     pub copies: usize,
-    /// As many will do while vendors are away.
-    pub least: usize,
-    /// Vendors that were tried or have one.
+    /// The number that is sufficient while vendors are offline.
+    pub write_quorum: usize,
+    /// Vendors that have already been tried or have a copy.
     pub tried: &'a [VendorId],
-    /// Vendors that have a copy, as far as zones go.
-    pub kept: &'a [VendorId],
+    /// Vendors that have a copy, which count towards the zone constraint.
+    pub holders: &'a [VendorId],
 }
 
-/// Takes room for all copies of a chunk of `plaintext_bytes` and names it; for as many as the class needs at least, if
-/// vendors are away.
+/// Takes space for all copies of a chunk of `plaintext_bytes`, and allocates its id. If vendors are offline,
+/// takes space for at least the class's write quorum.
 ///
 /// # Errors
-/// `NoRoom` when the class has none; `NotStored` when too few vendors are usable; `Unavailable` when the metadata
-/// service does not say.
-pub async fn take_room(engine: &Engine, plan: &Plan, plaintext_bytes: u64) -> Result<Placed, Error> {
-    let wanted = Wanted {
+/// `NoRoom` if the class has no space, `NotStored` if too few vendors are usable, or `Unavailable` if the
+/// metadata service does not respond.
+pub async fn place_chunk(engine: &Engine, plan: &Plan, plaintext_bytes: u64) -> Result<PlacedChunk, Error> {
+    let needed = CopiesNeeded {
         copies: plan.class.copies as usize,
-        least: plan.class.least as usize,
+        write_quorum: plan.class.least as usize,
         tried: &[],
-        kept: &[],
+        holders: &[],
     };
-    for _ in 0..REQUESTS_FOR_ROOM {
-        let (mut placements, ranking) = place(engine, plan, plaintext_bytes, wanted).await?;
+    for _ in 0..LEASE_REQUESTS_MAX {
+        let (mut placements, ranking) = place(engine, plan, plaintext_bytes, needed).await?;
         placements.sort_by_key(|placement| std::cmp::Reverse(placement.score));
         let Some(lease) = placements.first().map(|placement| placement.lease) else {
             break;
         };
-        // A lease may have been returned just now: then there is another one.
-        if let Some(chunk) = plan.rooms.next_chunk_id(&plan.class.name, lease) {
-            return Ok(Placed {
+        // The lease may have just been returned, in which case the next iteration uses another one.
+        if let Some(chunk) = plan.lease_pool.next_chunk_id(&plan.class.name, lease) {
+            return Ok(PlacedChunk {
                 chunk,
                 placements,
                 ranking,
@@ -75,160 +85,173 @@ pub async fn take_room(engine: &Engine, plan: &Plan, plaintext_bytes: u64) -> Re
         }
     }
     Err(Error::Unavailable(format!(
-        "leases of class {} end as soon as they come",
+        "leases of class {} repeatedly ended before they could be used",
         plan.class.name
     )))
 }
 
-/// Takes room for `wanted` copies, waiting for a provisional FAT if need be. Tells which vendors came into question, too.
+/// Takes space for the copies in `needed`, and waits for a lease if necessary. Also returns the vendors that
+/// were considered.
 ///
 /// # Errors
-/// As [`take_room`].
+/// As [`place_chunk`].
 pub async fn place(
     engine: &Engine,
     plan: &Plan,
     plaintext_bytes: u64,
-    wanted: Wanted<'_>,
+    needed: CopiesNeeded<'_>,
 ) -> Result<(Vec<Placement>, Ranking), Error> {
     let class = &plan.class;
-    let rooms = &plan.rooms;
-    let room = max_disk_space(plaintext_bytes, class.pieces);
-    let changed = rooms.mark_in_use(&class.name, engine.context.clock.monotonic());
-    let until = tokio::time::Instant::now() + ROOM_WAIT;
-    for _ in 0..REQUESTS_FOR_ROOM {
-        // Registered before looking, so that what comes in between is not missed.
-        let mut arrived = std::pin::pin!(changed.notified());
-        arrived.as_mut().enable();
-        if let Some(placements) = take(engine, plan, room, wanted) {
-            if runs_low(plan, room) {
-                plan.session.request_lease(rooms, class);
+    let lease_pool = &plan.lease_pool;
+    let space = max_disk_space(plaintext_bytes, class.pieces);
+    let changed = lease_pool.mark_in_use(&class.name, engine.context.clock.monotonic());
+    let deadline = tokio::time::Instant::now() + SPACE_WAIT_TIMEOUT;
+    for _ in 0..LEASE_REQUESTS_MAX {
+        // Subscribe before checking, so that a lease that arrives in between is not missed.
+        let mut notified = std::pin::pin!(changed.notified());
+        notified.as_mut().enable();
+        if let Some(placements) = try_place(engine, plan, space, needed) {
+            if runs_low(plan, space) {
+                plan.session.request_lease(lease_pool, class);
             }
             return Ok(placements);
         }
-        // A vendor that registered a moment ago has room, but its zone and its key are not known here yet.
-        let with_room = plan.session.vendors_with_space(rooms, class, room);
-        let vendors: Vec<VendorId> = with_room.into_iter().map(|(vendor, _)| vendor).collect();
+        // A vendor that has just registered may be in a lease before this gateway knows its zone and key.
+        let with_space = plan.session.vendors_with_space(lease_pool, class, space);
+        let vendors: Vec<VendorId> = with_space.into_iter().map(|(vendor, _)| vendor).collect();
         if engine.keeper.ensure_vendors_known(&vendors).await?
-            && let Some(placements) = take(engine, plan, room, wanted)
+            && let Some(placements) = try_place(engine, plan, space, needed)
         {
             return Ok(placements);
         }
-        if let Some(error) = rooms.cached_rejection(&class.name, engine.context.clock.monotonic()) {
+        if let Some(error) = lease_pool.cached_rejection(&class.name, engine.context.clock.monotonic()) {
             return Err(error);
         }
         if plan.session.has_ended() {
             return Err(Error::SessionLost);
         }
-        plan.session.request_lease(rooms, class);
-        if tokio::time::timeout_at(until, arrived).await.is_err() {
-            // Who is full says so. Nobody said anything, so asking again may help.
+        plan.session.request_lease(lease_pool, class);
+        if tokio::time::timeout_at(deadline, notified).await.is_err() {
+            // A full cluster would have rejected the request. There was no response at all, so a retry may
+            // succeed.
             return Err(Error::Unavailable(format!(
-                "no provisional FAT for class {} came in time",
+                "timed out waiting for a lease of space for class {}",
                 class.name
             )));
         }
     }
-    match take(engine, plan, room, wanted) {
+    match try_place(engine, plan, space, needed) {
         Some(placements) => Ok(placements),
-        None => Err(rooms
+        None => Err(lease_pool
             .cached_rejection(&class.name, engine.context.clock.monotonic())
             .unwrap_or_else(|| {
                 Error::NotStored(format!(
-                    "too few usable vendors with room for class {}",
+                    "too few usable vendors have free space for class {}",
                     class.name
                 ))
             })),
     }
 }
 
-/// Whether the next provisional FAT should be asked for now: little is left in all, or too few vendors, or vendors
-/// in too few zones, have room for two more copies.
-fn runs_low(plan: &Plan, room: u64) -> bool {
-    let (class, rooms, now) = (&plan.class, &plan.rooms, plan.session.now());
-    let roomy = plan
+/// Whether the next lease should be requested now. That is the case if little space is left in total, or if
+/// the vendors with space for two more copies are too few or in too few zones.
+fn runs_low(plan: &Plan, space: u64) -> bool {
+    let (class, lease_pool, now) = (&plan.class, &plan.lease_pool, plan.session.now());
+    let with_spare_space = plan
         .session
-        .vendors_with_space(rooms, class, room.saturating_mul(2));
+        .vendors_with_space(lease_pool, class, space.saturating_mul(2));
     let view = plan.session.view();
-    let rows = roomy.iter().filter_map(|(vendor, _)| view.vendors.get(vendor));
-    let sites = view.sites(roomy.iter().map(|(vendor, _)| vendor));
-    let narrow = Limits::of(class).capacity(&[], &sites) < class.copies as usize
+    let rows = with_spare_space
+        .iter()
+        .filter_map(|(vendor, _)| view.vendors.get(vendor));
+    let sites = view.sites(with_spare_space.iter().map(|(vendor, _)| vendor));
+    let too_few = Limits::of(class).capacity(&[], &sites) < class.copies as usize
         || placement::zones(rows.map(|info| &info.row)) < placement::required_zones(class);
-    // The leader named all that there were a moment ago.
-    let lately = |(opened, _): &(Duration, Vec<VendorId>)| now.local.saturating_sub(*opened) < WIDENED_AFTER;
-    (narrow && !rooms.newest(&class.name).as_ref().is_some_and(lately)) || rooms.is_low(&class.name, now)
+    // A recent lease already lists all the vendors that were available.
+    let is_recent = |(opened, _): &(Duration, Vec<VendorId>)| {
+        now.local.saturating_sub(*opened) < MORE_VENDORS_RETRY_AFTER
+    };
+    (too_few && !lease_pool.newest(&class.name).as_ref().is_some_and(is_recent))
+        || lease_pool.is_low(&class.name, now)
 }
 
-fn take(engine: &Engine, plan: &Plan, room: u64, wanted: Wanted<'_>) -> Option<(Vec<Placement>, Ranking)> {
+fn try_place(
+    engine: &Engine,
+    plan: &Plan,
+    space: u64,
+    needed: CopiesNeeded<'_>,
+) -> Option<(Vec<Placement>, Ranking)> {
     let session = &plan.session;
     let now = session.now();
     let view = session.view();
-    let with_room: Vec<(VendorId, u64)> = session
-        .vendors_with_space(&plan.rooms, &plan.class, room)
+    let with_space: Vec<(VendorId, u64)> = session
+        .vendors_with_space(&plan.lease_pool, &plan.class, space)
         .into_iter()
-        .filter(|(vendor, _)| !wanted.tried.contains(vendor))
+        .filter(|(vendor, _)| !needed.tried.contains(vendor))
         .collect();
-    let states: Vec<(VendorId, VendorState)> = with_room
+    let states: Vec<(VendorId, VendorState)> = with_space
         .iter()
         .map(|&(vendor, _)| (vendor, view.state(vendor)))
         .collect();
     let ranking = engine.context.paths.rank(&states, Direction::Write, now.local);
     let random = |_: VendorId| engine.context.random.number();
-    let readiness = LoadWeights::of(&engine.context.flows, &ranking, room);
-    let mut order = order(&ranking, &with_room, &readiness, random);
-    if plan.rooms.reserved().is_some() {
-        most_urgent_first(&plan.class, &view, &mut order, &with_room);
+    let readiness = LoadWeights::of(&engine.context.flows, &ranking, space);
+    let mut order = order(&ranking, &with_space, &readiness, random);
+    if plan.lease_pool.reserved().is_some() {
+        most_urgent_first(&plan.class, &view, &mut order, &with_space);
     }
     let newest = plan
-        .rooms
+        .lease_pool
         .newest(&plan.class.name)
         .map_or_else(Vec::new, |(_, vendors)| vendors);
-    let is_there = |vendor: &&VendorId| {
-        !wanted.kept.contains(vendor)
-            && !wanted.tried.contains(vendor)
+    let is_online = |vendor: &&VendorId| {
+        !needed.holders.contains(vendor)
+            && !needed.tried.contains(vendor)
             && !engine
                 .context
                 .paths
                 .seems_offline(**vendor, view.state(**vendor), now.local)
     };
-    let there = view.sites(newest.iter().filter(is_there));
-    let there = Limits::of(&plan.class).capacity(&view.sites(wanted.kept), &there);
-    let wanted = Wanted {
-        // Who is there and has no room left in the leases held gets new ones.
-        least: if there < wanted.copies {
-            wanted.least
+    let online = view.sites(newest.iter().filter(is_online));
+    let online = Limits::of(&plan.class).capacity(&view.sites(needed.holders), &online);
+    let needed = CopiesNeeded {
+        // If enough vendors are online but the leases have no space left at them, request a new lease instead
+        // of writing fewer copies.
+        write_quorum: if online < needed.copies {
+            needed.write_quorum
         } else {
-            wanted.copies
+            needed.copies
         },
-        ..wanted
+        ..needed
     };
-    let chosen = choose(&plan.class, &view, &order, wanted)?;
+    let chosen = choose(&plan.class, &view, &order, needed)?;
     let mut placements = Vec::with_capacity(chosen.len());
     for (vendor, score) in chosen {
-        let mut placement = plan.rooms.take(&plan.class, vendor, room, now)?;
+        let mut placement = plan.lease_pool.take(&plan.class, vendor, space, now)?;
         placement.score = score;
         placements.push(placement);
     }
     Some((placements, ranking))
 }
 
-/// A vendor that may be tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Candidate {
     vendor: VendorId,
     score: u16,
-    /// It seems to be away: tried only if the class cannot do without it.
-    away: bool,
+    /// The vendor seems to be offline, and is tried only if the class's rule cannot be met without it.
+    offline: bool,
 }
 
-/// Vendors in the order in which they are to be tried: a random one by weight (score, free space and readiness) among
-/// those chosen, so that equals share the load; then discarded ones that may be better than nothing.
+/// Returns the vendors in the order in which to try them. The preferred vendors come first, shuffled by
+/// weight (score, free space and readiness) so that equally good ones share the load. Avoided vendors follow
+/// as a last resort.
 fn order(
     ranking: &Ranking,
-    with_room: &[(VendorId, u64)],
+    with_space: &[(VendorId, u64)],
     readiness: &LoadWeights,
     mut random: impl FnMut(VendorId) -> u64,
 ) -> Vec<Candidate> {
-    let most = with_room
+    let max_unused = with_space
         .iter()
         .map(|&(_, unused)| unused)
         .max()
@@ -236,77 +259,80 @@ fn order(
         .max(1);
     let mut keyed: Vec<(f64, VendorId, u16)> = Vec::with_capacity(ranking.chosen.len());
     for &(vendor, score) in &ranking.chosen {
-        let unused = with_room
+        let unused = with_space
             .iter()
             .find(|(with, _)| *with == vendor)
             .map_or(0, |(_, unused)| *unused);
-        let weight = (f64::from(score) / 1000.0).powi(2) * (0.1 + 0.9 * ratio(unused, most));
+        let weight = (f64::from(score) / 1000.0).powi(2) * (0.1 + 0.9 * ratio(unused, max_unused));
         let weight = weight * readiness.weight(vendor);
-        // Efraimidis and Spirakis: sorting by u^(1/w) draws without replacement by weight w.
-        let drawn = ratio(random(vendor), u64::MAX);
+        // Weighted random sampling without replacement (Efraimidis and Spirakis): sort by u^(1/w), where w is
+        // the weight.
+        let sample = ratio(random(vendor), u64::MAX);
         keyed.push((
-            drawn.max(f64::MIN_POSITIVE).ln() / weight.max(1e-6),
+            sample.max(f64::MIN_POSITIVE).ln() / weight.max(1e-6),
             vendor,
             score,
         ));
     }
     keyed.sort_by(|a, b| b.0.total_cmp(&a.0));
-    let usable = |why: &AvoidReason| {
+    let usable = |reason: &AvoidReason| {
         !matches!(
-            why,
+            reason,
             AvoidReason::State(VendorState::Dead | VendorState::Revoked) | AvoidReason::AlreadyTried
         )
     };
-    let discarded = ranking.avoided.iter().filter(|(_, _, why)| usable(why));
+    let avoided = ranking.avoided.iter().filter(|(_, _, reason)| usable(reason));
     let chosen = keyed.into_iter().map(|(_, vendor, score)| Candidate {
         vendor,
         score,
-        away: false,
+        offline: false,
     });
-    let discarded = discarded.map(|&(vendor, score, why)| Candidate {
+    let avoided = avoided.map(|&(vendor, score, reason)| Candidate {
         vendor,
         score,
-        away: why.implies_offline(),
+        offline: reason.implies_offline(),
     });
-    chosen.chain(discarded).collect()
+    chosen.chain(avoided).collect()
 }
 
-/// What is kept for a user is used up evenly, so that its last bytes still find vendors and zones for all their copies.
+/// Orders the vendors so that a reservation is consumed evenly. Its last bytes then still have enough vendors
+/// and zones for all their copies.
 fn most_urgent_first(
     class: &ClassRow,
     view: &ClusterView,
     order: &mut [Candidate],
-    with_room: &[(VendorId, u64)],
+    with_space: &[(VendorId, u64)],
 ) {
-    let space = |(vendor, unused): &(VendorId, u64)| {
+    let vendor_space = |(vendor, unused): &(VendorId, u64)| {
         let info = view.vendors.get(vendor);
         (
             info.map(|info| view.trust.site(&info.row)).unwrap_or_default(),
             *unused,
         )
     };
-    let spaces: Vec<VendorSpace<'_>> = with_room.iter().map(space).collect();
+    let spaces: Vec<VendorSpace<'_>> = with_space.iter().map(vendor_space).collect();
     let urgency = capacity::urgency(class, &spaces);
     order.sort_by_key(|it| {
-        let at = with_room.iter().position(|(with, _)| *with == it.vendor);
-        let left = at.map_or((0, 0), |at| (urgency[at], with_room[at].1));
-        (it.away, std::cmp::Reverse(left))
+        let at = with_space.iter().position(|(with, _)| *with == it.vendor);
+        let left = at.map_or((0, 0), |at| (urgency[at], with_space[at].1));
+        (it.offline, std::cmp::Reverse(left))
     });
 }
 
-/// The first vendors of `order` that make `wanted` possible: all copies where so many vendors are there, then as many as
-/// are, down to the least that is wanted; vendors that seem to be away only if it must be.
+/// Returns the first vendors of `order` that satisfy `needed`. It chooses all copies if enough vendors are
+/// online, and otherwise as many as possible, down to the write quorum. Vendors that seem to be offline are
+/// used only if that fails.
 fn choose(
     class: &ClassRow,
     view: &ClusterView,
     order: &[Candidate],
-    wanted: Wanted<'_>,
+    needed: CopiesNeeded<'_>,
 ) -> Option<Vec<(VendorId, u16)>> {
-    let there: Vec<Candidate> = order.iter().copied().filter(|it| !it.away).collect();
-    let least = wanted.least.clamp(1, wanted.copies.max(1));
-    for order in [&there[..], order] {
-        for copies in (least..=wanted.copies).rev() {
-            let chosen = choose_all(class, view, order, Wanted { copies, ..wanted });
+    let online: Vec<Candidate> = order.iter().copied().filter(|it| !it.offline).collect();
+    let write_quorum = needed.write_quorum.clamp(1, needed.copies.max(1));
+    for order in [&online[..], order] {
+        for copies in (write_quorum..=needed.copies).rev() {
+            let chosen = choose_all(class, view, order, CopiesNeeded { copies, ..needed });
             if chosen.is_some() {
                 return chosen;
             }
@@ -315,12 +341,13 @@ fn choose(
     None
 }
 
-/// The first vendors of `order` that can hold all of `wanted.copies` under the class's zone rule and its [`Limits`].
+/// Returns the first vendors of `order` that can hold all of `needed.copies` under the class's zone rule and
+/// its [`Limits`].
 fn choose_all(
     class: &ClassRow,
     view: &ClusterView,
     order: &[Candidate],
-    wanted: Wanted<'_>,
+    needed: CopiesNeeded<'_>,
 ) -> Option<Vec<(VendorId, u16)>> {
     // Skip vendors that no longer meet the class's terms, which may have changed since the space was leased.
     let allowed = order.iter().filter_map(|candidate| {
@@ -329,8 +356,8 @@ fn choose_all(
         Some(((candidate.vendor, candidate.score), view.trust.site(row)))
     });
     let (vendors, sites): (Vec<(VendorId, u16)>, Vec<Site<'_>>) = allowed.unzip();
-    let zones = placement::required_zones_for(class, wanted.kept.len() + wanted.copies);
-    let chosen = Limits::of(class).select(&view.sites(wanted.kept), &sites, wanted.copies, zones)?;
+    let zones = placement::required_zones_for(class, needed.holders.len() + needed.copies);
+    let chosen = Limits::of(class).select(&view.sites(needed.holders), &sites, needed.copies, zones)?;
     Some(chosen.into_iter().map(|at| vendors[at]).collect())
 }
 
@@ -341,7 +368,7 @@ fn ratio(part: u64, whole: u64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Candidate, Wanted, choose, order};
+    use super::{Candidate, CopiesNeeded, choose, order};
     use crate::cluster::class_verdicts::ClassVerdictCache;
     use crate::cluster::paths::{AvoidReason, Ranking};
     use crate::cluster::session::ClusterView;
@@ -413,61 +440,61 @@ mod tests {
         }
     }
 
-    fn check(zones: &[&str], class: &ClassRow, kept: &[u64], copies: usize, expected: Option<&[u64]>) {
-        let kept: Vec<VendorId> = kept.iter().map(|&vendor| VendorId(vendor)).collect();
+    fn check(zones: &[&str], class: &ClassRow, holders: &[u64], copies: usize, expected: Option<&[u64]>) {
+        let holders: Vec<VendorId> = holders.iter().map(|&vendor| VendorId(vendor)).collect();
         let order = candidates(
-            (1..=zones.len() as u64).filter(|vendor| !kept.contains(&VendorId(*vendor))),
+            (1..=zones.len() as u64).filter(|vendor| !holders.contains(&VendorId(*vendor))),
             &[],
         );
-        let wanted = Wanted {
+        let needed = CopiesNeeded {
             copies,
-            least: copies,
-            tried: &kept,
-            kept: &kept,
+            write_quorum: copies,
+            tried: &holders,
+            holders: &holders,
         };
-        let chosen = choose(class, &view(zones), &order, wanted);
+        let chosen = choose(class, &view(zones), &order, needed);
         let chosen = chosen.map(|chosen| chosen.iter().map(|(vendor, _)| vendor.0).collect::<Vec<_>>());
         assert_eq!(chosen.as_deref(), expected);
     }
 
-    fn candidates(vendors: impl Iterator<Item = u64>, away: &[u64]) -> Vec<Candidate> {
+    fn candidates(vendors: impl Iterator<Item = u64>, offline: &[u64]) -> Vec<Candidate> {
         let candidate = |vendor| Candidate {
             vendor: VendorId(vendor),
             score: 1000,
-            away: away.contains(&vendor),
+            offline: offline.contains(&vendor),
         };
         vendors.map(candidate).collect()
     }
 
     #[test]
-    fn writes_go_on_with_fewer_copies_while_vendors_are_away() {
-        let chosen = |class: &ClassRow, zones: &[&str], away: &[u64], least| {
-            let wanted = Wanted {
+    fn writes_continue_with_fewer_copies_while_vendors_are_offline() {
+        let chosen = |class: &ClassRow, zones: &[&str], offline: &[u64], write_quorum| {
+            let needed = CopiesNeeded {
                 copies: class.copies as usize,
-                least,
+                write_quorum,
                 tried: &[],
-                kept: &[],
+                holders: &[],
             };
-            let order = candidates(1..=zones.len() as u64, away);
-            let chosen = choose(class, &view(zones), &order, wanted)?;
+            let order = candidates(1..=zones.len() as u64, offline);
+            let chosen = choose(class, &view(zones), &order, needed)?;
             Some(chosen.iter().map(|(vendor, _)| vendor.0).collect::<Vec<_>>())
         };
         let any = class(3, 0);
         assert_eq!(chosen(&any, &["a", "b", "c"], &[], 2), Some(vec![1, 2, 3]));
         assert_eq!(chosen(&any, &["a", "b", "c"], &[2], 2), Some(vec![1, 3]));
         assert_eq!(chosen(&any, &["a", "b", "c", "d"], &[2], 2), Some(vec![1, 3, 4]));
-        // Two are too few without one that seems to be away: then it is tried.
+        // If the quorum cannot be reached without the vendors that seem to be offline, they are tried.
         assert_eq!(chosen(&any, &["a", "b", "c"], &[1, 2], 2), Some(vec![1, 2, 3]));
         assert_eq!(chosen(&any, &["a", "b", "c"], &[2], 3), Some(vec![1, 2, 3]));
         assert_eq!(chosen(&any, &["a"], &[], 2), None);
-        // A zone that is away stops nothing either.
+        // An offline zone does not block writes either.
         let zoned = class(3, 2);
         assert_eq!(chosen(&zoned, &["a", "a", "b"], &[3], 2), Some(vec![1, 2]));
         assert_eq!(chosen(&class(3, 3), &["a", "a", "b"], &[], 2), Some(vec![1, 3]));
     }
 
     #[test]
-    fn copies_lie_in_as_many_zones_as_the_class_says() {
+    fn copies_are_spread_over_the_required_number_of_zones() {
         check(&["a", "a", "b"], &class(2, 0), &[], 2, Some(&[1, 2]));
         check(&["a", "a", "b"], &class(2, 2), &[], 2, Some(&[1, 3]));
         check(&["a", "a", "a", "b"], &class(3, 2), &[], 3, Some(&[1, 2, 4]));
@@ -483,7 +510,7 @@ mod tests {
     }
 
     #[test]
-    fn discarded_vendors_come_last_and_dead_ones_never() {
+    fn avoided_vendors_come_last_and_dead_ones_are_excluded() {
         let ranking = Ranking {
             chosen: vec![(VendorId(1), 900)],
             avoided: vec![
@@ -491,14 +518,14 @@ mod tests {
                 (VendorId(3), 500, AvoidReason::State(VendorState::Dead)),
             ],
         };
-        let with_room = [(VendorId(1), 10), (VendorId(2), 10), (VendorId(3), 10)];
-        let candidate = |vendor, score, away| Candidate {
+        let with_space = [(VendorId(1), 10), (VendorId(2), 10), (VendorId(3), 10)];
+        let candidate = |vendor, score, offline| Candidate {
             vendor: VendorId(vendor),
             score,
-            away,
+            offline,
         };
         assert_eq!(
-            order(&ranking, &with_room, &super::LoadWeights::default(), |_| 1),
+            order(&ranking, &with_space, &super::LoadWeights::default(), |_| 1),
             [candidate(1, 900, false), candidate(2, 500, true)]
         );
     }

@@ -1,5 +1,5 @@
-//! Last step: one command makes the body visible, as an object or as a part of an upload. Slices of long bodies
-//! are committed here too.
+//! The last step of a write: a single command makes the body visible, as an object or as a part of a
+//! multipart upload. This module also commits the slices of long bodies.
 
 use crate::data::engine::Engine;
 use crate::data::put::plan::Plan;
@@ -19,85 +19,69 @@ use ullage_model::namespace::rows::Metadata;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 
-/// What a body becomes, decided by the caller after its last byte.
+/// Describes the object or part that a body becomes. The caller supplies it after the last byte.
 pub trait Finish: Send {
-    /// What the caller gets.
-    type Done: Send;
-    /// Whether a small body of this kind may be kept in the FAT itself.
+    /// The result that is returned to the caller.
+    type Output: Send;
+    /// Whether a small body of this kind may be stored inline in the FAT.
     const MAY_INLINE: bool;
 
-    /// The command that makes it visible.
+    /// Returns the command that makes the body visible.
     fn command(&self, class: &str, random: u64, now: WallTime, body: Body) -> SessionCommand;
-    /// Whose settings it was decided under.
+    /// Returns the actor and the bucket whose settings the request was authorized under.
     fn settings(&self) -> (Actor, BucketRef);
-    /// The caller's answer, from the command's.
+    /// Converts the command's reply into the caller's result.
     ///
     /// # Errors
-    /// When the reply does not fit.
-    fn done(&self, reply: Reply, bytes: u64, now: WallTime) -> Result<Self::Done, Error>;
+    /// If the reply has an unexpected type.
+    fn output(&self, reply: Reply, bytes: u64, now: WallTime) -> Result<Self::Output, Error>;
 }
 
-/// An object to be.
+/// Finalizes a body as an object.
 #[derive(Clone, Debug)]
 pub struct ObjectFinish {
-    /// Who stores it.
     pub actor: Actor,
-    /// Where, as decided under.
+    /// The bucket, with the version of its settings that the request was authorized under.
     pub bucket: BucketRef,
-    /// Its key.
     pub key: String,
-    /// Conditions on the current version.
+    /// Preconditions on the current version.
     pub conditions: Conditions,
-    /// Entity tag.
     pub etag: Etag,
-    /// Checksum.
     pub checksum: Option<Checksum>,
-    /// Headers and metadata.
+    /// Headers and user metadata.
     pub metadata: Metadata,
 }
 
-/// A part to be.
+/// Finalizes a body as a part of a multipart upload.
 #[derive(Clone, Debug)]
 pub struct PartFinish {
-    /// Who uploads it.
     pub actor: Actor,
-    /// The bucket as decided under.
+    /// The bucket, with the version of its settings that the request was authorized under.
     pub bucket: BucketRef,
-    /// The key.
     pub key: String,
-    /// The upload.
     pub upload: UploadRef,
-    /// Its number.
     pub number: u32,
-    /// Entity tag.
     pub etag: Etag,
-    /// Checksum.
     pub checksum: Option<Checksum>,
 }
 
-/// A stored object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stored {
-    /// How answers name the new version; not at all if the bucket never kept old ones.
+pub struct StoredObject {
+    /// The version id to show in responses; `None` if the bucket has never had versioning.
     pub version: Option<VersionName>,
-    /// Its entity tag.
     pub etag: Etag,
-    /// Its checksum.
     pub checksum: Option<Checksum>,
-    /// Plaintext bytes.
+    /// The plaintext size.
     pub bytes: u64,
     /// Last-Modified.
     pub modified: WallTime,
 }
 
-/// A stored part.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredPart {
-    /// Its entity tag.
     pub etag: Etag,
-    /// Its checksum.
     pub checksum: Option<Checksum>,
-    /// Plaintext bytes.
+    /// The plaintext size.
     pub bytes: u64,
     /// Last-Modified.
     pub modified: WallTime,
@@ -122,7 +106,7 @@ impl ObjectFinish {
 }
 
 impl Finish for ObjectFinish {
-    type Done = Stored;
+    type Output = StoredObject;
     const MAY_INLINE: bool = true;
 
     fn command(&self, class: &str, random: u64, now: WallTime, body: Body) -> SessionCommand {
@@ -133,24 +117,24 @@ impl Finish for ObjectFinish {
         (self.actor, self.bucket)
     }
 
-    fn done(&self, reply: Reply, bytes: u64, now: WallTime) -> Result<Stored, Error> {
+    fn output(&self, reply: Reply, bytes: u64, now: WallTime) -> Result<StoredObject, Error> {
         match reply {
             Reply::Stored {
                 name, etag, checksum, ..
-            } => Ok(Stored {
+            } => Ok(StoredObject {
                 version: name,
                 etag,
                 checksum,
                 bytes,
                 modified: now,
             }),
-            _ => Err(Error::UnexpectedAnswer("finalize object")),
+            _ => Err(Error::UnexpectedResponse("the command to finalize an object")),
         }
     }
 }
 
 impl Finish for PartFinish {
-    type Done = StoredPart;
+    type Output = StoredPart;
     const MAY_INLINE: bool = false;
 
     fn command(&self, _class: &str, _random: u64, now: WallTime, body: Body) -> SessionCommand {
@@ -171,7 +155,7 @@ impl Finish for PartFinish {
         (self.actor, self.bucket)
     }
 
-    fn done(&self, reply: Reply, bytes: u64, now: WallTime) -> Result<StoredPart, Error> {
+    fn output(&self, reply: Reply, bytes: u64, now: WallTime) -> Result<StoredPart, Error> {
         match reply {
             Reply::Done => Ok(StoredPart {
                 etag: self.etag,
@@ -179,30 +163,28 @@ impl Finish for PartFinish {
                 bytes,
                 modified: now,
             }),
-            _ => Err(Error::UnexpectedAnswer("finalize part")),
+            _ => Err(Error::UnexpectedResponse("the command to finalize a part")),
         }
     }
 }
 
-/// The body of a finalize, from what was validated.
+/// The validated content that a finalize command commits.
 #[derive(Debug)]
 pub enum Content {
-    /// No bytes.
     Empty,
-    /// Sealed frames for the FAT itself.
+    /// Encrypted frames that are stored in the FAT itself.
     Inline {
-        /// The frames with their tags.
+        /// The frames with their authentication tags.
         sealed: bytes::Bytes,
-        /// Plaintext bytes.
         plaintext_bytes: u64,
     },
-    /// Chunks, those below `first` committed already.
+    /// Chunks at vendors. Those before `first` are already committed.
     Chunks {
-        /// Plaintext bytes of the whole blob.
+        /// The plaintext size of the whole blob.
         plaintext_bytes: u64,
-        /// Index of the first chunk not committed yet.
+        /// The index of the first uncommitted chunk.
         first: u32,
-        /// The rest.
+        /// The uncommitted chunks.
         chunks: Vec<ValidatedChunk>,
     },
 }
@@ -224,7 +206,7 @@ impl Content {
                 plaintext_bytes,
                 first,
                 chunks,
-            } if knows_notes(plan) => Body::NotedChunks {
+            } if supports_notes(plan) => Body::NotedChunks {
                 blob: plan.blob,
                 plaintext_bytes: *plaintext_bytes,
                 chunk_bytes: plan.class.chunk_bytes,
@@ -257,7 +239,7 @@ impl Content {
         }
     }
 
-    fn place(&self) -> &'static str {
+    fn location_label(&self) -> &'static str {
         match self {
             Self::Empty => "nowhere",
             Self::Inline { .. } => "inline",
@@ -266,22 +248,22 @@ impl Content {
     }
 }
 
-/// Whether the cluster keeps more of chunks than their rows.
-fn knows_notes(plan: &Plan) -> bool {
+/// Whether the cluster's format level supports notes, which are stored in addition to the chunks' rows.
+fn supports_notes(plan: &Plan) -> bool {
     plan.session.view().format_level >= NOTES_LEVEL
 }
 
-/// Makes the body visible. After `Error::StaleSettings` the caches are fresh and the caller may decide anew and
-/// call again with the same content.
+/// Makes the body visible. After `Error::StaleSettings` the caches are fresh, and the caller may authorize
+/// the request again and retry with the same content.
 ///
 /// # Errors
-/// A refusal, or that the outcome is not known.
+/// If the command is rejected or its outcome is unknown.
 pub async fn finalize<F: Finish>(
     engine: &Engine,
     plan: &Plan,
     finish: &F,
     content: &mut Content,
-) -> Result<F::Done, Error> {
+) -> Result<F::Output, Error> {
     let now = engine.context.clock.wall();
     let random = engine.context.random.number();
     let command = finish.command(&plan.class.name, random, now, content.body(plan));
@@ -292,26 +274,26 @@ pub async fn finalize<F: Finish>(
                 .context
                 .metrics
                 .stored_bytes
-                .with_label_values(&[content.place()])
+                .with_label_values(&[content.location_label()])
                 .inc_by(bytes);
             if let Content::Chunks { chunks, .. } = content {
                 chunks.drain(..).for_each(ValidatedChunk::committed);
             }
-            finish.done(reply, bytes, now)
+            finish.output(reply, bytes, now)
         }
         Err(Error::StaleSettings) => {
             let (actor, bucket) = finish.settings();
-            engine.directory.invalidate(actor.user, bucket.bucket);
+            engine.settings.invalidate(actor.user, bucket.bucket);
             Err(Error::StaleSettings)
         }
-        Err(error) => Err(learned(engine, error).await),
+        Err(error) => Err(refresh_on_placement_error(engine, error).await),
     }
 }
 
-/// Commits chunks of a long body from index `first` on, invisible until it is finalized.
+/// Commits chunks of a long body, starting at index `first`. They stay invisible until the body is finalized.
 ///
 /// # Errors
-/// A refusal, or that the outcome is not known.
+/// If the command is rejected or its outcome is unknown.
 pub async fn commit_slice(
     engine: &Engine,
     plan: &mut Plan,
@@ -326,7 +308,7 @@ pub async fn commit_slice(
             chunks: chunks.iter().map(|chunk| chunk.row().clone()).collect(),
             class: (plan.class.name.clone(), plan.class.settings_version),
         };
-        let command = match knows_notes(plan) {
+        let command = match supports_notes(plan) {
             true => SessionCommand::NotedSlice {
                 slice,
                 notes: chunks.iter().map(|chunk| chunk.note().clone()).collect(),
@@ -339,26 +321,28 @@ pub async fn commit_slice(
                 return Ok(());
             }
             Err(Error::StaleSettings) => refresh_class(engine, plan).await?,
-            Err(error) => return Err(learned(engine, error).await),
+            Err(error) => return Err(refresh_on_placement_error(engine, error).await),
         }
     }
     Err(Error::StaleSettings)
 }
 
-/// `error`, after a look at the vendors if these have changed: the client's next try must not choose one that has just been removed.
-async fn learned(engine: &Engine, error: Error) -> Error {
+/// Returns `error`, after refreshing the view if the error shows that the vendors have changed. The client's
+/// retry must not choose a vendor that has just been removed.
+async fn refresh_on_placement_error(engine: &Engine, error: Error) -> Error {
     if matches!(error, Error::Rejected(Rejection::Placement(_)))
         && let Err(error) = engine.keeper.renew().await
     {
-        tracing::debug!(%error, "cannot look at the vendors again");
+        tracing::debug!(%error, "cannot refresh the list of vendors after a placement was rejected");
     }
     error
 }
 
-/// Takes the class's present rule: `decide` checks whether what was stored under the old one fits it.
+/// Updates the plan with the class's current rule. `decide` checks whether the chunks that were stored under
+/// the old rule satisfy it.
 ///
 /// # Errors
-/// When the class is gone or now cuts bodies otherwise.
+/// If the class has been deleted or its chunk size has changed.
 pub async fn refresh_class(engine: &Engine, plan: &mut Plan) -> Result<(), Error> {
     engine.keeper.renew().await?;
     let view = plan.session.view();

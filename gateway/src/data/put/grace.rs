@@ -1,12 +1,12 @@
-//! The grace period that follows the write quorum. When it is over, a chunk is stored without its slow copies, and repair
-//! adds them later.
+//! The grace period that follows the write quorum. When it is over, a chunk is stored without its slow
+//! copies, and repair adds them later.
 //!
-//! The period is as long as the quorum took, so that vendors on equal lines, or on one overloaded machine, normally all
-//! finish. Only a copy that is evidently slow is abandoned: it is still queued, or still arriving. A copy without
-//! progress reports runs into the silence limit instead. That identifies a frozen vendor, so the next chunks avoid it, and
-//! sends the copy to another one.
+//! The period is as long as the quorum took, so that vendors on equal links, or on one overloaded machine,
+//! normally all finish. Only a copy that is evidently slow is abandoned: it is still queued, or still
+//! arriving. A copy without progress reports runs into the stall timeout instead. That identifies a frozen
+//! vendor, so the next chunks avoid it, and sends the copy to another one.
 
-use super::leg::Leg;
+use super::transfer::WriteTransfer;
 use crate::cluster::session::ClusterView;
 use crate::limits::QUORUM_GRACE_MIN;
 use std::time::Duration;
@@ -45,16 +45,25 @@ impl Grace {
         self.quorum_at.max(since) + self.length
     }
 
-    /// Whether to stop waiting for the copy that `leg` has been carrying to `vendor` since `since`.
-    pub(super) fn abandons(&self, leg: &Leg, vendor: VendorId, since: Duration, now: Duration) -> bool {
+    /// Whether to stop waiting for the copy that `transfer` has been carrying to `vendor` since `since`.
+    pub(super) fn abandons(
+        &self,
+        transfer: &WriteTransfer,
+        vendor: VendorId,
+        since: Duration,
+        now: Duration,
+    ) -> bool {
         let is_over = now >= self.end(since);
-        if leg.is_queued() {
+        if transfer.is_queued() {
             // Waiting is pointless if the link could not even carry this copy alone in time.
             return is_over
-                || leg
+                || transfer
                     .measured_transfer_time()
                     .is_some_and(|time| time > 2 * self.length);
         }
-        is_over && leg.receiving_at(vendor).is_some_and(|at| at >= self.quorum_at)
+        is_over
+            && transfer
+                .receiving_at(vendor)
+                .is_some_and(|at| at >= self.quorum_at)
     }
 }

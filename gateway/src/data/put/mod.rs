@@ -1,20 +1,25 @@
-//! Storing a body: `Plan → Probed → Sent → Validated → Stored`, top down. Each step is a type of its own; a chunk
-//! cannot be committed unless all its receipts verified, because only [`validate`] makes a `ValidatedChunk`.
+//! The write path. Its steps are: plan the write, choose vendors, send the chunks, validate the receipts, and
+//! finalize. A chunk cannot be committed unless all of its receipts have been verified, because only
+//! [`validate`] creates a `ValidatedChunk`.
 //!
-//! A body streams through encryption and chunking (`chunker.rs`); each full chunk goes out while the next one
-//! fills. Nothing is visible before the one command of [`finalize`]; whatever ends a request earlier leaves work
-//! for [`abandon`].
+//! The body is encrypted and split into chunks as it streams in (`chunker.rs`), and each full chunk is sent
+//! while the next one fills. A small body is stored inline in the FAT. A long body commits its chunks in
+//! slices as it progresses, because uncommitted chunks depend on their lease.
+//!
+//! Nothing is visible until the single command in [`finalize`]. If the request ends earlier, [`abandon`]
+//! cleans up. A client that sends too slowly is rejected, but time spent waiting for vendors or the metadata
+//! service does not count against it.
 
 pub mod abandon;
 mod chain;
 pub mod choose;
 pub mod finalize;
 mod grace;
-mod leg;
 mod load_weights;
 pub mod plan;
 mod selection_record;
 pub mod send;
+mod transfer;
 pub mod validate;
 
 use crate::data::chunker::{Chunker, SealedChunk};
@@ -22,8 +27,8 @@ use crate::data::engine::Engine;
 use crate::error::Error;
 use crate::kek::ObjectKey;
 use crate::limits::{
-    BODY_BYTES_PER_S_MIN, BODY_IDLE, BODY_IDLE_PRESSED, CHUNKS_IN_FLIGHT, PRESSURE_LOOK, SLICE_AGE,
-    STALE_SETTINGS_RETRIES,
+    BODY_BYTES_PER_S_MIN, BODY_IDLE_TIMEOUT, BODY_IDLE_TIMEOUT_UNDER_PRESSURE, CHUNKS_IN_FLIGHT,
+    PRESSURE_POLL_INTERVAL, SLICE_AGE_MAX, STALE_SETTINGS_RETRIES,
 };
 use crate::memory::{Budget, Reservation};
 use abandon::AbandonOnDrop;
@@ -42,26 +47,26 @@ use ullage_model::limits::CHUNKS_PER_SLICE;
 use ullage_model::rejection::Rejection;
 use validate::ValidatedChunk;
 
-/// A body and what it is to become, as the caller of a PUT supplies them.
+/// The caller's side of a PUT. It supplies the body, and decides how the body is finalized.
 pub trait Upload: Send {
-    /// What it becomes.
+    /// Describes the object or part that the body becomes.
     type Finish: Finish + Sync;
-    /// Why the caller may not want it after all (a digest that does not match, a body cut short).
-    type Refusal: Send;
+    /// The caller's reason to reject the body, such as a digest mismatch or a truncated body.
+    type Rejection: Send;
 
     /// Whether the bytes are read from vendors instead of a client. The read path has its own timeouts, so the limits on
     /// slow clients do not apply.
     const IS_SERVER_SIDE_COPY: bool = false;
 
-    /// The next plaintext bytes; `None` after the last. Cut off (dropped) calls are not resumed.
-    fn next(&mut self) -> impl Future<Output = Result<Option<Bytes>, Self::Refusal>> + Send;
+    /// Returns the next plaintext bytes, or `None` at the end. A call whose future is dropped is not resumed.
+    fn next(&mut self) -> impl Future<Output = Result<Option<Bytes>, Self::Rejection>> + Send;
 
-    /// Called after the last byte: what the body becomes, or that it must not. Called again with `stale` when
-    /// settings changed under the decision: the caches are fresh then, and the caller looks up and authorizes
-    /// anew.
-    fn finish(&mut self, stale: bool) -> impl Future<Output = Result<Self::Finish, Self::Refusal>> + Send;
+    /// Called after the last byte to decide how the body is finalized, or to reject it. If settings change
+    /// after that decision, it is called again with `stale` set. The caches are then fresh, and the caller
+    /// must repeat its lookups and authorization.
+    fn finish(&mut self, stale: bool) -> impl Future<Output = Result<Self::Finish, Self::Rejection>> + Send;
 
-    /// The key of the object, if it has one of its own. Asked after each [`Upload::finish`].
+    /// Returns the object key, if the object has one. Called after each [`Upload::finish`].
     fn object_key(&self) -> Option<&ObjectKey> {
         None
     }
@@ -70,16 +75,15 @@ pub trait Upload: Send {
 /// Why a body was not stored.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PutError<R> {
-    /// The caller did not want it.
-    #[error("the caller refused the body")]
-    Refused(R),
-    /// The gateway could not store it.
+    #[error("the caller rejected the body")]
+    Rejected(R),
+    /// The gateway could not store the body.
     #[error(transparent)]
     Failed(#[from] Error),
 }
 
-/// Stores one body. Nothing is visible unless this answers `Ok`, except after `Error::OutcomeUnknown`, which leaves
-/// open whether it is. Dropping the future gives the body up.
+/// Stores one body. Nothing becomes visible unless this returns `Ok`, except that after
+/// `Error::OutcomeUnknown` the body may or may not be visible. Dropping the future aborts the upload.
 ///
 /// # Errors
 /// See [`PutError`].
@@ -87,60 +91,60 @@ pub async fn put<U: Upload>(
     engine: &Engine,
     request: &PutRequest,
     upload: &mut U,
-) -> Result<<U::Finish as Finish>::Done, PutError<U::Refusal>> {
-    let (plan, mut chunker) = Plan::make(engine, request, U::Finish::MAY_INLINE).await?;
-    let first = read_small(engine, &plan, &mut chunker, upload).await?;
-    if let Small::Whole(chunk) = first {
+) -> Result<<U::Finish as Finish>::Output, PutError<U::Rejection>> {
+    let (plan, mut chunker) = Plan::new(engine, request, U::Finish::MAY_INLINE).await?;
+    let first = read_first_chunk(engine, &plan, &mut chunker, upload).await?;
+    if let FirstChunk::Whole(chunk) = first {
         return Box::pin(put_small(engine, plan, chunk, upload)).await;
     }
-    Box::pin(put_long(engine, plan, chunker, first, upload)).await
+    Box::pin(put_multi_chunk(engine, plan, chunker, first, upload)).await
 }
 
-enum Small {
-    /// The body is over: nothing, or one chunk.
+enum FirstChunk {
+    /// The body has ended, and is either empty or one chunk.
     Whole(Option<SealedChunk>),
-    /// The first chunk is full and the body goes on with these bytes.
+    /// The first chunk is full, and the body continues with these bytes.
     More(SealedChunk, Bytes),
 }
 
 /// Reads the first chunk. Most bodies end within it.
-async fn read_small<U: Upload>(
+async fn read_first_chunk<U: Upload>(
     engine: &Engine,
     plan: &Plan,
     chunker: &mut Chunker,
     upload: &mut U,
-) -> Result<Small, PutError<U::Refusal>> {
+) -> Result<FirstChunk, PutError<U::Rejection>> {
     let bytes = plan.next_chunk_bytes(plan.class.chunk_bytes, 0);
     chunker.fill(engine.pool.take(Plan::capacity(bytes), Some(plan.reservation())));
-    let mut rate = Rate::of::<U>(bytes);
+    let mut timer = BodyTimer::of::<U>(bytes);
     loop {
-        let next = rate
+        let next = timer
             .watch((&engine.upload_memory, &plan.reservation()), upload.next())
             .await?;
-        let Some(mut data) = next.map_err(PutError::Refused)? else {
-            return Ok(Small::Whole(chunker.finish().map_err(Error::from)?));
+        let Some(mut data) = next.map_err(PutError::Rejected)? else {
+            return Ok(FirstChunk::Whole(chunker.finish().map_err(Error::from)?));
         };
         if let Some(chunk) = chunker.push(&mut data).map_err(Error::from)? {
-            return Ok(Small::More(chunk, data));
+            return Ok(FirstChunk::More(chunk, data));
         }
         plan.check_length(chunker.total())?;
     }
 }
 
-/// A body of no bytes or one chunk: inline if it may, else at vendors.
+/// Stores a body that is empty or has one chunk: inline if that is allowed, and otherwise at vendors.
 async fn put_small<U: Upload>(
     engine: &Engine,
     mut plan: Plan,
     chunk: Option<SealedChunk>,
     upload: &mut U,
-) -> Result<<U::Finish as Finish>::Done, PutError<U::Refusal>> {
-    plan.check_whole(chunk.as_ref().map_or(0, |chunk| chunk.plaintext_bytes))?;
+) -> Result<<U::Finish as Finish>::Output, PutError<U::Rejection>> {
+    plan.check_final_length(chunk.as_ref().map_or(0, |chunk| chunk.plaintext_bytes))?;
     let Some(chunk) = chunk else {
-        let finish = upload.finish(false).await.map_err(PutError::Refused)?;
+        let finish = upload.finish(false).await.map_err(PutError::Rejected)?;
         return finish_upload(engine, &mut plan, upload, finish, &mut Content::Empty).await;
     };
     if chunk.plaintext_bytes <= plan.inline_bytes {
-        let finish = upload.finish(false).await.map_err(PutError::Refused)?;
+        let finish = upload.finish(false).await.map_err(PutError::Rejected)?;
         let mut content = Content::Inline {
             sealed: chunk.stored.clone(),
             plaintext_bytes: chunk.plaintext_bytes,
@@ -149,7 +153,7 @@ async fn put_small<U: Upload>(
             Err(PutError::Failed(Error::Rejected(Rejection::NotInlined(_)))) => {}
             other => return other,
         }
-        // Over the budget, or the cap was lowered: vendors take it, sealed as it is.
+        // The inline budget is used up or the cap was lowered, so send the sealed chunk to vendors instead.
     }
     put_one_chunk(engine, plan, chunk, upload).await
 }
@@ -159,13 +163,14 @@ async fn put_one_chunk<U: Upload>(
     mut plan: Plan,
     chunk: SealedChunk,
     upload: &mut U,
-) -> Result<<U::Finish as Finish>::Done, PutError<U::Refusal>> {
+) -> Result<<U::Finish as Finish>::Output, PutError<U::Rejection>> {
     let plaintext_bytes = chunk.plaintext_bytes;
     let validated = send::send(engine, &plan, &chunk).await?;
     drop(chunk);
-    // Not before: while the vendors write, the caller's digests are made beside those of others (`s3/protocol/src/md5/`). A body
-    // that is refused now is what one is whose finalize is refused: its copies go when their lease is closed.
-    let finish = upload.finish(false).await.map_err(PutError::Refused)?;
+    // Finish only now, so that while the vendors write, the caller's digests are computed together with those
+    // of other requests (`s3/protocol/src/md5/`). A body that is rejected here is treated like one whose
+    // finalize is rejected: its copies are deleted when their lease is closed.
+    let finish = upload.finish(false).await.map_err(PutError::Rejected)?;
     let mut content = Content::Chunks {
         plaintext_bytes,
         first: 0,
@@ -174,80 +179,80 @@ async fn put_one_chunk<U: Upload>(
     finish_upload(engine, &mut plan, upload, finish, &mut content).await
 }
 
-/// Finalizes, and decides anew when settings changed, within bounds.
+/// Finalizes the body, with a limited number of retries if settings have changed.
 async fn finish_upload<U: Upload>(
     engine: &Engine,
     plan: &mut Plan,
     upload: &mut U,
     mut finish: U::Finish,
     content: &mut Content,
-) -> Result<<U::Finish as Finish>::Done, PutError<U::Refusal>> {
+) -> Result<<U::Finish as Finish>::Output, PutError<U::Rejection>> {
     for _ in 0..STALE_SETTINGS_RETRIES {
         plan.wrap_key(engine, upload.object_key())?;
         match finalize(engine, plan, &finish, content).await {
             Err(Error::StaleSettings) => {}
             other => return Ok(other?),
         }
-        // Which settings changed is not said: the class's, the bucket's or the user's.
+        // The error does not say whether the class's, the bucket's or the user's settings changed.
         refresh_class(engine, plan).await?;
-        finish = upload.finish(true).await.map_err(PutError::Refused)?;
+        finish = upload.finish(true).await.map_err(PutError::Rejected)?;
     }
     plan.wrap_key(engine, upload.object_key())?;
     Ok(finalize(engine, plan, &finish, content).await?)
 }
 
-/// A body of several chunks, some of which are in flight while the next one fills.
-async fn put_long<U: Upload>(
+/// Stores a body of several chunks, some of which are in flight while the next one fills.
+async fn put_multi_chunk<U: Upload>(
     engine: &Engine,
     mut plan: Plan,
     mut chunker: Chunker,
-    first: Small,
+    first: FirstChunk,
     upload: &mut U,
-) -> Result<<U::Finish as Finish>::Done, PutError<U::Refusal>> {
-    let Small::More(chunk, mut data) = first else {
-        return Err(Error::UnexpectedAnswer("a body").into());
+) -> Result<<U::Finish as Finish>::Output, PutError<U::Rejection>> {
+    let FirstChunk::More(chunk, mut data) = first else {
+        return Err(Error::UnexpectedResponse("the read of a body's first chunk").into());
     };
-    let mut long = Long::new(engine, &plan);
-    long.start(&plan, chunk, Memory::Own);
+    let mut multi = MultiChunkUpload::new(engine, &plan);
+    multi.start(&plan, chunk, Memory::Own);
     loop {
         if chunker.needs_buffer() {
-            let memory = long.memory(&mut plan).await?;
+            let memory = multi.memory(&mut plan).await?;
             let bytes = plan.next_chunk_bytes(plan.class.chunk_bytes, chunker.total());
             chunker.fill(engine.pool.take(Plan::capacity(bytes), memory.reservation(&plan)));
-            long.filling = Some(memory);
-            long.rate = Rate::of::<U>(bytes);
+            multi.filling = Some(memory);
+            multi.timer = BodyTimer::of::<U>(bytes);
         }
         if let Some(chunk) = chunker.push(&mut data).map_err(Error::from)? {
-            let memory = long.filling.take().unwrap_or(Memory::Own);
-            long.start(&plan, chunk, memory);
+            let memory = multi.filling.take().unwrap_or(Memory::Own);
+            multi.start(&plan, chunk, memory);
             continue;
         }
         plan.check_length(chunker.total())?;
-        match long.next_bytes(&mut plan, upload).await? {
+        match multi.next_bytes(&mut plan, upload).await? {
             Some(more) => data = more,
             None => break,
         }
     }
-    plan.check_whole(chunker.total())?;
+    plan.check_final_length(chunker.total())?;
     if let Some(chunk) = chunker.finish().map_err(Error::from)? {
-        let memory = long.filling.take().unwrap_or(Memory::Own);
-        long.start(&plan, chunk, memory);
+        let memory = multi.filling.take().unwrap_or(Memory::Own);
+        multi.start(&plan, chunk, memory);
     }
-    long.wait_for_all().await?;
-    let finish = upload.finish(false).await.map_err(PutError::Refused)?;
-    long.commit_all_but(&mut plan, CHUNKS_PER_SLICE).await?;
-    let mut content = long.content(chunker.total());
-    let done = finish_upload(engine, &mut plan, upload, finish, &mut content).await?;
-    long.abandon.finalized();
-    Ok(done)
+    multi.wait_for_all().await?;
+    let finish = upload.finish(false).await.map_err(PutError::Rejected)?;
+    multi.commit_all_but(&mut plan, CHUNKS_PER_SLICE).await?;
+    let mut content = multi.content(chunker.total());
+    let output = finish_upload(engine, &mut plan, upload, finish, &mut content).await?;
+    multi.abandon.finalized();
+    Ok(output)
 }
 
-/// Memory that a chunk is held in.
+/// The memory that holds a chunk.
 #[derive(Debug)]
 enum Memory {
-    /// What the body was admitted with.
+    /// The memory that the body was admitted with.
     Own,
-    /// Borrowed because there was room.
+    /// Additional memory that was borrowed while the budget had spare capacity.
     Borrowed(Arc<Reservation>),
 }
 
@@ -260,25 +265,25 @@ impl Memory {
     }
 }
 
-/// What a chunk in flight comes back with.
-type Arrived = (u32, Memory, Result<ValidatedChunk, Error>);
+/// The index, memory and outcome of a chunk whose transfer has finished.
+type FinishedChunk = (u32, Memory, Result<ValidatedChunk, Error>);
 
-/// A body of several chunks on its way.
-struct Long<'a> {
+/// An upload of several chunks that is in progress.
+struct MultiChunkUpload<'a> {
     engine: &'a Engine,
-    in_flight: FuturesUnordered<BoxFuture<'a, Arrived>>,
-    /// Stored, not committed, by index.
+    in_flight: FuturesUnordered<BoxFuture<'a, FinishedChunk>>,
+    /// Chunks that are stored but not committed, by index.
     stored: BTreeMap<u32, ValidatedChunk>,
     /// When the oldest of them was stored.
     oldest: Option<Instant>,
     committed: u32,
     own_memory_free: bool,
     filling: Option<Memory>,
-    rate: Rate,
+    timer: BodyTimer,
     abandon: AbandonOnDrop,
 }
 
-impl<'a> Long<'a> {
+impl<'a> MultiChunkUpload<'a> {
     fn new(engine: &'a Engine, plan: &Plan) -> Self {
         Self {
             engine,
@@ -288,7 +293,7 @@ impl<'a> Long<'a> {
             committed: 0,
             own_memory_free: true,
             filling: None,
-            rate: Rate::begin(0),
+            timer: BodyTimer::begin(0),
             abandon: AbandonOnDrop::new(&plan.session, plan.blob),
         }
     }
@@ -304,15 +309,15 @@ impl<'a> Long<'a> {
         }));
     }
 
-    fn arrived(&mut self, (index, memory, stored): Arrived) -> Result<(), Error> {
+    fn chunk_finished(&mut self, (index, memory, stored): FinishedChunk) -> Result<(), Error> {
         self.own_memory_free |= matches!(memory, Memory::Own);
         self.stored.insert(index, stored?);
         self.oldest.get_or_insert_with(Instant::now);
         Ok(())
     }
 
-    /// Memory for the next chunk: the body's own if it is free, else borrowed, else the body's own when it gets
-    /// free.
+    /// Returns memory for the next chunk. Uses the body's own memory if it is free, and otherwise borrows
+    /// some or waits for chunks in flight to finish.
     async fn memory(&mut self, plan: &mut Plan) -> Result<Memory, Error> {
         loop {
             if self.own_memory_free {
@@ -324,10 +329,10 @@ impl<'a> Long<'a> {
             {
                 return Ok(Memory::Borrowed(Arc::new(borrowed)));
             }
-            if let Some(arrived) = self.in_flight.next().await {
-                self.arrived(arrived)?;
+            if let Some(finished) = self.in_flight.next().await {
+                self.chunk_finished(finished)?;
             }
-            self.commit_what_is_due(plan).await?;
+            self.commit_due_slice(plan).await?;
         }
     }
 
@@ -341,57 +346,61 @@ impl<'a> Long<'a> {
         }
     }
 
-    /// The body's next bytes, while chunks arrive and slices fall due.
+    /// Waits for the body's next bytes, and meanwhile collects finished chunks and commits the slices that
+    /// are due.
     async fn next_bytes<U: Upload>(
         &mut self,
         plan: &mut Plan,
         upload: &mut U,
-    ) -> Result<Option<Bytes>, PutError<U::Refusal>> {
+    ) -> Result<Option<Bytes>, PutError<U::Rejection>> {
         let mut next = std::pin::pin!(upload.next());
-        // Time during which the vendors were waited for is not the body's fault.
-        self.rate.resume();
+        // Time spent waiting for vendors does not count against the client.
+        self.timer.resume();
         loop {
             let slice_due = self
                 .oldest
-                .map_or_else(|| Instant::now() + SLICE_AGE, |oldest| oldest + SLICE_AGE);
+                .map_or_else(|| Instant::now() + SLICE_AGE_MAX, |oldest| oldest + SLICE_AGE_MAX);
             tokio::select! {
                 biased;
-                // First, so that chunks go out while a fast body is always ready.
-                Some(arrived) = self.in_flight.next(), if !self.in_flight.is_empty() => {
-                    self.arrived(arrived)?;
+                // Poll this first, so that chunks are sent even if a fast body is always ready.
+                Some(finished) = self.in_flight.next(), if !self.in_flight.is_empty() => {
+                    self.chunk_finished(finished)?;
                 }
                 bytes = &mut next => {
-                    self.rate.pause();
-                    return bytes.map_err(PutError::Refused);
+                    self.timer.pause();
+                    return bytes.map_err(PutError::Rejected);
                 }
-                () = tokio::time::sleep_until(self.rate.look()) => {
-                    self.rate.check((&self.engine.upload_memory, &plan.reservation()))?;
+                () = tokio::time::sleep_until(self.timer.next_check()) => {
+                    self.timer.check((&self.engine.upload_memory, &plan.reservation()))?;
                     continue;
                 }
                 () = tokio::time::sleep_until(slice_due), if self.oldest.is_some() => {}
             }
-            // Time during which the metadata service is waited for is not the body's fault.
-            self.rate.pause();
-            self.commit_what_is_due(plan).await?;
-            self.rate.resume();
+            // Time spent waiting for the metadata service does not count against the client.
+            self.timer.pause();
+            self.commit_due_slice(plan).await?;
+            self.timer.resume();
         }
     }
 
     async fn wait_for_all(&mut self) -> Result<(), Error> {
-        while let Some(arrived) = self.in_flight.next().await {
-            self.arrived(arrived)?;
+        while let Some(finished) = self.in_flight.next().await {
+            self.chunk_finished(finished)?;
         }
         Ok(())
     }
 
-    /// Commits a full slice, or a smaller one whose chunks have waited long: they depend on their lease until then.
-    async fn commit_what_is_due(&mut self, plan: &mut Plan) -> Result<(), Error> {
-        let old = self.oldest.is_some_and(|oldest| oldest.elapsed() >= SLICE_AGE);
+    /// Commits a full slice, or a smaller one whose chunks have waited for a long time, because uncommitted
+    /// chunks depend on their lease.
+    async fn commit_due_slice(&mut self, plan: &mut Plan) -> Result<(), Error> {
+        let old = self
+            .oldest
+            .is_some_and(|oldest| oldest.elapsed() >= SLICE_AGE_MAX);
         let ready = self.ready();
         if ready >= CHUNKS_PER_SLICE || (old && ready > 0) {
             self.commit(plan, ready.min(CHUNKS_PER_SLICE)).await?;
         } else if old {
-            // The chunk before them is still in flight: look again later.
+            // An earlier chunk is still in flight, so check again later.
             self.oldest = Some(Instant::now());
         }
         Ok(())
@@ -405,7 +414,7 @@ impl<'a> Long<'a> {
         Ok(())
     }
 
-    /// Chunks stored without a gap from the first that is not committed.
+    /// Returns the number of consecutive stored chunks, starting at the first uncommitted one.
     fn ready(&self) -> usize {
         let gapless = |(at, index): &(u32, &u32)| **index == self.committed + at;
         (0..).zip(self.stored.keys()).take_while(gapless).count()
@@ -423,7 +432,7 @@ impl<'a> Long<'a> {
         self.abandon.building();
         // The chunks in flight must keep running. One that is admitted to a link and then not sent blocks that link for
         // all uploads, and makes its vendor look stalled.
-        let mut arrivals = Vec::new();
+        let mut finished_chunks = Vec::new();
         let mut committing = Box::pin(commit_slice(self.engine, plan, self.committed, chunks));
         loop {
             tokio::select! {
@@ -432,12 +441,14 @@ impl<'a> Long<'a> {
                     result?;
                     break;
                 }
-                Some(arrived) = self.in_flight.next() => arrivals.push(arrived),
+                Some(finished) = self.in_flight.next() => finished_chunks.push(finished),
             }
         }
         self.committed += committed;
         self.oldest = (!self.stored.is_empty()).then(Instant::now);
-        arrivals.into_iter().try_for_each(|arrived| self.arrived(arrived))
+        finished_chunks
+            .into_iter()
+            .try_for_each(|finished| self.chunk_finished(finished))
     }
 
     fn content(&mut self, plaintext_bytes: u64) -> Content {
@@ -449,28 +460,29 @@ impl<'a> Long<'a> {
     }
 }
 
-/// How long a body may take to fill its chunk; stands still while it is not waited for.
+/// Limits the time that a client may take to fill a chunk. The timer runs only while the gateway waits for
+/// the body.
 #[derive(Debug)]
-struct Rate {
-    left: Duration,
+struct BodyTimer {
+    remaining: Duration,
     since: Option<Instant>,
     /// Set for a server-side copy, which may take any time.
     is_unlimited: bool,
 }
 
-/// A budget, and what a body was admitted with.
-type Held<'a> = (&'a Budget, &'a Reservation);
+/// The upload memory budget, and the body's reservation in it.
+type AdmittedMemory<'a> = (&'a Budget, &'a Reservation);
 
-impl Rate {
+impl BodyTimer {
     fn begin(bytes: u64) -> Self {
         Self {
-            left: BODY_IDLE + Duration::from_secs(bytes / BODY_BYTES_PER_S_MIN),
+            remaining: BODY_IDLE_TIMEOUT + Duration::from_secs(bytes / BODY_BYTES_PER_S_MIN),
             since: Some(Instant::now()),
             is_unlimited: false,
         }
     }
 
-    /// The limit for the next `bytes` of an upload of type `U`.
+    /// Creates the timer for the next `bytes` of an upload of type `U`.
     fn of<U: Upload>(bytes: u64) -> Self {
         Self {
             is_unlimited: U::IS_SERVER_SIDE_COPY,
@@ -478,58 +490,65 @@ impl Rate {
         }
     }
 
-    /// Waits for bytes of the body as long as it may.
-    async fn watch<T>(&mut self, held: Held<'_>, next: impl Future<Output = T>) -> Result<T, Error> {
+    /// Waits for `next`, and fails if the client is too slow.
+    async fn watch<T>(
+        &mut self,
+        memory: AdmittedMemory<'_>,
+        next: impl Future<Output = T>,
+    ) -> Result<T, Error> {
         let mut next = std::pin::pin!(next);
         self.resume();
         loop {
-            if let Ok(bytes) = tokio::time::timeout_at(self.look(), &mut next).await {
+            if let Ok(bytes) = tokio::time::timeout_at(self.next_check(), &mut next).await {
                 self.pause();
                 return Ok(bytes);
             }
-            self.check(held)?;
+            self.check(memory)?;
         }
     }
 
-    /// When [`Rate::check`] is due, unless bytes come before.
-    fn look(&self) -> Instant {
+    /// Returns when [`BodyTimer::check`] is next due, unless bytes arrive first.
+    fn next_check(&self) -> Instant {
         let now = Instant::now();
         if self.is_unlimited {
-            return now + BODY_IDLE;
+            return now + BODY_IDLE_TIMEOUT;
         }
-        let pressed = self.since.unwrap_or(now) + BODY_IDLE_PRESSED;
-        let look = if now < pressed {
-            pressed
+        let idle_at = self.since.unwrap_or(now) + BODY_IDLE_TIMEOUT_UNDER_PRESSURE;
+        let next_check = if now < idle_at {
+            idle_at
         } else {
-            now + PRESSURE_LOOK
+            now + PRESSURE_POLL_INTERVAL
         };
-        look.min(self.until())
+        next_check.min(self.deadline())
     }
 
-    /// Whether the body loses its place: it is too late, or it sends nothing while others wait for its memory.
-    fn check(&self, (memory, reservation): Held<'_>) -> Result<(), Error> {
+    /// Fails if the body has missed its deadline, or is idle while other uploads wait for its memory.
+    fn check(&self, (memory, reservation): AdmittedMemory<'_>) -> Result<(), Error> {
         if self.is_unlimited {
             return Ok(());
         }
         let now = Instant::now();
-        if now >= self.until() {
+        if now >= self.deadline() {
             return Err(Error::SlowBody);
         }
-        let idle = self.since.is_some_and(|since| now >= since + BODY_IDLE_PRESSED);
-        if idle && memory.must_give_way(reservation) {
-            return Err(Error::SlowDown("the body paused while others waited for memory"));
+        let idle = self
+            .since
+            .is_some_and(|since| now >= since + BODY_IDLE_TIMEOUT_UNDER_PRESSURE);
+        if idle && memory.must_yield(reservation) {
+            return Err(Error::SlowDown(
+                "the client stopped sending the body while other uploads were waiting for memory",
+            ));
         }
         Ok(())
     }
 
-    /// When it is too late.
-    fn until(&self) -> Instant {
-        self.since.unwrap_or_else(Instant::now) + self.left.min(BODY_IDLE)
+    fn deadline(&self) -> Instant {
+        self.since.unwrap_or_else(Instant::now) + self.remaining.min(BODY_IDLE_TIMEOUT)
     }
 
     fn pause(&mut self) {
         if let Some(since) = self.since.take() {
-            self.left = self.left.saturating_sub(since.elapsed());
+            self.remaining = self.remaining.saturating_sub(since.elapsed());
         }
     }
 

@@ -1,4 +1,5 @@
-//! First step of a PUT: which class, which session, which blob, and memory for one chunk.
+//! The first step of a write: look up the class, choose the session, allocate the blob, and reserve memory
+//! for one chunk.
 
 use crate::cluster::leases::{LeasePool, ReservationKey};
 use crate::cluster::session::Session;
@@ -14,60 +15,59 @@ use ullage_model::namespace::rows::WrappedKey;
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_model::units::stored_bytes;
 
-/// What is known of a body before its first byte.
+/// The parameters of a write that are known before its first byte.
 #[derive(Clone, Debug)]
 pub struct PutRequest {
-    /// Name of the class asked for.
+    /// The name of the requested class.
     pub class: String,
-    /// Plaintext bytes announced, if they were.
+    /// The declared plaintext size, if any.
     pub bytes: Option<u64>,
-    /// The reservation in whose room it is stored, if any.
-    pub reserved: Option<Under>,
+    /// The reservation to take space from, if any.
+    pub reserved: Option<ReservationUse>,
     /// For tracing only.
     pub request_id: u64,
 }
 
-/// The reservation in whose room a body is stored.
+/// The reservation that a body takes its space from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Under {
-    /// Which, and for whom.
+pub struct ReservationUse {
+    /// The reservation and its user.
     pub reserved: ReservationKey,
-    /// The request itself names it. Else it was named before, and what can be used no more is no obstacle: anybody's room will do.
-    pub is_named: bool,
+    /// Whether this request names the reservation itself. Otherwise it was named earlier, and the write falls
+    /// back to general space if the reservation has become unusable.
+    pub is_explicit: bool,
 }
 
-/// A body that may begin: everything it needs to make progress is reserved.
+/// A write that is ready to start. Everything that it needs to make progress has been reserved.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The session it is stored under.
     pub session: Arc<Session>,
-    /// Where its room is taken from.
-    pub rooms: Arc<LeasePool>,
-    /// Whether anybody's room will do where a reservation cannot be used.
-    pub may_leave: bool,
-    /// The class's row; replaced when the class changes under the upload.
+    /// The leases that it takes space from.
+    pub lease_pool: Arc<LeasePool>,
+    /// Whether it may fall back to general space if the reservation is unusable.
+    pub may_fall_back: bool,
+    /// Replaced if the class changes during the upload.
     pub class: Arc<ClassRow>,
-    /// The blob.
     pub blob: BlobId,
-    /// The blob's key as it is to be stored.
+    /// The blob's key, wrapped as it will be stored.
     pub key: WrappedKey,
-    /// The same, wrapped by the KEK alone.
+    /// The blob's key, wrapped only by the KEK.
     data_key: WrappedKey,
-    /// Plaintext bytes up to which it is inlined; 0 = not at all.
+    /// The largest plaintext size that is stored inline; 0 disables inlining.
     pub inline_bytes: u64,
     /// For tracing only.
     pub request_id: u64,
-    /// Plaintext bytes announced.
+    /// The declared plaintext size.
     pub announced: Option<u64>,
     reservation: Arc<Reservation>,
 }
 
 impl Plan {
-    /// Plans a body; `may_inline` says whether its kind can be kept in the FAT itself.
+    /// Plans a write. `may_inline` says whether this kind of body can be stored inline in the FAT.
     ///
     /// # Errors
-    /// When there is no such class, no session, or no memory.
-    pub async fn make(
+    /// If the class does not exist, no session can be opened, or no memory is available.
+    pub async fn new(
         engine: &Engine,
         request: &PutRequest,
         may_inline: bool,
@@ -89,13 +89,13 @@ impl Plan {
         let needed = request.bytes.unwrap_or(u64::MAX).min(class.chunk_bytes);
         let reservation = Arc::new(engine.upload_memory.admit(needed).await?);
         let (blob_key, key) = session.new_blob();
-        let rooms = match request.reserved {
-            Some(under) => session.reserved.get_or_create(under.reserved),
+        let lease_pool = match request.reserved {
+            Some(usage) => session.reserved.get_or_create(usage.reserved),
             None => Arc::clone(&session.lease_pool),
         };
         let plan = Self {
-            rooms,
-            may_leave: request.reserved.is_some_and(|under| !under.is_named),
+            lease_pool,
+            may_fall_back: request.reserved.is_some_and(|usage| !usage.is_explicit),
             class: Arc::clone(class),
             blob: blob_key.blob(),
             data_key: key.clone(),
@@ -110,7 +110,8 @@ impl Plan {
         Ok((plan, chunker))
     }
 
-    /// Wraps the blob's key for its object. That is done last, as the bucket's default or the KEK may change under a body.
+    /// Wraps the blob's key for its object. This is done last, because the bucket's default encryption or the
+    /// KEK may change during the upload.
     pub(super) fn wrap_key(&mut self, engine: &Engine, object: Option<&ObjectKey>) -> Result<(), Error> {
         let context = &engine.context;
         self.key = context
@@ -119,22 +120,23 @@ impl Plan {
         Ok(())
     }
 
-    /// The same outside of the reservation, if the body may leave it for this `error`: it has ended, or is another user's. One that is
-    /// only used up or short it may not leave: its owner is to know.
+    /// Returns the same plan with general space, if `error` allows that fallback: the reservation has ended
+    /// or belongs to another user. There is no fallback if the reservation is merely used up or too small,
+    /// because its owner must be made aware of that.
     #[must_use]
-    pub fn elsewhere(&self, error: &Error) -> Option<Self> {
+    pub fn without_reservation(&self, error: &Error) -> Option<Self> {
         let Error::Rejected(Rejection::Reservation { problem, .. }) = error else {
             return None;
         };
         let must_stay = matches!(problem, ReservationProblem::UsedUp | ReservationProblem::Short);
-        (self.may_leave && !must_stay).then(|| Self {
-            rooms: Arc::clone(&self.session.lease_pool),
-            may_leave: false,
+        (self.may_fall_back && !must_stay).then(|| Self {
+            lease_pool: Arc::clone(&self.session.lease_pool),
+            may_fall_back: false,
             ..self.clone()
         })
     }
 
-    /// Plaintext bytes that the next chunk can have at most, `sent` bytes into the body.
+    /// Returns the maximum plaintext size of the next chunk, after `sent` bytes of the body.
     #[must_use]
     pub fn next_chunk_bytes(&self, chunk_bytes: u64, sent: u64) -> u64 {
         self.announced.map_or(chunk_bytes, |announced| {
@@ -142,35 +144,29 @@ impl Plan {
         })
     }
 
-    /// Refuses a body that is longer than announced.
-    ///
-    /// # Errors
-    /// `Error::BodyLength`.
+    /// Fails with `Error::BodyLength` if the body is longer than declared.
     pub fn check_length(&self, bytes: u64) -> Result<(), Error> {
         match self.announced {
-            Some(announced) if bytes > announced => Err(Error::BodyLength { announced }),
+            Some(announced) if bytes > announced => Err(Error::BodyLength { declared: announced }),
             _ => Ok(()),
         }
     }
 
-    /// Refuses a whole body that is not as long as announced.
-    ///
-    /// # Errors
-    /// `Error::BodyLength`.
-    pub fn check_whole(&self, bytes: u64) -> Result<(), Error> {
+    /// Fails with `Error::BodyLength` if the complete body does not have the declared length.
+    pub fn check_final_length(&self, bytes: u64) -> Result<(), Error> {
         match self.announced {
-            Some(announced) if bytes != announced => Err(Error::BodyLength { announced }),
+            Some(announced) if bytes != announced => Err(Error::BodyLength { declared: announced }),
             _ => Ok(()),
         }
     }
 
-    /// Capacity of a buffer for a chunk of `plaintext_bytes`.
+    /// Returns the buffer capacity for a chunk of `plaintext_bytes`.
     #[must_use]
     pub fn capacity(plaintext_bytes: u64) -> usize {
         usize::try_from(stored_bytes(plaintext_bytes)).unwrap_or(usize::MAX)
     }
 
-    /// The memory this body was admitted with.
+    /// Returns the memory that this body was admitted with.
     #[must_use]
     pub fn reservation(&self) -> Arc<Reservation> {
         Arc::clone(&self.reservation)

@@ -19,14 +19,14 @@ use crate::cluster::paths::{Direction, Ranking, TransferSample};
 use crate::data::chunker::SealedChunk;
 use crate::data::engine::Engine;
 use crate::data::put::chain;
-use crate::data::put::choose::{Placed, Wanted, place, take_room};
+use crate::data::put::choose::{CopiesNeeded, PlacedChunk, place, place_chunk};
 use crate::data::put::grace::{Grace, is_quorum};
-use crate::data::put::leg::{Event, Events, Leg};
 use crate::data::put::plan::Plan;
 use crate::data::put::selection_record::SelectionInput;
+use crate::data::put::transfer::{Event, Events, WriteTransfer};
 use crate::data::put::validate::{ReceiptFault, SentCopy, ValidatedChunk, ValidatedCopy, validate};
 use crate::error::Error;
-use crate::limits::{CHUNK_RESTARTS, RESENDS_PER_CHUNK, RESTART_PAUSE};
+use crate::limits::{CHUNK_RESTART_DELAY, CHUNK_RESTARTS, RESENDS_PER_CHUNK};
 use futures::StreamExt as _;
 use futures::stream::SelectAll;
 use std::time::Duration;
@@ -41,7 +41,11 @@ use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, Hop, HopReport, Signed
 /// Fails if the class has no space, or if vendors keep failing after all retries.
 pub async fn send(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> Result<ValidatedChunk, Error> {
     let mut sent = send_as_planned(engine, plan, chunk).await;
-    if let Some(fallback) = sent.as_ref().err().and_then(|error| plan.elsewhere(error)) {
+    if let Some(fallback) = sent
+        .as_ref()
+        .err()
+        .and_then(|error| plan.without_reservation(error))
+    {
         sent = send_as_planned(engine, &fallback, chunk).await;
     }
     let metrics = &engine.context.metrics;
@@ -56,7 +60,7 @@ async fn send_as_planned(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> R
     let digest = chunk.digest();
     let mut restarts = 0;
     loop {
-        let probed = take_room(engine, plan, chunk.plaintext_bytes).await?;
+        let probed = place_chunk(engine, plan, chunk.plaintext_bytes).await?;
         let mut sender = ChunkSender::new(engine, plan, chunk, digest, probed.chunk);
         let error = match sender.run(probed, restarts > 0).await {
             Ok(validated) => return Ok(validated),
@@ -69,7 +73,7 @@ async fn send_as_planned(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> R
             return Err(error);
         }
         tracing::debug!(blob = %plan.blob, index = chunk.index, %error, "resending chunk under a new ID");
-        tokio::time::sleep(RESTART_PAUSE).await;
+        tokio::time::sleep(CHUNK_RESTART_DELAY).await;
     }
 }
 
@@ -83,7 +87,7 @@ struct ChunkSender<'a> {
     pending: Vec<PendingCopy>,
     validated: Vec<ValidatedCopy>,
     tried: Vec<VendorId>,
-    transfers: Vec<Leg>,
+    transfers: Vec<WriteTransfer>,
     transfers_started: usize,
     events: SelectAll<Events>,
     resends: usize,
@@ -135,7 +139,7 @@ impl<'a> ChunkSender<'a> {
         }
     }
 
-    async fn run(&mut self, probed: Placed, direct: bool) -> Result<ValidatedChunk, Error> {
+    async fn run(&mut self, probed: PlacedChunk, direct: bool) -> Result<ValidatedChunk, Error> {
         self.copies = probed.placements.len();
         self.ranking = probed.ranking;
         let routes = if direct {
@@ -164,7 +168,7 @@ impl<'a> ChunkSender<'a> {
             self.replace_missing().await?;
         }
         if self.copies < self.plan.class.copies as usize {
-            self.engine.context.metrics.chunks_short.inc();
+            self.engine.context.metrics.chunks_under_replicated.inc();
         }
         let note = ChunkNote {
             selection: self.selection(),
@@ -178,7 +182,10 @@ impl<'a> ChunkSender<'a> {
     /// Returns the time until the next transfer is overdue or a grace period ends.
     fn next_timeout(&self) -> Option<Duration> {
         let now = self.now();
-        let due = self.transfers.iter().filter_map(|transfer| transfer.due(now));
+        let due = self
+            .transfers
+            .iter()
+            .filter_map(|transfer| transfer.deadline(now));
         let grace_ends = self
             .pending
             .iter()
@@ -240,7 +247,7 @@ impl<'a> ChunkSender<'a> {
         self.transfers_started += 1;
         let route: Vec<VendorId> = placements.iter().map(|it| it.vendor).collect();
         let bytes = self.chunk.stored.len() as u64;
-        let Some(mut transfer) = Leg::new(&self.engine.context, number, &route, bytes) else {
+        let Some(mut transfer) = WriteTransfer::new(&self.engine.context, number, &route, bytes) else {
             return;
         };
         let now = self.now();
@@ -392,7 +399,7 @@ impl<'a> ChunkSender<'a> {
         match self.send_replacements(missing).await {
             Err(
                 Error::NotStored(_)
-                | Error::VendorsAway(_)
+                | Error::VendorsOffline(_)
                 | Error::Rejected(Rejection::Reservation {
                     problem: ReservationProblem::Short,
                     ..
@@ -443,11 +450,11 @@ impl<'a> ChunkSender<'a> {
             .map(ValidatedCopy::vendor)
             .chain(self.pending.iter().map(|it| it.placement.vendor))
             .collect();
-        let wanted = Wanted {
+        let wanted = CopiesNeeded {
             copies: missing,
-            least: missing,
+            write_quorum: missing,
             tried: &self.tried,
-            kept: &kept,
+            holders: &kept,
         };
         let (placements, _) = place(self.engine, self.plan, self.chunk.plaintext_bytes, wanted)
             .await
@@ -455,7 +462,7 @@ impl<'a> ChunkSender<'a> {
                 match error {
                     // No suitable vendor has space for this copy, but a new placement of the whole chunk may
                     // still succeed.
-                    Error::NoRoom(_) | Error::NotStored(_) => Error::NotStored(self.last_fault.clone()),
+                    Error::NoSpace(_) | Error::NotStored(_) => Error::NotStored(self.last_fault.clone()),
                     error => error,
                 }
             })?;

@@ -34,7 +34,7 @@ impl SettingsCache {
             self.account_quotas.put(&name, lookup, row, 0);
             return Ok(shortage(&row));
         }
-        Err(Error::UnexpectedAnswer("get account quota"))
+        Err(Error::UnexpectedResponse("get account quota"))
     }
 
     /// Invalidates all cached account quotas after one was changed.

@@ -87,7 +87,7 @@ impl SettingsCache {
         let IdentityResponse::Accounts(mut found) =
             self.query_identities(IdentityQuery::Accounts(Some(name))).await?
         else {
-            return Err(Error::UnexpectedAnswer("get account"));
+            return Err(Error::UnexpectedResponse("get account"));
         };
         Ok(found.pop().map(|row| self.accounts.put(&key, lookup, row, 0)))
     }
@@ -109,7 +109,7 @@ impl SettingsCache {
     async fn signer(&self, access_key: &str) -> Result<Option<(WrappedKey, Box<Rights>)>, Error> {
         let query = Query::AccessKey(access_key.to_owned());
         let QueryResponse::AccessKey(found) = self.keeper.session().query(query).await?.answer else {
-            return Err(Error::UnexpectedAnswer("get access key"));
+            return Err(Error::UnexpectedResponse("get access key"));
         };
         if found
             .as_ref()
@@ -122,7 +122,7 @@ impl SettingsCache {
             .await?
         {
             IdentityResponse::Signer(found) => Ok(found),
-            _ => Err(Error::UnexpectedAnswer("get signer of access key")),
+            _ => Err(Error::UnexpectedResponse("get signer of access key")),
         }
     }
 
@@ -131,7 +131,7 @@ impl SettingsCache {
         self.token_holders.remove(access_key);
         let query = IdentityQuery::Rights(token.terms.principal, token.terms.managed.clone());
         let IdentityResponse::Rights(rights) = self.query_identities(query).await? else {
-            return Err(Error::UnexpectedAnswer("get session permissions"));
+            return Err(Error::UnexpectedResponse("get session permissions"));
         };
         let rights = rights.ok_or(Rejection::NoSuchAccessKey)?;
         // Check the parent key after reading the permissions, so that a later deletion of the key makes their
@@ -150,7 +150,7 @@ impl SettingsCache {
     async fn query_identities(&self, query: IdentityQuery) -> Result<IdentityResponse, Error> {
         match self.keeper.session().query(Query::Identity(query)).await?.answer {
             QueryResponse::Identity(response) => Ok(*response),
-            _ => Err(Error::UnexpectedAnswer("identity query")),
+            _ => Err(Error::UnexpectedResponse("identity query")),
         }
     }
 }

@@ -22,8 +22,8 @@ impl Store {
             access,
         };
         let set = self.submit(command, Some((actor, bucket))).await;
-        self.engine.directory.invalidate(actor.user, bucket.bucket);
-        expect_answer!(set?, Reply::Done => (), "set bucket access")
+        self.engine.settings.invalidate(actor.user, bucket.bucket);
+        expect_response!(set?, Reply::Done => (), "set bucket access")
     }
 
     /// Sets the canned ACL of an object or one of its versions, provided that it still matches `seen`.
@@ -44,6 +44,6 @@ impl Store {
             acl,
         };
         let reply = self.submit(command, Some((actor, bucket))).await?;
-        expect_answer!(reply, Reply::Changed { name, .. } => name, "set object ACL")
+        expect_response!(reply, Reply::Changed { name, .. } => name, "set object ACL")
     }
 }

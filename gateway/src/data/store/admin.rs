@@ -22,7 +22,7 @@ impl Store {
             return Ok(Prices::default());
         }
         let response = Box::pin(self.query(Query::Prices)).await?;
-        expect_answer!(response, QueryResponse::Prices(prices) => prices, "prices")
+        expect_response!(response, QueryResponse::Prices(prices) => prices, "prices")
     }
 
     /// Changes a price or a class. This gateway applies the change immediately, and others at their next
@@ -31,7 +31,7 @@ impl Store {
     /// # Errors
     /// Rejected below the required format level.
     pub async fn administer(&self, command: AdminCommand) -> Result<(), Error> {
-        expect_answer!(self.submit_admin(command).await?, Reply::Done => (), "admin command")?;
+        expect_response!(self.submit_admin(command).await?, Reply::Done => (), "admin command")?;
         Box::pin(self.refresh()).await
     }
 
@@ -44,7 +44,7 @@ impl Store {
             let reply = self
                 .submit_admin(AdminCommand::DeleteClass(name.to_owned()))
                 .await?;
-            if !expect_answer!(reply, Reply::Progress { more } => more, "delete class")? {
+            if !expect_response!(reply, Reply::Progress { more } => more, "delete class")? {
                 Box::pin(self.refresh()).await?;
                 return Ok(true);
             }
@@ -53,14 +53,14 @@ impl Store {
     }
 
     /// Deletes a user. Other gateways reject its writes immediately, and its reads within
-    /// [`crate::limits::SETTINGS_KEPT`].
+    /// [`crate::limits::SETTINGS_CACHE_TTL`].
     ///
     /// # Errors
     /// The same as [`Store::administer`].
     pub async fn delete_user(&self, user: UserId) -> Result<(), Error> {
         let reply = self.submit_admin(AdminCommand::DeleteUser(user)).await;
-        self.engine.directory.invalidate_user(user);
-        expect_answer!(reply?, Reply::Done => (), "delete user")
+        self.engine.settings.invalidate_user(user);
+        expect_response!(reply?, Reply::Done => (), "delete user")
     }
 
     async fn submit_admin(&self, command: AdminCommand) -> Result<Reply, Error> {

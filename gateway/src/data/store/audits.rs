@@ -15,6 +15,6 @@ impl Store {
             return Ok(Vec::new());
         }
         let response = self.query(Query::Standings).await?;
-        expect_answer!(response, QueryResponse::Standings(rows) => rows, "audits")
+        expect_response!(response, QueryResponse::Standings(rows) => rows, "audits")
     }
 }

@@ -146,7 +146,7 @@ impl Store {
         });
         match self.submit(command, Some((actor, bucket))).await? {
             Reply::Done => Ok(()),
-            _ => Err(Error::UnexpectedAnswer("check out object")),
+            _ => Err(Error::UnexpectedResponse("check out object")),
         }
     }
 
@@ -158,7 +158,7 @@ impl Store {
         after: Option<u64>,
     ) -> Result<Option<Box<CheckoutPage>>, Error> {
         let response = self.query(Query::Checkout { id, after }).await?;
-        expect_answer!(response, QueryResponse::Checkout(found) => found, "get checkout")
+        expect_response!(response, QueryResponse::Checkout(found) => found, "get checkout")
     }
 
     /// Returns the cluster's ID. Fails if the gateway has no session.
@@ -194,7 +194,7 @@ impl Store {
         };
         Ok(match tokio::time::timeout(RECHECK_TIMEOUT, read).await {
             Ok(Ok(_) | Err(ChunkRejection::CopyDamaged(_))) => {
-                context.metrics.erased_served.inc();
+                context.metrics.deleted_copies_served.inc();
                 let name = &info.row.name;
                 tracing::error!(%vendor, name, %copy, "vendor still has a copy that it signed a deletion receipt for");
                 DeletionRecheck::StillPresent

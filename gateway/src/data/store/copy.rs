@@ -64,7 +64,7 @@ impl Store {
         });
         let copied = self.submit(command, Some((actor, target))).await;
         if copied == Err(Error::StaleSettings) {
-            self.engine.directory.invalidate(actor.user, source.bucket);
+            self.engine.settings.invalidate(actor.user, source.bucket);
         }
         match copied? {
             Reply::Stored {
@@ -75,7 +75,7 @@ impl Store {
                 checksum,
                 modified,
             }),
-            _ => Err(Error::UnexpectedAnswer("copy object")),
+            _ => Err(Error::UnexpectedResponse("copy object")),
         }
     }
 }

@@ -35,8 +35,8 @@ impl Store {
         let bucket = bucket_ref(row);
         let command = SessionCommand::DeleteBucket { actor, bucket };
         let deleted = self.submit(command, Some((actor, bucket))).await;
-        self.engine.directory.invalidate(actor.user, bucket.bucket);
-        expect_answer!(deleted?, Reply::Done => (), "delete bucket")
+        self.engine.settings.invalidate(actor.user, bucket.bucket);
+        expect_response!(deleted?, Reply::Done => (), "delete bucket")
     }
 
     async fn has_versions(&self, bucket: &BucketRow) -> Result<bool, Error> {

@@ -1,7 +1,7 @@
 //! Renames objects and appends to them.
 
 use super::Store;
-use crate::data::put::finalize::{Finish, ObjectFinish, Stored};
+use crate::data::put::finalize::{Finish, ObjectFinish, StoredObject};
 use crate::error::Error;
 use ullage_model::checksum::Checksum;
 use ullage_model::cluster_time::WallTime;
@@ -19,7 +19,7 @@ impl Store {
     pub async fn rename(&self, rename: Rename) -> Result<(), Error> {
         let settings = (rename.actor, rename.bucket);
         let command = SessionCommand::Edit(Box::new(EditCommand::Rename(Box::new(rename))));
-        expect_answer!(self.submit(command, Some(settings)).await?, Reply::Done => (), "rename")
+        expect_response!(self.submit(command, Some(settings)).await?, Reply::Done => (), "rename")
     }
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct AppendFinish {
 }
 
 impl Finish for AppendFinish {
-    type Done = Stored;
+    type Output = StoredObject;
     const MAY_INLINE: bool = false;
 
     fn command(&self, class: &str, random: u64, now: WallTime, body: Body) -> SessionCommand {
@@ -48,7 +48,7 @@ impl Finish for AppendFinish {
         self.whole.settings()
     }
 
-    fn done(&self, reply: Reply, bytes: u64, now: WallTime) -> Result<Stored, Error> {
-        self.whole.done(reply, bytes, now)
+    fn output(&self, reply: Reply, bytes: u64, now: WallTime) -> Result<StoredObject, Error> {
+        self.whole.output(reply, bytes, now)
     }
 }

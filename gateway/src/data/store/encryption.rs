@@ -2,7 +2,7 @@
 
 use super::Store;
 use crate::cluster::kek_rotation;
-use crate::data::object_keys::{open_by_kms, usable};
+use crate::data::object_keys::{unwrap_if_enabled, unwrap_with_kms};
 use crate::error::Error;
 use crate::kek::ObjectKey;
 use ullage_model::command::SessionCommand;
@@ -64,7 +64,7 @@ pub struct ResolvedKmsKey {
 impl Store {
     /// Generates a key for a new object.
     pub(crate) fn new_object_key(&self) -> ObjectKey {
-        ObjectKey::fresh(&*self.engine.context.random)
+        ObjectKey::generate(&*self.engine.context.random)
     }
 
     /// Sets up the encryption of a new SSE-C object.
@@ -81,14 +81,14 @@ impl Store {
         key: &ObjectKey,
         context: &str,
     ) -> Result<bytes::Bytes, Error> {
-        let version = usable(&self.engine.context.kek, &found.key, &found.material)?;
+        let version = unwrap_if_enabled(&self.engine.context.kek, &found.key, &found.material)?;
         Ok(version.wrap(key, context, &*self.engine.context.random))
     }
 
     /// Unwraps the object key of an SSE-KMS object. Fails with `KeyDisabled` if its KMS key is disabled.
     pub(crate) async fn unwrap_with_kms(&self, kms: &KmsEncryption) -> Result<ObjectKey, Error> {
         let session = self.engine.keeper.live_session().await?;
-        open_by_kms(&self.engine.context.kek, &session, kms).await
+        unwrap_with_kms(&self.engine.context.kek, &session, kms).await
     }
 
     /// Switches a version to another KMS key, and returns the version's name.
@@ -101,7 +101,7 @@ impl Store {
         let reply = self
             .submit(SessionCommand::Encryption(Box::new(command)), settings)
             .await?;
-        expect_answer!(reply, Reply::Changed { name, .. } => name, "update object encryption")
+        expect_response!(reply, Reply::Changed { name, .. } => name, "update object encryption")
     }
 
     /// Looks up a KMS key by name.
@@ -109,7 +109,7 @@ impl Store {
         let response = self
             .query_encryption(EncryptionQuery::Key(name.clone(), None))
             .await?;
-        let found = expect_answer!(response, EncryptionResponse::Key(found) => found, "get KMS key")?;
+        let found = expect_response!(response, EncryptionResponse::Key(found) => found, "get KMS key")?;
         Ok(found.map(|(key, material)| ResolvedKmsKey { key, material }))
     }
 
@@ -133,7 +133,7 @@ impl Store {
 
     pub(crate) async fn kms_keys(&self) -> Result<Vec<KmsKey>, Error> {
         let response = self.query_encryption(EncryptionQuery::Keys).await?;
-        expect_answer!(response, EncryptionResponse::Keys(keys) => keys, "list KMS keys")
+        expect_response!(response, EncryptionResponse::Keys(keys) => keys, "list KMS keys")
     }
 
     pub(crate) async fn create_kms_key(&self, account: AccountId, alias: &str) -> Result<KmsKey, Error> {
@@ -175,7 +175,7 @@ impl Store {
     /// Returns the status of the KEK rotation.
     pub(crate) async fn kek_status(&self) -> Result<KekStatus, Error> {
         let response = self.query_encryption(EncryptionQuery::KekStatus).await?;
-        expect_answer!(response, EncryptionResponse::KekStatus(status) => status, "get KEK status")
+        expect_response!(response, EncryptionResponse::KekStatus(status) => status, "get KEK status")
     }
 
     /// Switches the cluster's KEK to the next key in this gateway's key file. Returns `false` if there is no
@@ -194,7 +194,7 @@ impl Store {
             .any(|(_, next)| next.is_none())
         {
             // A gateway that has just started announces its key in its next round.
-            tokio::time::sleep(2 * crate::limits::UPKEEP_EVERY).await;
+            tokio::time::sleep(2 * crate::limits::SESSION_MAINTENANCE_INTERVAL).await;
         }
         self.submit_encryption(EncryptionCommand::SwitchKek(switch))
             .await?;
@@ -213,7 +213,7 @@ impl Store {
             .query_encryption(EncryptionQuery::ToRewrap(before.kek, cursor))
             .await?;
         let page =
-            expect_answer!(response, EncryptionResponse::ToRewrap(page) => page, "list keys to rewrap")?;
+            expect_response!(response, EncryptionResponse::ToRewrap(page) => page, "list keys to rewrap")?;
         let mut result = RewrappedPage {
             before,
             rows: Vec::new(),
@@ -245,13 +245,13 @@ impl Store {
 
     async fn query_encryption(&self, query: EncryptionQuery) -> Result<EncryptionResponse, Error> {
         let response = self.query(Query::Encryption(query)).await?;
-        expect_answer!(response, QueryResponse::Encryption(response) => *response, "encryption query")
+        expect_response!(response, QueryResponse::Encryption(response) => *response, "encryption query")
     }
 
     async fn submit_encryption(&self, command: EncryptionCommand) -> Result<(), Error> {
         let reply = self
             .submit(SessionCommand::Encryption(Box::new(command)), None)
             .await?;
-        expect_answer!(reply, Reply::Done => (), "encryption command")
+        expect_response!(reply, Reply::Done => (), "encryption command")
     }
 }

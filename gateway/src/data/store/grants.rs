@@ -45,11 +45,11 @@ impl Bucket {
 impl Store {
     /// Creates a bucket with all its initial settings.
     pub(crate) async fn create_bucket_with(&self, new: NewBucket) -> Result<BucketId, Error> {
-        self.engine.directory.invalidate_bucket(&new.name);
+        self.engine.settings.invalidate_bucket(&new.name);
         let actor = new.actor;
         let command = SessionCommand::Grants(Box::new(GrantsCommand::CreateBucket(new)));
         let reply = self.submit_as(command, actor).await?;
-        expect_answer!(reply, Reply::Bucket(bucket) => bucket, "create bucket")
+        expect_response!(reply, Reply::Bucket(bucket) => bucket, "create bucket")
     }
 
     /// Changes a bucket's access settings. Requires format level 6 only if `grants` change.
@@ -106,8 +106,8 @@ impl Store {
 
     async fn change_grants(&self, actor: Actor, of: &Bucket, command: GrantsCommand) -> Result<(), Error> {
         let result = self.submit(SessionCommand::Grants(Box::new(command)), None).await;
-        self.engine.directory.invalidate(actor.user, of.bucket);
-        expect_answer!(result?, Reply::Done => (), "set bucket access")
+        self.engine.settings.invalidate(actor.user, of.bucket);
+        expect_response!(result?, Reply::Done => (), "set bucket access")
     }
 
     /// Replaces a version's access control list, and returns the version's name.
@@ -118,7 +118,7 @@ impl Store {
         let settings = Some((change.actor, change.bucket));
         let command = SessionCommand::Grants(Box::new(GrantsCommand::SetObject(change)));
         let reply = self.submit(command, settings).await?;
-        expect_answer!(reply, Reply::Changed { name, .. } => name, "set object ACL")
+        expect_response!(reply, Reply::Changed { name, .. } => name, "set object ACL")
     }
 
     /// Sets or deletes the public access block of an account.
@@ -136,14 +136,14 @@ impl Store {
         let result = self
             .submit_as(SessionCommand::Grants(Box::new(command)), actor)
             .await;
-        self.engine.directory.invalidate_buckets_of(account);
-        expect_answer!(result?, Reply::Done => (), "set account public access block")
+        self.engine.settings.invalidate_buckets_of(account);
+        expect_response!(result?, Reply::Done => (), "set account public access block")
     }
 
     /// Returns the public access block of an account.
     pub(crate) async fn account_block(&self, account: AccountId) -> Result<Option<PublicAccessBlock>, Error> {
         let response = self.query_grants(GrantsQuery::AccountBlock(account)).await?;
-        expect_answer!(response, GrantsResponse::AccountBlock(block) => block, "get account public access block")
+        expect_response!(response, GrantsResponse::AccountBlock(block) => block, "get account public access block")
     }
 
     /// Like [`Store::buckets`], but returns only the buckets of one account.
@@ -162,7 +162,7 @@ impl Store {
                 limit,
             };
             let response = self.query_grants(query).await?;
-            return expect_answer!(response, GrantsResponse::Buckets(rows, more) => (rows, more), "buckets");
+            return expect_response!(response, GrantsResponse::Buckets(rows, more) => (rows, more), "buckets");
         }
         // The first account's buckets have no index of their own, so scan all buckets in pages of growing
         // size and skip those of other accounts.
@@ -190,7 +190,7 @@ impl Store {
         for batch in versions.chunks(OWNERS_PER_QUERY) {
             let query = GrantsQuery::Owners(bucket, batch.to_vec());
             let GrantsResponse::Owners(found) = self.query_grants(query).await? else {
-                return Err(Error::UnexpectedAnswer("owners"));
+                return Err(Error::UnexpectedResponse("owners"));
             };
             owners.extend(found);
         }
@@ -200,11 +200,11 @@ impl Store {
     /// Returns whether a user with this ID exists.
     pub(crate) async fn has_user_id(&self, user: UserId) -> Result<bool, Error> {
         let response = self.query_grants(GrantsQuery::HasUser(user)).await?;
-        expect_answer!(response, GrantsResponse::HasUser(exists) => exists, "check user ID")
+        expect_response!(response, GrantsResponse::HasUser(exists) => exists, "check user ID")
     }
 
     async fn query_grants(&self, query: GrantsQuery) -> Result<GrantsResponse, Error> {
         let response = self.query(Query::Grants(query)).await?;
-        expect_answer!(response, QueryResponse::Grants(response) => *response, "grants query")
+        expect_response!(response, QueryResponse::Grants(response) => *response, "grants query")
     }
 }

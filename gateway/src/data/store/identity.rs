@@ -37,7 +37,7 @@ impl Store {
         }
         Ok(self
             .engine
-            .directory
+            .settings
             .account(name)
             .await?
             .map(|row| (*row).clone()))
@@ -49,7 +49,7 @@ impl Store {
             return Ok(vec![AccountRow::first()]);
         }
         let response = self.query_identities(IdentityQuery::Accounts(None)).await?;
-        expect_answer!(response, IdentityResponse::Accounts(all) => all, "accounts")
+        expect_response!(response, IdentityResponse::Accounts(all) => all, "accounts")
     }
 
     /// Returns whether an account has a user or role called `name`. Works at every format level.
@@ -61,7 +61,7 @@ impl Store {
                 .is_some_and(|it| it.row.name == name));
         }
         Ok((account, kind) == (AccountId::FIRST, Kind::User)
-            && self.without_user(vec![name.to_owned()]).await?.is_empty())
+            && self.unknown_user_names(vec![name.to_owned()]).await?.is_empty())
     }
 
     /// Looks up an entity by name, bypassing the cache. See [`Store::query_identities`] for errors.
@@ -74,13 +74,13 @@ impl Store {
         let response = self
             .query_identities(IdentityQuery::Named(account, kind, name.to_owned()))
             .await?;
-        expect_answer!(response, IdentityResponse::Entity(found) => found, "get entity by name")
+        expect_response!(response, IdentityResponse::Entity(found) => found, "get entity by name")
     }
 
     /// Looks up an entity by ID, bypassing the cache. See [`Store::query_identities`] for errors.
     pub async fn entity_by_id(&self, id: UserId) -> Result<Option<Box<Entity>>, Error> {
         let response = self.query_identities(IdentityQuery::ById(id)).await?;
-        expect_answer!(response, IdentityResponse::Entity(found) => found, "get entity by ID")
+        expect_response!(response, IdentityResponse::Entity(found) => found, "get entity by ID")
     }
 
     /// Runs an identity query, bypassing the cache.
@@ -89,11 +89,11 @@ impl Store {
     /// `Rejected(Invalid)` below the required format level.
     pub async fn query_identities(&self, query: IdentityQuery) -> Result<IdentityResponse, Error> {
         let response = Box::pin(self.query(Query::Identity(query))).await?;
-        expect_answer!(response, QueryResponse::Identity(response) => *response, "identity query")
+        expect_response!(response, QueryResponse::Identity(response) => *response, "identity query")
     }
 
     /// Applies an identity change. It takes effect immediately on this gateway and for writes on all
-    /// gateways. Reads on other gateways see it within [`crate::limits::SETTINGS_KEPT`].
+    /// gateways. Reads on other gateways see it within [`crate::limits::SETTINGS_CACHE_TTL`].
     pub async fn change_identities(&self, command: IdentityCommand) -> Result<IdentityReply, Error> {
         let changed = match &command {
             IdentityCommand::DeleteAccount(account) | IdentityCommand::ReplaceRootKey(account, _) => {
@@ -106,14 +106,14 @@ impl Store {
         };
         let result = Box::pin(self.submit(SessionCommand::Identity(Box::new(command)), None)).await;
         if let Some(account) = changed {
-            self.engine.directory.invalidate_account(account);
+            self.engine.settings.invalidate_account(account);
         }
-        expect_answer!(result?, Reply::Identity(reply) => *reply, "identity command")
+        expect_response!(result?, Reply::Identity(reply) => *reply, "identity command")
     }
 
     /// Like [`Store::change_identities`], for a command that creates an identity. Returns the new ID.
     pub async fn create_identity(&self, command: IdentityCommand) -> Result<UserId, Error> {
-        expect_answer!(self.change_identities(command).await?, IdentityReply::Made(id) => id, "create identity")
+        expect_response!(self.change_identities(command).await?, IdentityReply::Made(id) => id, "create identity")
     }
 
     /// Prepares an access key for a command by sealing its secret under the KEK.

@@ -34,7 +34,7 @@ impl Store {
             after,
             limit,
         };
-        expect_answer!(
+        expect_response!(
             self.query(query).await?,
             QueryResponse::Settled { settled, next, open } => LedgerPage { closed: settled, next, open },
             "vendor ledgers"

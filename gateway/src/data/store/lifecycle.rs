@@ -31,8 +31,8 @@ impl Store {
                 Some((actor, bucket)),
             )
             .await;
-        self.engine.directory.invalidate(actor.user, bucket.bucket);
-        expect_answer!(result?, Reply::Done => (), "configure lifecycle rules")
+        self.engine.settings.invalidate(actor.user, bucket.bucket);
+        expect_response!(result?, Reply::Done => (), "configure lifecycle rules")
     }
 
     /// Returns the progress of lifecycle processing, or `None` if no bucket has ever had rules.
@@ -42,7 +42,7 @@ impl Store {
         }
         let response = self.query(Query::Lifecycle(LifecycleQuery::Status)).await?;
         let LifecycleResponse::Status(status) =
-            expect_answer!(response, QueryResponse::Lifecycle(it) => *it, "get lifecycle status")?;
+            expect_response!(response, QueryResponse::Lifecycle(it) => *it, "get lifecycle status")?;
         Ok(status)
     }
 }

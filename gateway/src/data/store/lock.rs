@@ -18,8 +18,8 @@ impl Store {
     ) -> Result<(), Error> {
         let command = SessionCommand::Lock(LockCommand::Configure { actor, bucket, lock });
         let result = self.submit(command, Some((actor, bucket))).await;
-        self.engine.directory.invalidate(actor.user, bucket.bucket);
-        expect_answer!(result?, Reply::Done => (), "configure object lock")
+        self.engine.settings.invalidate(actor.user, bucket.bucket);
+        expect_response!(result?, Reply::Done => (), "configure object lock")
     }
 
     /// Changes the lock of a version, and returns the version's name.
@@ -28,6 +28,6 @@ impl Store {
         let reply = self
             .submit(SessionCommand::Lock(LockCommand::Change(change)), Some(settings))
             .await?;
-        expect_answer!(reply, Reply::Changed { name, .. } => name, "change object lock")
+        expect_response!(reply, Reply::Changed { name, .. } => name, "change object lock")
     }
 }

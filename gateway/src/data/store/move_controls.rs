@@ -14,7 +14,7 @@ impl Store {
             return Ok(MoveControlsRow::default());
         }
         let response = Box::pin(self.query(Query::MoveControls)).await?;
-        expect_answer!(response, QueryResponse::MoveControls(controls) => controls, "get move controls")
+        expect_response!(response, QueryResponse::MoveControls(controls) => controls, "get move controls")
     }
 
     /// Changes one control.

@@ -92,7 +92,7 @@ impl Store {
             },
         };
         let reply = self.submit(command, Some(settings)).await?;
-        expect_answer!(reply, Reply::Upload(upload) => upload, "create upload")
+        expect_response!(reply, Reply::Upload(upload) => upload, "create upload")
     }
 
     /// Returns an upload, with the fields that a cluster at format level `level` provides.
@@ -105,19 +105,19 @@ impl Store {
     ) -> Result<Option<UploadRow>, Error> {
         if level < RESERVATION_LEVEL {
             let response = self.query(Query::Upload { bucket, key, upload }).await?;
-            return expect_answer!(response, QueryResponse::Upload(row) => row.map(UploadRow::from), "get upload");
+            return expect_response!(response, QueryResponse::Upload(row) => row.map(UploadRow::from), "get upload");
         }
         let response = self.query(Query::WholeUpload { bucket, key, upload }).await?;
-        expect_answer!(response, QueryResponse::WholeUpload(row) => row, "get upload")
+        expect_response!(response, QueryResponse::WholeUpload(row) => row, "get upload")
     }
 
     /// Returns a page of a bucket's incomplete uploads. If the page is empty, this can fail like
     /// [`Store::head`].
     pub async fn uploads(&self, bucket: &BucketRow, request: UploadsRequest) -> Result<UploadsReply, Error> {
         let response = self.query(Query::Uploads(request)).await?;
-        let page = expect_answer!(response, QueryResponse::Uploads(page) => page, "uploads")?;
+        let page = expect_response!(response, QueryResponse::Uploads(page) => page, "uploads")?;
         if page.uploads.is_empty() && page.common_prefixes.is_empty() {
-            self.engine.directory.confirm_bucket(bucket).await?;
+            self.engine.settings.confirm_bucket(bucket).await?;
         }
         Ok(page)
     }
@@ -130,7 +130,7 @@ impl Store {
         limit: usize,
     ) -> Result<(Vec<UploadedPart>, bool), Error> {
         let response = self.query(Query::Parts { upload, after, limit }).await?;
-        expect_answer!(response, QueryResponse::Parts(parts, more) => (parts, more), "parts")
+        expect_response!(response, QueryResponse::Parts(parts, more) => (parts, more), "parts")
     }
 
     /// Aborts an upload.
@@ -151,14 +151,14 @@ impl Store {
             upload,
         };
         let reply = self.submit(command, Some((actor, bucket))).await?;
-        expect_answer!(reply, Reply::Done => (), "abort upload")
+        expect_response!(reply, Reply::Done => (), "abort upload")
     }
 
     /// Completes an upload. `combine` computes the object's ETag and checksum from the stored parts, in
     /// order, and may reject them. A repeated completion returns the same result as the first.
     ///
     /// # Errors
-    /// `PutError::Refused` with the error of `combine`, if that fails.
+    /// `PutError::Rejected` with the error of `combine`, if that fails.
     pub async fn complete_upload<R: Send>(
         &self,
         request: &CompleteRequest,
@@ -171,7 +171,7 @@ impl Store {
                 Err(Error::Rejected(Rejection::PartsChanged)) => continue,
                 Err(error) => return Err(error.into()),
             };
-            let (etag, checksum) = combine(&summaries).map_err(PutError::Refused)?;
+            let (etag, checksum) = combine(&summaries).map_err(PutError::Rejected)?;
             let command = SessionCommand::CompleteUpload(CompleteUpload {
                 actor: request.actor,
                 bucket: request.bucket,
@@ -224,7 +224,7 @@ impl Store {
                 reply @ Reply::AlreadyCompleted { .. } => {
                     return Ok(ManifestOutcome::CompletedUpload(completed(reply)?));
                 }
-                _ => return Err(Error::UnexpectedAnswer("complete slice")),
+                _ => return Err(Error::UnexpectedResponse("complete slice")),
             }
         }
         match manifest {
@@ -253,6 +253,6 @@ fn completed(reply: Reply) -> Result<CompletedUpload, Error> {
             etag,
             checksum,
         }),
-        _ => Err(Error::UnexpectedAnswer("complete upload")),
+        _ => Err(Error::UnexpectedResponse("complete upload")),
     }
 }

@@ -1,4 +1,4 @@
-//! What operators ask and change: users, keys, classes, and what the FAT says.
+//! Operator queries and commands for users, access keys, classes, vendors and the FAT.
 
 use super::Store;
 use crate::cluster::metad_client::BackupBytes;
@@ -28,14 +28,14 @@ use ullage_protocol::metad::StatusReply;
 use ullage_protocol::repair::RepairStatusReply;
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
 
-/// A page of objects: (bucket name, key, version), and where to go on.
+/// A page of (bucket name, key, version) entries, and the cursor for the next page.
 pub type UserObjects = (Vec<(String, String, VersionRow)>, Option<UserObjectsCursor>);
 
 impl Store {
-    /// Makes a user with its first access key, whose secret is sealed under the KEK.
+    /// Creates a user and its first access key. The secret is sealed under the KEK.
     ///
     /// # Errors
-    /// `Rejected(UserExists)`, or that the metadata service does not answer.
+    /// `Rejected(UserExists)` if the name is taken.
     pub async fn create_user(
         &self,
         name: &str,
@@ -51,82 +51,68 @@ impl Store {
             sealed_secret: context.kek.seal_secret(access_key, secret, &*context.random),
         };
         let reply = self.submit(command, None).await?;
-        expect_answer!(reply, Reply::User(user) => user, "create user")
+        expect_response!(reply, Reply::User(user) => user, "create user")
     }
 
-    /// Changes what a user may do. This gateway knows at once, others within [`crate::limits::SETTINGS_KEPT`] for
-    /// reads, and for writes at once too.
+    /// Changes a user's policy. It takes effect immediately on this gateway and for writes on all gateways.
+    /// Reads on other gateways see it within [`crate::limits::SETTINGS_CACHE_TTL`].
     ///
     /// # Errors
-    /// `Rejected(NoSuchUser)`, or that the metadata service does not answer.
+    /// `Rejected(NoSuchUser)` if the user does not exist.
     pub async fn set_user_policy(&self, user: UserId, policy: UserPolicy) -> Result<(), Error> {
         let command = SessionCommand::SetUserPolicy { user, policy };
         let set = self.submit(command, None).await;
-        self.engine.directory.invalidate_user(user);
-        expect_answer!(set?, Reply::Done => (), "set a user's policy")
+        self.engine.settings.invalidate_user(user);
+        expect_response!(set?, Reply::Done => (), "set user policy")
     }
 
     /// Deletes an access key.
     ///
     /// # Errors
-    /// `Rejected(NoSuchAccessKey)`, or that the metadata service does not answer.
+    /// `Rejected(NoSuchAccessKey)` if the key does not exist.
     pub async fn delete_access_key(&self, access_key: &str) -> Result<(), Error> {
         let command = SessionCommand::DeleteAccessKey {
             access_key: access_key.to_owned(),
         };
         let deleted = self.submit(command, None).await;
-        self.engine.directory.invalidate_access_key(access_key);
-        expect_answer!(deleted?, Reply::Done => (), "delete access key")
+        self.engine.settings.invalidate_access_key(access_key);
+        expect_response!(deleted?, Reply::Done => (), "delete access key")
     }
 
-    /// All users.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns all users.
     pub async fn users(&self) -> Result<Vec<UserRow>, Error> {
-        expect_answer!(self.query(Query::Users).await?, QueryResponse::Users(users) => users, "users")
+        expect_response!(self.query(Query::Users).await?, QueryResponse::Users(users) => users, "users")
     }
 
-    /// Which of these names no user has; of any number of names.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
-    pub async fn without_user(&self, names: Vec<String>) -> Result<Vec<String>, Error> {
+    /// Returns those of `names` that do not belong to a user. Accepts any number of names.
+    pub async fn unknown_user_names(&self, names: Vec<String>) -> Result<Vec<String>, Error> {
         let mut unknown = Vec::new();
         for names in names.chunks(LIST_PAGE_KEYS_MAX) {
-            let answer = self.query(Query::UsersNamed(names.to_vec())).await?;
-            let known = expect_answer!(answer, QueryResponse::UsersNamed(known) => known, "users")?;
+            let response = self.query(Query::UsersNamed(names.to_vec())).await?;
+            let known = expect_response!(response, QueryResponse::UsersNamed(known) => known, "users")?;
             let named = names.iter().zip(known);
             unknown.extend(named.filter(|(_, known)| !known).map(|(name, _)| name.clone()));
         }
         Ok(unknown)
     }
 
-    /// All access keys with their users.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns all access keys with their users.
     pub async fn access_keys(&self) -> Result<Vec<(String, UserId)>, Error> {
-        expect_answer!(self.query(Query::AccessKeys).await?, QueryResponse::AccessKeys(keys) => keys, "access keys")
+        expect_response!(self.query(Query::AccessKeys).await?, QueryResponse::AccessKeys(keys) => keys, "list access keys")
     }
 
-    /// Open and closing leases of the cluster with their rows.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns the cluster's open and closing leases, with their per-vendor rows.
     pub async fn leases(&self) -> Result<Vec<(LeaseRow, Vec<(VendorId, LeaseVendorRow)>)>, Error> {
-        expect_answer!(self.query(Query::Leases).await?, QueryResponse::Leases(leases) => leases, "leases")
+        expect_response!(self.query(Query::Leases).await?, QueryResponse::Leases(leases) => leases, "leases")
     }
 
-    /// Vendors with their space by device class. A vendor that is not healthy has no free space.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns all vendors with their space by device class. A vendor that is not healthy is reported as
+    /// having no free space.
     pub async fn vendors(&self) -> Result<Vec<(VendorRow, Vec<(String, SpaceRow)>)>, Error> {
         let mut vendors = self.vendors_in_fat().await?;
-        for (vendor, rooms) in &mut vendors {
+        for (vendor, spaces) in &mut vendors {
             if vendor.state != VendorState::Healthy {
-                rooms.iter_mut().for_each(|(_, room)| room.discard_free());
+                spaces.iter_mut().for_each(|(_, space)| space.discard_free());
                 vendor.devices.iter_mut().for_each(|device| device.free = 0);
             }
         }
@@ -135,19 +121,16 @@ impl Store {
 
     async fn vendors_in_fat(&self) -> Result<Vec<(VendorRow, Vec<(String, SpaceRow)>)>, Error> {
         if self.view().format_level >= SpaceRow::LEVEL {
-            return expect_answer!(self.query(Query::Rooms).await?, QueryResponse::Rooms(vendors) => vendors, "rooms");
+            return expect_response!(self.query(Query::Rooms).await?, QueryResponse::Rooms(vendors) => vendors, "vendor space");
         }
-        // A metadata node of an earlier release may answer.
-        let vendors = expect_answer!(self.query(Query::Vendors).await?, QueryResponse::Vendors(vendors) => vendors, "vendors")?;
-        let known = |(name, room): (String, SpaceRow1)| (name, SpaceRow::from(room));
-        let known = |(row, rooms): (VendorRow, Vec<_>)| (row, rooms.into_iter().map(known).collect());
-        Ok(vendors.into_iter().map(known).collect())
+        // The query may be served by a metadata node that runs an earlier release.
+        let vendors = expect_response!(self.query(Query::Vendors).await?, QueryResponse::Vendors(vendors) => vendors, "vendors")?;
+        let convert = |(name, room): (String, SpaceRow1)| (name, SpaceRow::from(room));
+        let convert = |(row, rooms): (VendorRow, Vec<_>)| (row, rooms.into_iter().map(convert).collect());
+        Ok(vendors.into_iter().map(convert).collect())
     }
 
-    /// All defined classes.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns all classes that have been defined.
     pub async fn classes(&self) -> Result<Vec<ClassRow>, Error> {
         self.refresh().await?;
         let view = self.view();
@@ -159,10 +142,7 @@ impl Store {
             .collect())
     }
 
-    /// The class of this name, defined or built in.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns the defined or built-in class called `name`.
     pub async fn class(&self, name: &str) -> Result<Option<ClassRow>, Error> {
         self.refresh().await?;
         Ok(self.view().classes.get(name).map(|class| ClassRow::clone(class)))
@@ -185,33 +165,27 @@ impl Store {
             .ok()
     }
 
-    /// The FAT of one user's objects. See `Query::UserObjects`.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns a page of the FAT entries of one user's objects. See `Query::UserObjects`.
     pub async fn user_objects(
         &self,
         user: UserId,
         after: Option<UserObjectsCursor>,
         limit: usize,
     ) -> Result<UserObjects, Error> {
-        let answer = self.query(Query::UserObjects { user, after, limit }).await?;
-        expect_answer!(answer, QueryResponse::UserObjects(rows, next) => (rows, next), "a user's objects")
+        let response = self.query(Query::UserObjects { user, after, limit }).await?;
+        expect_response!(response, QueryResponse::UserObjects(rows, next) => (rows, next), "list user's objects")
     }
 
-    /// Versions of objects with chunks of which no copy can be read now. Below [`UNREADABLE_LEVEL`], only those with lost
-    /// chunks are found.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns a page of object versions that have a chunk with no currently readable copy. Below
+    /// [`UNREADABLE_LEVEL`], only versions with lost chunks are found.
     pub async fn unreadable_objects(
         &self,
         after: Option<UserObjectsCursor>,
         limit: usize,
     ) -> Result<(Vec<UnreadableObject>, Option<UserObjectsCursor>), Error> {
         if self.view().format_level >= UNREADABLE_LEVEL {
-            let answer = self.query(Query::UnreadableObjects { after, limit }).await?;
-            return expect_answer!(answer, QueryResponse::UnreadableObjects(rows, next) => (rows, next), "unreadable objects");
+            let response = self.query(Query::UnreadableObjects { after, limit }).await?;
+            return expect_response!(response, QueryResponse::UnreadableObjects(rows, next) => (rows, next), "list unreadable objects");
         }
         let lost = |(bucket, key, version)| UnreadableObject {
             bucket,
@@ -219,15 +193,12 @@ impl Store {
             version,
             is_lost: true,
         };
-        let answer = self.query(Query::LostObjects { after, limit }).await?;
-        expect_answer!(answer, QueryResponse::UserObjects(rows, next) => (rows.into_iter().map(lost).collect(), next), "lost objects")
+        let response = self.query(Query::LostObjects { after, limit }).await?;
+        expect_response!(response, QueryResponse::UserObjects(rows, next) => (rows.into_iter().map(lost).collect(), next), "list lost objects")
     }
 
-    /// Copies that the FAT says a vendor holds, in the order of their names, those after `after`; and whether there
+    /// Returns the copies after `after` that the FAT assigns to a vendor, ordered by ID, and whether there
     /// are more.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
     pub async fn copies(
         &self,
         vendor: VendorId,
@@ -235,32 +206,28 @@ impl Store {
         limit: usize,
     ) -> Result<(Vec<(CopyId, ChunkLocation)>, bool), Error> {
         let query = Query::Copies { vendor, after, limit };
-        expect_answer!(self.query(query).await?, QueryResponse::Copies(copies, more) => (copies, more), "copies")
+        expect_response!(self.query(query).await?, QueryResponse::Copies(copies, more) => (copies, more), "copies")
     }
 
-    /// How many of a vendor's copies are the only ones that can be read now, of those behind `after` that one answer looks
-    /// at, and where to go on.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Scans one page of a vendor's copies after `after`. Returns how many of them are the only currently
+    /// readable copy of their chunk, and the cursor for the next page.
     pub async fn sole_copies(
         &self,
         vendor: VendorId,
         after: Option<CopyId>,
     ) -> Result<(u64, Option<CopyId>), Error> {
         let query = Query::SoleCopies { vendor, after };
-        expect_answer!(self.query(query).await?, QueryResponse::SoleCopies(sole, next) => (sole, next), "sole copies")
+        expect_response!(self.query(query).await?, QueryResponse::SoleCopies(sole, next) => (sole, next), "count sole copies")
     }
 
-    /// Makes or changes a class, and takes it over. Before its format level has risen, the cluster does not know with how
-    /// many copies a write succeeds: it is refused if the class `says_least`, else dropped. Bounds that it does not know are
-    /// refused.
+    /// Creates or changes a class, and refreshes this gateway's view.
     ///
-    /// # Errors
-    /// A refusal, or that the metadata service does not answer.
-    pub async fn set_class(&self, class: ClassRow, says_least: bool) -> Result<(), Error> {
-        let command = match self.upkeep().await?.chunks {
-            // One that has been at its level for a moment only may not have told yet.
+    /// If the cluster's format level does not support write quorums yet, the class is rejected if
+    /// `has_write_quorum` is set, and otherwise stored without one. Unsupported placement constraints are
+    /// always rejected.
+    pub async fn set_class(&self, class: ClassRow, has_write_quorum: bool) -> Result<(), Error> {
+        let command = match self.repair_status().await?.chunks {
+            // The format level may have been raised too recently for this gateway's view to show it.
             Some(_)
                 if self.view().format_level >= BOUNDS_LEVEL
                     || class.bounds != PlacementConstraints::default() =>
@@ -269,90 +236,80 @@ impl Store {
             }
             Some(_) => Command::SetClassRow(ClassRow2::from(&class)),
             None if class.bounds != PlacementConstraints::default() => {
-                let why = "bounds of regions, latency and availability are kept from the format level of this release on: \
-                           `ullage admin upgrade finalize`";
-                return Err(Error::Rejected(Rejection::Invalid(why.to_owned())));
+                let reason = "region, latency and availability constraints require the format level of this release; run `ullage admin upgrade finalize`";
+                return Err(Error::Rejected(Rejection::Invalid(reason.to_owned())));
             }
-            None if says_least => {
-                let why = "`least` is kept from the format level of this release on: `ullage admin upgrade finalize`";
-                return Err(Error::Rejected(Rejection::Invalid(why.to_owned())));
+            None if has_write_quorum => {
+                let reason = "a write quorum (`least`) requires the format level of this release; run `ullage admin upgrade finalize`";
+                return Err(Error::Rejected(Rejection::Invalid(reason.to_owned())));
             }
             None => Command::SetClass(ClassRow1::from(&class)),
         };
         self.operate(command, "set class").await
     }
 
-    /// How copies are kept up.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
-    pub async fn upkeep(&self) -> Result<RepairStatusReply, Error> {
+    /// Returns the status of repair and rebalancing.
+    pub async fn repair_status(&self) -> Result<RepairStatusReply, Error> {
         Ok(self.engine.context.metad.repair_status().await?)
     }
 
     /// Starts a scrub of all devices of `vendor`.
     ///
     /// # Errors
-    /// When the vendor is unknown or revoked, or the metadata service does not respond.
+    /// Fails if the vendor is unknown or revoked.
     pub async fn request_scrub(&self, vendor: VendorId) -> Result<ScrubResponse, Error> {
         let metad = &self.engine.context.metad;
         Ok(metad.request_scrub(ScrubRequest { vendor }).await?)
     }
 
-    /// A backup of the metadata: see [`BackupBytes`].
-    ///
-    /// # Errors
-    /// When no metadata node answers.
+    /// Streams a backup of the metadata from any metadata node that responds. See [`BackupBytes`].
     pub async fn backup(&self) -> Result<BackupBytes, Error> {
         Ok(self.engine.context.metad.backup().await?)
     }
 
-    /// The last moves of chunks, in the order asked, at most `limits::LOCATE_PAGE_CHUNKS`.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns the most recent moves of each chunk, in request order. Accepts at most
+    /// `limits::LOCATE_PAGE_CHUNKS` chunks.
     pub async fn moves(&self, places: Vec<ChunkLocation>) -> Result<Vec<Vec<MoveRecord>>, Error> {
-        expect_answer!(self.query(Query::Moves(places)).await?, QueryResponse::Moves(moves) => moves, "moves")
+        expect_response!(self.query(Query::Moves(places)).await?, QueryResponse::Moves(moves) => moves, "moves")
     }
 
-    /// How the vendors of chunks were selected, in the order asked, at most `limits::LOCATE_PAGE_CHUNKS`.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns how the vendors of each chunk were selected, in request order. Accepts at most
+    /// `limits::LOCATE_PAGE_CHUNKS` chunks.
     pub async fn selections(&self, places: Vec<ChunkLocation>) -> Result<Vec<Vec<Selection>>, Error> {
         let query = match self.view().format_level >= TRUST_LEVEL {
             true => Query::Trust(TrustQuery::Selections(places)),
             false => Query::Selections(places),
         };
-        let answer = self.query(query).await?;
-        expect_answer!(answer, QueryResponse::Selections(selections) => selections, "selections")
+        let response = self.query(query).await?;
+        expect_response!(response, QueryResponse::Selections(selections) => selections, "selections")
     }
 
-    /// What would be if …: nothing is stored.
+    /// Simulates a placement without storing anything.
     ///
     /// # Errors
-    /// `Rejected` when there could be no such class, or that the metadata service does not answer.
-    pub async fn what_if(&self, asked: WhatIf) -> Result<WhatIfResult, Error> {
+    /// `Rejected` if the class is invalid.
+    pub async fn what_if(&self, request: WhatIf) -> Result<WhatIfResult, Error> {
         let level = self.view().format_level;
-        let query = if level >= TRUST_LEVEL || asked.class.bounds.max_copies_per_owner.is_some() {
+        let query = if level >= TRUST_LEVEL || request.class.bounds.max_copies_per_owner.is_some() {
             check_level(level, TRUST_LEVEL)?;
-            Query::Trust(TrustQuery::WhatIf(Box::new(asked)))
+            Query::Trust(TrustQuery::WhatIf(Box::new(request)))
         } else {
             Query::WhatIf(Box::new(WhatIf1 {
-                class: ClassRow3::from(&asked.class),
-                bytes: asked.bytes,
-                without: asked.without,
+                class: ClassRow3::from(&request.class),
+                bytes: request.bytes,
+                without: request.without,
             }))
         };
-        let answer = self.query(query).await?;
-        let told = expect_answer!(answer, QueryResponse::WhatIf(told) => told, "what if")?;
-        Ok(*told.map_err(Error::Rejected)?)
+        let response = self.query(query).await?;
+        let result =
+            expect_response!(response, QueryResponse::WhatIf(result) => result, "what-if simulation")?;
+        Ok(*result.map_err(Error::Rejected)?)
     }
 
-    /// Has a vendor emptied, or not any more.
+    /// Starts or cancels the drain of a vendor.
     ///
     /// # Errors
-    /// A refusal, when a class could not be kept without it, or that the metadata service does not answer.
+    /// Rejected if a class could not be satisfied without the vendor, unless the drain is `forced`.
     pub async fn drain_vendor(&self, vendor: VendorId, drain: bool, forced: bool) -> Result<(), Error> {
         let command = Command::DrainVendor {
             vendor,
@@ -362,103 +319,98 @@ impl Store {
         self.operate(command, "drain vendor").await
     }
 
-    /// Announces that a vendor will be away for `life_ms`; 0 ends that.
-    ///
-    /// # Errors
-    /// A refusal, or that the metadata service does not answer.
-    pub async fn maintain_vendor(&self, vendor: VendorId, life_ms: u64) -> Result<(), Error> {
-        let command = Command::MaintainVendor { vendor, life_ms };
-        self.operate(command, "maintain vendor").await
+    /// Puts a vendor into maintenance for `duration_ms`. A duration of 0 ends the maintenance.
+    pub async fn maintain_vendor(&self, vendor: VendorId, duration_ms: u64) -> Result<(), Error> {
+        let command = Command::MaintainVendor {
+            vendor,
+            life_ms: duration_ms,
+        };
+        self.operate(command, "set vendor maintenance").await
     }
 
-    /// Sets how long a vendor may be offline before it is declared lost; 0 returns to the cluster's timeout.
+    /// Sets how long a vendor may be offline before it is declared lost. 0 restores the cluster's default.
     ///
     /// # Errors
-    /// Rejected below the format level; or the metadata service does not respond.
+    /// Rejected below the required format level.
     pub async fn set_lost_after(&self, vendor: VendorId, offline_ms: u64) -> Result<(), Error> {
         let command = Command::SetLostAfter { vendor, offline_ms };
         Box::pin(self.refresh()).await?;
         ullage_model::rejection::check_level(self.view().format_level, command.level())?;
-        self.operate(command, "set a vendor's lost-after time").await
+        self.operate(command, "set vendor's lost-after time").await
     }
 
-    /// Notes that a backup is complete that was begun at `time`.
+    /// Records the completion of a backup that started at `time`.
     ///
     /// # Errors
-    /// A refusal below format level 4, or that the metadata service does not answer.
-    pub async fn note_backup(&self, time: WallTime) -> Result<(), Error> {
-        self.operate(Command::NoteBackup { time }, "note a backup").await
+    /// Rejected below format level 4.
+    pub async fn record_backup(&self, time: WallTime) -> Result<(), Error> {
+        self.operate(Command::NoteBackup { time }, "record backup").await
     }
 
-    /// Lets vendors erase copies of earlier epochs that the FAT does not name.
+    /// Allows vendors to delete copies from earlier epochs that the FAT does not refer to.
     ///
     /// # Errors
-    /// As [`Store::note_backup`]; and a refusal while chunks are lost, unless it is `forced`.
+    /// Rejected below format level 4, and while chunks are lost unless `forced` is set.
     pub async fn end_quarantine(&self, forced: bool) -> Result<(), Error> {
         let command = Command::EndQuarantine { forced };
-        self.operate(command, "end the quarantine").await
+        self.operate(command, "end quarantine").await
     }
 
     /// Raises the cluster's format level.
     ///
     /// # Errors
-    /// A refusal, when a metadata node does not know it, or that the metadata service does not answer.
+    /// Rejected if a metadata node does not support that level.
     pub async fn raise_format(&self, to: u32) -> Result<(), Error> {
-        self.operate(Command::RaiseFormat { to }, "raise format").await
+        self.operate(Command::RaiseFormat { to }, "raise format level")
+            .await
     }
 
-    pub(super) async fn operate(&self, command: Command, what: &'static str) -> Result<(), Error> {
+    pub(super) async fn operate(&self, command: Command, request_name: &'static str) -> Result<(), Error> {
         match self.engine.context.metad.operate(command).await? {
             Reply::Done => self.refresh().await,
             Reply::Refused(rejection) => Err(rejection.into()),
-            _ => Err(Error::UnexpectedAnswer(what)),
+            _ => Err(Error::UnexpectedResponse(request_name)),
         }
     }
 
-    /// Tells or changes the metadata service's own members.
+    /// Lists or changes the members of the metadata service.
     ///
     /// # Errors
-    /// A refusal; `OutcomeUnknown` when a change may have been made; or that the service does not answer.
+    /// `OutcomeUnknown` if a change may or may not have been applied.
     pub async fn members(&self, request: MembersRequest) -> Result<MembersReply, Error> {
         Ok(self.engine.context.metad.members(request).await?)
     }
 
-    /// Makes a token with which one vendor may join within `life_ms` of cluster time.
-    ///
-    /// # Errors
-    /// A refusal, or that the metadata service does not answer.
-    pub async fn invite(&self, life_ms: u64) -> Result<JoinToken, Error> {
-        let request = InviteRequest { life_ms };
+    /// Creates a join token that admits one vendor and expires after `ttl_ms` of cluster time.
+    pub async fn invite(&self, ttl_ms: u64) -> Result<JoinToken, Error> {
+        let request = InviteRequest { life_ms: ttl_ms };
         Ok(self.engine.context.metad.invite(request).await?.token)
     }
 
-    /// Shuts a vendor out, for good.
+    /// Revokes a vendor permanently.
     ///
     /// # Errors
-    /// `Rejected(NoSuchVendor)`, or that the metadata service does not answer.
+    /// `Rejected(NoSuchVendor)` if the vendor does not exist.
     pub async fn revoke_vendor(&self, vendor: VendorId) -> Result<(), Error> {
         self.operate(Command::RevokeVendor { vendor }, "revoke vendor")
             .await
     }
 
-    /// Sets what a bucket may hold.
+    /// Sets a bucket's quota.
     ///
     /// # Errors
-    /// `Rejected(NoSuchBucket)`, or that the metadata service does not answer.
+    /// `Rejected(NoSuchBucket)` if the bucket does not exist.
     pub async fn set_quota(&self, bucket: &BucketRow, quota: Quota) -> Result<(), Error> {
         let command = SessionCommand::SetBucketQuota {
             bucket: bucket.bucket,
             quota,
         };
         let set = self.submit(command, None).await;
-        self.engine.directory.invalidate_bucket(&bucket.name);
-        expect_answer!(set?, Reply::Done => (), "set a quota")
+        self.engine.settings.invalidate_bucket(&bucket.name);
+        expect_response!(set?, Reply::Done => (), "set bucket quota")
     }
 
-    /// State of the metadata service.
-    ///
-    /// # Errors
-    /// When it does not answer.
+    /// Returns the status of the metadata service.
     pub async fn status(&self) -> Result<StatusReply, Error> {
         Ok(self.engine.context.metad.status().await?)
     }

@@ -1,4 +1,4 @@
-//! Commands and questions of notifications and replication.
+//! Commands and queries for notifications and replication.
 
 use super::Store;
 use crate::data::get::{self, Lookup, Object, ObjectName};
@@ -16,82 +16,78 @@ use ullage_model::reply::Reply;
 use zeroize::Zeroizing;
 
 impl Store {
-    /// Has a command about targets, rules or queues decided.
-    ///
-    /// # Errors
-    /// A refusal, or that the metadata service does not answer.
+    /// Submits a command that changes targets, rules or queues.
     pub async fn change_outbox(&self, command: OutboxCommand) -> Result<(), Error> {
         let settings = match command {
             OutboxCommand::Configure { actor, bucket, .. } => Some((actor, bucket)),
             _ => None,
         };
-        let done = self
+        let result = self
             .submit(SessionCommand::Outbox(Box::new(command)), settings)
             .await;
         if let Some((actor, bucket)) = settings {
-            self.engine.directory.invalidate(actor.user, bucket.bucket);
+            self.engine.settings.invalidate(actor.user, bucket.bucket);
         }
-        expect_answer!(done?, Reply::Done => (), "a change of the outbox")
+        expect_response!(result?, Reply::Done => (), "outbox command")
     }
 
-    /// All targets and resyncs.
+    /// Returns all targets and resyncs.
     ///
     /// # Errors
-    /// When the metadata service does not answer, or its format level has none.
+    /// Fails if the cluster's format level has no outbox.
     pub async fn outbox(&self) -> Result<Overview, Error> {
-        let answer = self.ask_outbox(OutboxQuery::Overview).await?;
-        expect_answer!(answer, OutboxResponse::Overview(overview) => overview, "targets")
+        let response = self.query_outbox(OutboxQuery::Overview).await?;
+        expect_response!(response, OutboxResponse::Overview(overview) => overview, "targets")
     }
 
-    /// Up to `limit` entries of a queue with their numbers, from number `from` on.
+    /// Returns up to `limit` entries of a queue with their numbers, starting at number `from`.
     ///
     /// # Errors
-    /// As [`Store::outbox`].
+    /// The same as [`Store::outbox`].
     pub async fn outbox_entries(
         &self,
         target: TargetId,
         from: u64,
         limit: usize,
     ) -> Result<Vec<(u64, Entry)>, Error> {
-        let answer = self
-            .ask_outbox(OutboxQuery::Entries { target, from, limit })
+        let response = self
+            .query_outbox(OutboxQuery::Entries { target, from, limit })
             .await?;
-        expect_answer!(answer, OutboxResponse::Entries(entries) => entries, "entries of a queue")
+        expect_response!(response, OutboxResponse::Entries(entries) => entries, "list outbox entries")
     }
 
-    /// A bucket's notifications or its replication, if set.
+    /// Returns a bucket's notification or replication configuration, if it has one.
     ///
     /// # Errors
-    /// As [`Store::outbox`].
+    /// The same as [`Store::outbox`].
     pub async fn outbox_configuration(
         &self,
         bucket: BucketId,
         kind: ConfigurationKind,
     ) -> Result<Option<Configuration>, Error> {
-        let answer = self.ask_outbox(OutboxQuery::Configuration(bucket, kind)).await?;
-        expect_answer!(answer, OutboxResponse::Configuration(found) => found, "a configuration")
+        let response = self
+            .query_outbox(OutboxQuery::Configuration(bucket, kind))
+            .await?;
+        expect_response!(response, OutboxResponse::Configuration(found) => found, "get outbox configuration")
     }
 
-    async fn ask_outbox(&self, query: OutboxQuery) -> Result<OutboxResponse, Error> {
-        expect_answer!(self.query(Query::Outbox(query)).await?, QueryResponse::Outbox(answer) => *answer, "the outbox")
+    async fn query_outbox(&self, query: OutboxQuery) -> Result<OutboxResponse, Error> {
+        expect_response!(self.query(Query::Outbox(query)).await?, QueryResponse::Outbox(response) => *response, "outbox query")
     }
 
-    /// Whether a queue that `session` has claimed is this gateway's.
+    /// Returns whether `session`, which has claimed a queue, is this gateway's live session.
     #[must_use]
     pub fn holds_claim(&self, session: Option<SessionId>) -> bool {
         let own = self.engine.keeper.session();
         session == Some(own.id) && !own.has_ended()
     }
 
-    /// A version that is replicated, ready to be read. There is nothing in a bucket that is gone.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Opens a version for replication. A deleted bucket is treated as empty.
     pub async fn open_replicated(&self, name: ObjectName, range: ByteRange) -> Result<Lookup<Object>, Error> {
         get::open(&self.engine, Versioning::Enabled, name, range).await
     }
 
-    /// Seals a target's secret, bound to its name and its URL.
+    /// Seals a target's secret, bound to the target's name and URL.
     #[must_use]
     pub fn seal_target_secret(&self, target: &TargetRow, secret: &str) -> WrappedKey {
         let context = &self.engine.context;
@@ -100,10 +96,10 @@ impl Store {
             .seal_secret(&target.secret_name(), secret, &*context.random)
     }
 
-    /// A target's secret, if it has one.
+    /// Returns a target's secret, if it has one.
     ///
     /// # Errors
-    /// When it was sealed under another key or for another target.
+    /// Fails if the secret was sealed under another KEK or for another target.
     pub fn target_secret(&self, target: &TargetRow) -> Result<Option<Zeroizing<String>>, Error> {
         let kek = &self.engine.context.kek;
         target

@@ -1,4 +1,4 @@
-//! Parts of objects, and parts of uploads that are copies.
+//! Lists the parts of objects, and copies data by reference into parts of uploads.
 
 use super::Store;
 use crate::error::Error;
@@ -12,41 +12,36 @@ use ullage_model::namespace::rows::ObjectPart;
 use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 
-/// Bytes of an object to be a part of an upload, by reference.
+/// A request to use a byte range of an object as a part of an upload, by reference.
 #[derive(Clone, Debug)]
 pub struct CopyPartRequest {
-    /// Who.
     pub actor: Actor,
-    /// The bucket of the source as decided under.
+    /// The source bucket, with the settings version that the request was authorized under.
     pub source: BucketRef,
-    /// The key of the source.
     pub source_key: String,
-    /// The version that was read.
+    /// The source version that the caller looked up.
     pub version: CopySource,
-    /// First plaintext byte.
+    /// The plaintext offset of the range.
     pub first: u64,
-    /// Plaintext bytes.
+    /// The plaintext length of the range.
     pub bytes: u64,
-    /// The bucket of the upload as decided under.
+    /// The upload's bucket, with the settings version that the request was authorized under.
     pub target: BucketRef,
-    /// The key of the upload.
     pub key: String,
-    /// The upload.
     pub upload: UploadRef,
-    /// The part's number.
     pub number: u32,
-    /// Its entity tag.
     pub etag: Etag,
-    /// Its checksum, if it is known.
+    /// The part's checksum, if it is known.
     pub checksum: Option<Checksum>,
 }
 
 impl Store {
-    /// Makes a part that refers to bytes of an object; answers its Last-Modified. No byte is read.
+    /// Creates a part that refers to data of an object, without reading any data. Returns the part's
+    /// Last-Modified time.
     ///
     /// # Errors
-    /// `Rejected(SourceChanged)` when the source is another version now, `Rejected(TooManyExtents)` when the bytes are
-    /// to be copied one by one; other refusals; or that the metadata service does not answer.
+    /// `Rejected(SourceChanged)` if the source is now a different version, or `Rejected(TooManyExtents)` if
+    /// the data must be copied byte by byte instead.
     pub async fn copy_part(&self, copy: CopyPartRequest) -> Result<WallTime, Error> {
         let (actor, source, target) = (copy.actor, copy.source, copy.target);
         let modified = self.engine.context.clock.wall();
@@ -67,15 +62,13 @@ impl Store {
         });
         let copied = self.submit(command, Some((actor, target))).await;
         if copied == Err(Error::StaleSettings) {
-            self.engine.directory.invalidate(actor.user, source.bucket);
+            self.engine.settings.invalidate(actor.user, source.bucket);
         }
-        expect_answer!(copied?, Reply::Done => modified, "copy part")
+        expect_response!(copied?, Reply::Done => modified, "copy part")
     }
 
-    /// Parts of an object behind number `after`, and how many it has in all: none if it is gone.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns an object's parts after part number `after`, and its total number of parts. There are none if
+    /// the object no longer exists.
     pub async fn object_parts(
         &self,
         manifest: ManifestId,
@@ -87,6 +80,6 @@ impl Store {
             after,
             limit,
         };
-        expect_answer!(self.query(query).await?, QueryResponse::ObjectParts(parts, of) => (parts, of), "an object's parts")
+        expect_response!(self.query(query).await?, QueryResponse::ObjectParts(parts, of) => (parts, of), "list object parts")
     }
 }

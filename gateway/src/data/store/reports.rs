@@ -1,4 +1,4 @@
-//! Configurations by id, and the schedule of inventories. Every call fails when the metadata service does not answer.
+//! Bucket configurations that are identified by an ID, and the inventory schedule.
 
 use super::Store;
 use crate::error::Error;
@@ -14,14 +14,14 @@ use ullage_model::reply::Reply;
 use ullage_model::reply::ReportsReply;
 
 impl Store {
-    /// Sets a configuration, or deletes it.
+    /// Sets or deletes a configuration.
     pub(crate) async fn set_configuration(&self, set: SetConfiguration) -> Result<(), Error> {
         let settings = (set.actor, set.bucket);
         let command = SessionCommand::Reports(Box::new(ReportsCommand::Set(set)));
-        expect_answer!(self.submit(command, Some(settings)).await?, Reply::Done => (), "set a configuration")
+        expect_response!(self.submit(command, Some(settings)).await?, Reply::Done => (), "set configuration")
     }
 
-    /// Ids and documents of up to `limit` configurations, from the id `from` on.
+    /// Returns the IDs and documents of up to `limit` configurations, starting at the ID `from`.
     pub(crate) async fn configurations(
         &self,
         bucket: &BucketRow,
@@ -35,51 +35,52 @@ impl Store {
             from: from.to_owned(),
             limit,
         };
-        let answer = self.ask_reports(query).await?;
+        let response = self.query_reports(query).await?;
         let found =
-            expect_answer!(answer, ReportsResponse::Configurations(found) => found, "configurations")?;
+            expect_response!(response, ReportsResponse::Configurations(found) => found, "configurations")?;
         if found.is_empty() {
-            self.engine.directory.confirm_bucket(bucket).await?;
+            self.engine.settings.confirm_bucket(bucket).await?;
         }
         Ok(found)
     }
 
-    /// Claims the inventory that has been due for longest; proposes nothing if none is. Refused with `NotDue` if another gateway
-    /// was quicker.
+    /// Claims the inventory that has been due the longest. Submits no command if none is due. Rejected with
+    /// `NotDue` if another gateway claimed it first.
     pub(crate) async fn claim_inventory(&self) -> Result<Option<ReportsReply>, Error> {
         let session = self.engine.keeper.live_session().await?.id;
         let now = self.engine.context.clock.wall();
-        let answer = self.ask_reports(ReportsQuery::Due { session, now }).await?;
-        let Some(inventory) = expect_answer!(answer, ReportsResponse::Due(due) => due, "a due inventory")?
+        let response = self.query_reports(ReportsQuery::Due { session, now }).await?;
+        let Some(inventory) =
+            expect_response!(response, ReportsResponse::Due(due) => due, "get due inventory")?
         else {
             return Ok(None);
         };
         let command = SessionCommand::Reports(Box::new(ReportsCommand::Claim { inventory, now }));
-        expect_answer!(self.submit(command, None).await?, Reply::Reports(claimed) => Some(*claimed), "claim an inventory")
+        expect_response!(self.submit(command, None).await?, Reply::Reports(claimed) => Some(*claimed), "claim inventory")
     }
 
-    /// The next entries of a report; `None` if its run has lost its claim.
+    /// Returns the next entries of a report, or `None` if the run has lost its claim.
     pub(crate) async fn inventory_page(&self, request: PageRequest) -> Result<Option<InventoryPage>, Error> {
-        let answer = self.ask_reports(ReportsQuery::Page(request)).await?;
-        expect_answer!(answer, ReportsResponse::Page(page) => page, "a page of an inventory")
+        let response = self.query_reports(ReportsQuery::Page(request)).await?;
+        expect_response!(response, ReportsResponse::Page(page) => page, "get inventory page")
     }
 
-    /// Ends a run, so that the next is scheduled.
+    /// Finishes a run, which schedules the next one.
     pub(crate) async fn finish_inventory(&self, run: Run, failure: Option<String>) -> Result<(), Error> {
         let now = self.engine.context.clock.wall();
         let command = SessionCommand::Reports(Box::new(ReportsCommand::Finish { run, failure, now }));
-        expect_answer!(self.submit(command, None).await?, Reply::Done => (), "finish an inventory")
+        expect_response!(self.submit(command, None).await?, Reply::Done => (), "finish inventory")
     }
 
-    /// How inventories stand.
+    /// Returns the backlog of inventories.
     pub(crate) async fn inventory_backlog(&self) -> Result<Backlog, Error> {
-        let answer = self
-            .ask_reports(ReportsQuery::Backlog(self.engine.context.clock.wall()))
+        let response = self
+            .query_reports(ReportsQuery::Backlog(self.engine.context.clock.wall()))
             .await?;
-        expect_answer!(answer, ReportsResponse::Backlog(backlog) => backlog, "how inventories stand")
+        expect_response!(response, ReportsResponse::Backlog(backlog) => backlog, "get inventory backlog")
     }
 
-    async fn ask_reports(&self, query: ReportsQuery) -> Result<ReportsResponse, Error> {
-        expect_answer!(self.query(Query::Reports(query)).await?, QueryResponse::Reports(answer) => *answer, "reports")
+    async fn query_reports(&self, query: ReportsQuery) -> Result<ReportsResponse, Error> {
+        expect_response!(self.query(Query::Reports(query)).await?, QueryResponse::Reports(response) => *response, "reports")
     }
 }

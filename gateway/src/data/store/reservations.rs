@@ -1,4 +1,4 @@
-//! Room that users reserve.
+//! Space reservations of users.
 
 use super::Store;
 use crate::error::Error;
@@ -9,42 +9,40 @@ use ullage_model::ids::{ReservationId, UserId};
 use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 
-/// What is asked for.
+/// A request to reserve space.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reserve {
-    /// For whom.
+pub struct ReserveSpaceRequest {
     pub owner: UserId,
-    /// Name of the storage class.
+    /// The name of the storage class.
     pub class: String,
-    /// Plaintext bytes.
+    /// In plaintext bytes.
     pub bytes: u64,
-    /// Greatest price of a vendor, beside what the class says.
+    /// The maximum vendor price, in addition to any limit of the class.
     pub max_price: Option<u64>,
-    /// How long it is to last, in ms.
-    pub life_ms: u64,
-    /// The operator requests it, so the owner's reservation limit does not apply.
+    pub ttl_ms: u64,
+    /// Set if the operator makes the request, in which case the owner's reservation limit does not apply.
     pub by_operator: bool,
 }
 
 impl Store {
-    /// What time this gateway's wall clock says it is.
+    /// Returns this gateway's wall clock time.
     #[must_use]
     pub fn wall(&self) -> WallTime {
         self.engine.context.clock.wall()
     }
 
-    /// Has room kept for a user.
+    /// Reserves space for a user.
     ///
     /// # Errors
-    /// `NoRoom` when vendors do not have so much; refusals; or that the metadata service does not answer.
-    pub async fn reserve(&self, reserve: Reserve) -> Result<ReservationId, Error> {
+    /// `Error::NoSpace` if the vendors do not have enough space.
+    pub async fn reserve(&self, reserve: ReserveSpaceRequest) -> Result<ReservationId, Error> {
         let by_operator = reserve.by_operator && self.has_limits().await?;
         let new = NewReservation {
             owner: reserve.owner,
             class: reserve.class,
             bytes: reserve.bytes,
             max_price: reserve.max_price,
-            life_ms: reserve.life_ms,
+            life_ms: reserve.ttl_ms,
             now: self.engine.context.clock.wall(),
             avoid: Vec::new(),
         };
@@ -56,46 +54,43 @@ impl Store {
             .await
     }
 
-    /// Moves the end of a reservation to `life_ms` from now; never to an earlier time.
+    /// Extends a reservation until `ttl_ms` from now. It is never shortened.
     ///
     /// # Errors
-    /// Refused when it has ended or is not `user`'s; or that the metadata service does not answer.
+    /// Rejected if the reservation has ended or does not belong to `user`.
     pub async fn extend_reservation(
         &self,
         user: UserId,
         reservation: ReservationId,
-        life_ms: u64,
+        ttl_ms: u64,
     ) -> Result<(), Error> {
         let command = SessionCommand::ExtendReservation {
             user,
             reservation,
-            life_ms,
+            life_ms: ttl_ms,
             now: self.wall(),
         };
         let reply = self.submit(command, None).await?;
-        expect_answer!(reply, Reply::Deadline(_) => (), "extend a reservation")
+        expect_response!(reply, Reply::Deadline(_) => (), "extend reservation")
     }
 
-    /// Returns a reservation.
+    /// Ends a reservation and releases its unused space.
     ///
     /// # Errors
-    /// Refused when there is none or it is not `user`'s; or that the metadata service does not answer.
+    /// Rejected if the reservation does not exist or does not belong to `user`.
     pub async fn return_reservation(&self, user: UserId, reservation: ReservationId) -> Result<(), Error> {
         let command = SessionCommand::ReturnReservation { user, reservation };
         let reply = self.submit(command, None).await?;
-        expect_answer!(reply, Reply::Done => (), "return a reservation")
+        expect_response!(reply, Reply::Done => (), "return reservation")
     }
 
-    /// How reservations stand, of all users or of one, and what cluster time it is.
-    ///
-    /// # Errors
-    /// When the metadata service does not answer.
+    /// Returns the state of the reservations of one user or all users, and the current cluster time.
     pub async fn reservations(
         &self,
         owner: Option<UserId>,
         only: Option<ReservationId>,
     ) -> Result<(Vec<ReservationState>, ClusterTime), Error> {
-        let answer = self.query(Query::Reservations { owner, only }).await?;
-        expect_answer!(answer, QueryResponse::Reservations(states, now) => (states, now), "reservations")
+        let response = self.query(Query::Reservations { owner, only }).await?;
+        expect_response!(response, QueryResponse::Reservations(states, now) => (states, now), "reservations")
     }
 }

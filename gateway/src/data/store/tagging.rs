@@ -1,4 +1,4 @@
-//! Changing tags.
+//! Changes object tags.
 
 use super::Store;
 use crate::error::Error;
@@ -7,28 +7,26 @@ use ullage_model::ids::VersionName;
 use ullage_model::namespace::request::{Actor, BucketRef, ObservedVersion, SetObjectTags};
 use ullage_model::reply::Reply;
 
-/// Tags that an object shall have.
+/// A request to replace an object's tags.
 #[derive(Clone, Debug)]
 pub struct TagsRequest {
-    /// Who.
     pub actor: Actor,
-    /// The bucket as decided under.
+    /// The bucket, with the settings version that the request was authorized under.
     pub bucket: BucketRef,
-    /// The key.
     pub key: String,
-    /// The version; `None` for the current one.
+    /// `None` selects the current version.
     pub version: Option<VersionName>,
-    /// What was seen of it, if it was decided by that.
+    /// The version and tags that authorization was based on, if it depended on them.
     pub seen: Option<ObservedVersion>,
-    /// All of them: keys and values.
+    /// The complete new set of keys and values.
     pub tags: Vec<(String, String)>,
 }
 
 impl Store {
-    /// Replaces all tags of an object; answers how the version that was changed is named, if it is at all.
+    /// Replaces all tags of an object. Returns the name of the changed version, if it has one.
     ///
     /// # Errors
-    /// `Rejected(NoSuchKey)` and other refusals, or that the metadata service does not answer.
+    /// `Rejected(NoSuchKey)` if the object does not exist.
     pub async fn set_tags(&self, set: TagsRequest) -> Result<Option<VersionName>, Error> {
         let settings = (set.actor, set.bucket);
         let command = SessionCommand::SetObjectTags(SetObjectTags {
@@ -40,6 +38,6 @@ impl Store {
             tags: set.tags,
         });
         let reply = self.submit(command, Some(settings)).await?;
-        expect_answer!(reply, Reply::Changed { name, .. } => name, "set tags")
+        expect_response!(reply, Reply::Changed { name, .. } => name, "set tags")
     }
 }

@@ -13,10 +13,7 @@ use ullage_model::rejection::check_level;
 use ullage_model::reply::Reply;
 
 impl Store {
-    /// Whether the cluster's format level has these features.
-    ///
-    /// # Errors
-    /// When the metadata service does not respond.
+    /// Returns whether the cluster's format level supports these features.
     pub async fn has_limits(&self) -> Result<bool, Error> {
         if self.view().format_level < LIMITS_LEVEL {
             Box::pin(self.refresh()).await?;
@@ -27,37 +24,37 @@ impl Store {
     /// Changes a limit. The caller must have checked that the operator requested it.
     ///
     /// # Errors
-    /// Rejected below the format level, and for an unknown account or user; or the metadata service does not respond.
+    /// Rejected below the required format level, and for an unknown account or user.
     pub async fn change_limits(&self, command: LimitsCommand) -> Result<(), Error> {
         if !self.has_limits().await? {
             check_level(self.view().format_level, LIMITS_LEVEL)?;
         }
         let reply = Box::pin(self.submit(SessionCommand::Limits(Box::new(command)), None)).await;
-        self.engine.directory.invalidate_account_quotas();
-        expect_answer!(reply?, Reply::Done => (), "change a limit")
+        self.engine.settings.invalidate_account_quotas();
+        expect_response!(reply?, Reply::Done => (), "change limit")
     }
 
-    /// (account, stored bytes, quota) of each account that has a bucket or a quota.
+    /// Returns (account, stored bytes, quota) for each account that has a bucket or a quota.
     ///
     /// # Errors
-    /// Rejected below the format level; or the metadata service does not respond.
+    /// Rejected below the required format level.
     pub async fn account_usage(&self) -> Result<Vec<(AccountId, u64, Option<u64>)>, Error> {
-        let answer = self.query_limits(LimitsQuery::AccountUsage).await?;
-        expect_answer!(answer, LimitsResponse::AccountUsage(all) => all, "the usage of accounts")
+        let response = self.query_limits(LimitsQuery::AccountUsage).await?;
+        expect_response!(response, LimitsResponse::AccountUsage(all) => all, "get account usage")
     }
 
-    /// All reservation limits that are set.
+    /// Returns all reservation limits that are set.
     ///
     /// # Errors
-    /// As [`Store::account_usage`].
+    /// The same as [`Store::account_usage`].
     pub async fn reservation_limits(&self) -> Result<Vec<(LimitScope, ReservationLimit)>, Error> {
-        let answer = self.query_limits(LimitsQuery::ReservationLimits).await?;
-        expect_answer!(answer, LimitsResponse::ReservationLimits(all) => all, "reservation limits")
+        let response = self.query_limits(LimitsQuery::ReservationLimits).await?;
+        expect_response!(response, LimitsResponse::ReservationLimits(all) => all, "list reservation limits")
     }
 
     async fn query_limits(&self, query: LimitsQuery) -> Result<LimitsResponse, Error> {
-        let answer = Box::pin(self.query(Query::Limits(query))).await?;
-        expect_answer!(answer, QueryResponse::Limits(answer) => *answer, "a query about limits")
+        let response = Box::pin(self.query(Query::Limits(query))).await?;
+        expect_response!(response, QueryResponse::Limits(response) => *response, "limits query")
     }
 
     /// Records in memory that `user` signed a request for `service` with a long-term key.
@@ -69,9 +66,6 @@ impl Store {
     }
 
     /// Stores the uses of access keys that this gateway has not reported yet.
-    ///
-    /// # Errors
-    /// When the metadata service does not respond.
     pub async fn report_key_uses(&self) -> Result<(), Error> {
         let session = self.engine.keeper.live_session().await?;
         Box::pin(self.engine.context.key_uses.report(&session)).await

@@ -12,31 +12,29 @@ use ullage_model::rejection::check_level;
 use ullage_protocol::enrol::JoinToken;
 
 impl Store {
-    /// The vendors that have an assigned owner or are on probation. There are none below the format level.
-    ///
-    /// # Errors
-    /// When the metadata service does not respond.
+    /// Returns the vendors that have an assigned owner or are on probation. There are none below the required
+    /// format level.
     pub async fn vendors_trust(&self) -> Result<Vec<(VendorId, TrustRow)>, Error> {
         if self.view().format_level < TRUST_LEVEL {
             return Ok(Vec::new());
         }
-        let answer = Box::pin(self.query(Query::Trust(TrustQuery::Vendors))).await?;
-        expect_answer!(answer, QueryResponse::Trust(vendors) => vendors, "trust in vendors")
+        let response = Box::pin(self.query(Query::Trust(TrustQuery::Vendors))).await?;
+        expect_response!(response, QueryResponse::Trust(vendors) => vendors, "get vendor trust")
     }
 
-    /// Creates an invitation with `terms`. The token is returned only after the terms are stored, so no vendor can join
-    /// without them.
+    /// Creates an invitation with `terms`. The token is returned only after the terms are stored, so no
+    /// vendor can join without them.
     ///
     /// # Errors
-    /// A rejection of invalid terms, or of any terms below the format level; or the metadata service does not respond.
-    pub async fn invite_with(&self, life_ms: u64, terms: Terms) -> Result<JoinToken, Error> {
+    /// Rejected if the terms are invalid, or if there are any terms below the required format level.
+    pub async fn invite_with(&self, ttl_ms: u64, terms: Terms) -> Result<JoinToken, Error> {
         if terms == Terms::default() {
-            return self.invite(life_ms).await;
+            return self.invite(ttl_ms).await;
         }
         terms.check()?;
         Box::pin(self.refresh()).await?;
         check_level(self.view().format_level, TRUST_LEVEL)?;
-        let token = self.invite(life_ms).await?;
+        let token = self.invite(ttl_ms).await?;
         let command = TrustCommand::SetTerms(JoinToken::digest_of(&token.secret), terms);
         self.administer(AdminCommand::Trust(command)).await?;
         Ok(token)

@@ -1,4 +1,4 @@
-//! Deleting objects and versions, listing versions, and whether a bucket keeps them.
+//! Deletes objects and versions, lists versions, and configures bucket versioning.
 
 use super::Store;
 use crate::error::Error;
@@ -11,46 +11,38 @@ use ullage_model::namespace::rows::{BucketRow, Versioning};
 use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 
-/// An object, or one version of it, to be deleted.
+/// A request to delete an object or one of its versions.
 #[derive(Clone, Debug)]
 pub struct DeleteRequest {
-    /// Who.
     pub actor: Actor,
-    /// The bucket as decided under.
+    /// The bucket, with the settings version that the request was authorized under.
     pub bucket: BucketRef,
-    /// The key.
     pub key: String,
-    /// The version or delete marker to be removed for good; `None`: what is current.
+    /// The version or delete marker to remove permanently. `None` deletes the current object.
     pub version: Option<VersionName>,
-    /// Conditions on the current version.
+    /// Preconditions on the current version.
     pub conditions: Conditions,
 }
 
-/// What was deleted.
+/// The result of a delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Deleted {
-    /// Whether there was something to delete.
+pub struct ObjectDeletion {
+    /// Whether there was anything to delete.
     pub existed: bool,
-    /// The delete marker that was made, or the version named.
+    /// The delete marker that was created, or the version that the request specified.
     pub version: Option<VersionName>,
-    /// It is a delete marker.
+    /// Whether `version` is a delete marker.
     pub delete_marker: bool,
 }
 
 impl Store {
-    /// Deletes an object, or one version of it for good.
-    ///
-    /// # Errors
-    /// A refusal, or that the metadata service does not answer.
-    pub async fn delete(&self, delete: DeleteRequest) -> Result<Deleted, Error> {
+    /// Deletes an object, or permanently deletes one of its versions.
+    pub async fn delete(&self, delete: DeleteRequest) -> Result<ObjectDeletion, Error> {
         self.delete_by(delete, SessionCommand::DeleteObject).await
     }
 
-    /// As [`Store::delete`], past a retention in governance mode.
-    ///
-    /// # Errors
-    /// As there.
-    pub async fn delete_bypassing(&self, delete: DeleteRequest) -> Result<Deleted, Error> {
+    /// Like [`Store::delete`], but bypasses governance-mode retention.
+    pub async fn delete_bypassing(&self, delete: DeleteRequest) -> Result<ObjectDeletion, Error> {
         self.delete_by(delete, |it| {
             SessionCommand::Lock(LockCommand::DeleteBypassing(it))
         })
@@ -61,7 +53,7 @@ impl Store {
         &self,
         delete: DeleteRequest,
         command: fn(DeleteObject) -> SessionCommand,
-    ) -> Result<Deleted, Error> {
+    ) -> Result<ObjectDeletion, Error> {
         let (actor, bucket) = (delete.actor, delete.bucket);
         let command = command(DeleteObject {
             actor,
@@ -77,36 +69,31 @@ impl Store {
                 existed,
                 version,
                 delete_marker,
-            } => Ok(Deleted {
+            } => Ok(ObjectDeletion {
                 existed,
                 version,
                 delete_marker,
             }),
-            _ => Err(Error::UnexpectedAnswer("delete object")),
+            _ => Err(Error::UnexpectedResponse("delete object")),
         }
     }
 
-    /// A page of a bucket's versions and delete markers.
-    ///
-    /// # Errors
-    /// As [`Store::head`], when the page is empty.
+    /// Returns a page of a bucket's versions and delete markers. If the page is empty, this can fail like
+    /// [`Store::head`].
     pub async fn versions(
         &self,
         bucket: &BucketRow,
         request: VersionsRequest,
     ) -> Result<VersionsReply, Error> {
-        let answer = self.query(Query::Versions(request)).await?;
-        let page = expect_answer!(answer, QueryResponse::Versions(page) => page, "versions")?;
+        let response = self.query(Query::Versions(request)).await?;
+        let page = expect_response!(response, QueryResponse::Versions(page) => page, "versions")?;
         if page.versions.is_empty() && page.common_prefixes.is_empty() {
-            self.engine.directory.confirm_bucket(bucket).await?;
+            self.engine.settings.confirm_bucket(bucket).await?;
         }
         Ok(page)
     }
 
-    /// Sets whether a bucket keeps old versions.
-    ///
-    /// # Errors
-    /// A refusal, or that the metadata service does not answer.
+    /// Sets a bucket's versioning state.
     pub async fn set_versioning(
         &self,
         actor: Actor,
@@ -118,8 +105,8 @@ impl Store {
             bucket,
             versioning,
         };
-        let done = self.submit(command, Some((actor, bucket))).await;
-        self.engine.directory.invalidate(actor.user, bucket.bucket);
-        expect_answer!(done?, Reply::Done => (), "set versioning")
+        let result = self.submit(command, Some((actor, bucket))).await;
+        self.engine.settings.invalidate(actor.user, bucket.bucket);
+        expect_response!(result?, Reply::Done => (), "set versioning")
     }
 }

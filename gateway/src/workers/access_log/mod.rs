@@ -1,5 +1,6 @@
-//! Access logs: records are gathered in memory, bucket by bucket, and written as objects from time to time. As at Amazon this is
-//! best effort: no request waits for its record, and what cannot be kept or written is dropped and counted.
+//! Access logs. Records are buffered in memory per bucket, and periodically written as objects. As in Amazon
+//! S3, this is best effort: no request waits for its record, and records that cannot be buffered or written
+//! are dropped and counted.
 
 pub(crate) mod record;
 
@@ -20,35 +21,36 @@ use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_s3_protocol::logging::Logging;
 use ullage_s3_protocol::time::UnixMs;
 
-/// Bytes of records that are gathered or being written; beyond them records are dropped.
+/// The maximum size of the records that are buffered or being written. Further records are dropped.
 const BUFFER_BYTES_MAX: i64 = 32 << 20;
-/// Logs that are gathered at a time; records of further ones are dropped.
+/// The maximum number of logs that are buffered at once. Records for further logs are dropped.
 const LOGS_MAX: usize = 4096;
-/// With so many bytes, or so many logs, the interval is not waited for.
-const EARLY_BYTES: usize = 4 << 20;
-const EARLY_LOGS: usize = LOGS_MAX / 4;
-/// Logs that are written at a time.
-const WRITES_AT_ONCE: usize = 8;
-/// How long a gateway that ends goes on writing.
-const LAST_WRITES_WAIT: Duration = Duration::from_secs(5);
+/// The buffer is flushed before the interval ends once it reaches this size, or `EARLY_FLUSH_LOGS` logs.
+const EARLY_FLUSH_BYTES: usize = 4 << 20;
+const EARLY_FLUSH_LOGS: usize = LOGS_MAX / 4;
+/// The number of logs that are written concurrently.
+const WRITE_CONCURRENCY: usize = 8;
+/// How long a gateway that shuts down keeps writing logs.
+const SHUTDOWN_FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The records that are not written yet.
+/// The records that have not been written yet.
 #[derive(Debug)]
 pub(crate) struct AccessLogs {
     interval: Duration,
-    gathered: Mutex<Gathered>,
-    filling_up: Notify,
+    buffer: Mutex<LogBuffer>,
+    flush_early: Notify,
     metrics: ReportMetrics,
 }
 
 #[derive(Debug, Default)]
-struct Gathered {
-    /// By bucket, day and configuration: a record goes where it was meant to when it was made.
+struct LogBuffer {
+    /// Keyed by bucket, day and logging configuration, so that a record is written to the destination that
+    /// was configured when it was created.
     logs: BTreeMap<(BucketId, u64, Arc<Logging>), Log>,
     bytes: usize,
 }
 
-/// What becomes one object.
+/// The records that will be written as one object.
 #[derive(Debug)]
 struct Log {
     source: Arc<Bucket>,
@@ -60,68 +62,68 @@ impl AccessLogs {
     pub(super) fn new(interval: Duration, metrics: ReportMetrics) -> Self {
         Self {
             interval,
-            gathered: Mutex::default(),
-            filling_up: Notify::new(),
+            buffer: Mutex::default(),
+            flush_early: Notify::new(),
             metrics,
         }
     }
 
-    /// Takes the record of a request that came `at` that time.
+    /// Buffers the record of a request that arrived at time `at`.
     pub(crate) fn add(&self, source: &Arc<Bucket>, at: UnixMs, line: &str) {
         let Some(logging) = logging_of(source) else {
             return;
         };
         let key = (source.bucket, at.0 / DAY_MS, Arc::clone(logging));
-        let mut gathered = self.gathered();
-        let has_place = gathered.logs.len() < LOGS_MAX || gathered.logs.contains_key(&key);
-        if !has_place || self.metrics.buffered_bytes.get() >= BUFFER_BYTES_MAX {
+        let mut buffer = self.buffer();
+        let has_space = buffer.logs.len() < LOGS_MAX || buffer.logs.contains_key(&key);
+        if !has_space || self.metrics.buffered_bytes.get() >= BUFFER_BYTES_MAX {
             self.metrics.records_overflowed.inc();
             return;
         }
-        let log = gathered.logs.entry(key).or_insert_with(|| Log {
+        let log = buffer.logs.entry(key).or_insert_with(|| Log {
             source: Arc::clone(source),
             text: String::new(),
             records: 0,
         });
         log.text.push_str(line);
         log.records += 1;
-        gathered.bytes += line.len();
+        buffer.bytes += line.len();
         self.metrics.buffered_bytes.add(line.len() as i64);
-        if gathered.bytes >= EARLY_BYTES || gathered.logs.len() >= EARLY_LOGS {
-            self.filling_up.notify_one();
+        if buffer.bytes >= EARLY_FLUSH_BYTES || buffer.logs.len() >= EARLY_FLUSH_LOGS {
+            self.flush_early.notify_one();
         }
     }
 
-    fn gathered(&self) -> MutexGuard<'_, Gathered> {
-        self.gathered.lock().unwrap_or_else(PoisonError::into_inner)
+    fn buffer(&self) -> MutexGuard<'_, LogBuffer> {
+        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Writes logs until requests have `ended`, and once more then.
-pub(super) async fn work(shared: &WorkerContext, logs: &AccessLogs, ended: CancellationToken) {
+/// Writes logs periodically until `ended` signals that all requests have finished, and then one last time.
+pub(super) async fn run(shared: &WorkerContext, logs: &AccessLogs, ended: CancellationToken) {
     let writing = async {
         let mut is_last = false;
         while !is_last {
             tokio::select! {
                 () = sleep(logs.interval) => {}
-                () = logs.filling_up.notified() => {}
+                () = logs.flush_early.notified() => {}
                 () = ended.cancelled() => is_last = true,
             }
-            let gathered = std::mem::take(&mut *logs.gathered());
-            futures::stream::iter(gathered.logs)
-                .for_each_concurrent(WRITES_AT_ONCE, |((_, day, logging), log)| {
+            let buffer = std::mem::take(&mut *logs.buffer());
+            futures::stream::iter(buffer.logs)
+                .for_each_concurrent(WRITE_CONCURRENCY, |((_, day, logging), log)| {
                     write(shared, &logs.metrics, logging, UnixMs(day * DAY_MS), log)
                 })
                 .await;
         }
     };
-    let given_up = async {
+    let timed_out = async {
         ended.cancelled().await;
-        sleep(LAST_WRITES_WAIT).await;
+        sleep(SHUTDOWN_FLUSH_TIMEOUT).await;
     };
     tokio::select! {
         () = writing => {}
-        () = given_up => warn!(bytes = logs.metrics.buffered_bytes.get(), "records of access logs were not written in time, and are lost"),
+        () = timed_out => warn!(bytes = logs.metrics.buffered_bytes.get(), "timed out writing access logs during shutdown; the buffered records are lost"),
     }
 }
 
@@ -154,19 +156,19 @@ async fn write(
     {
         Ok(()) => metrics.records_written.inc_by(records),
         Err(error) => {
-            warn!(bucket = source.name, records, %error, "an access log was not written, and is lost");
+            warn!(bucket = source.name, records, %error, "cannot write an access log; its records are lost");
             metrics.records_undeliverable.inc_by(records);
         }
     }
     metrics.buffered_bytes.sub(file.bytes.len() as i64);
 }
 
-/// That of a bucket whose requests are logged.
+/// Returns the bucket's logging configuration, if access logging is enabled.
 pub(crate) fn logging_of(bucket: &Bucket) -> Option<&Arc<Logging>> {
     let read = |text: &str| {
         let read = Logging::parse(text.as_bytes());
         let read = read.inspect_err(
-            |error| warn!(bucket = bucket.name, %error, "a logging configuration cannot be read"),
+            |error| warn!(bucket = bucket.name, %error, "cannot parse a bucket's logging configuration"),
         );
         read.ok().flatten().map(Arc::new)
     };

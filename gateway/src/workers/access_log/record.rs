@@ -1,5 +1,5 @@
-//! One line of an access log, in Amazon's "server access log format". Whatever a client sent stays within its field, and nothing is
-//! written that would let a reader repeat a request.
+//! Formats one line of Amazon's server access log format. Client input is escaped so that it stays within its
+//! field, and nothing is logged that would let a reader replay a request.
 
 use crate::data::settings::Bucket;
 use crate::workers::snake_case;
@@ -12,34 +12,35 @@ use ullage_s3_protocol::percent::{self, Slash};
 use ullage_s3_protocol::sigv4::{Scheme, Version};
 use ullage_s3_protocol::time::UnixMs;
 
-/// Bytes of a client's text that a field holds: the longest key, encoded, with a query.
+/// The maximum number of bytes of client input in a field. This fits the longest encoded key and a query
+/// string.
 const FIELD_BYTES_MAX: usize = 4096;
-/// How the names of parameters end whose values are secrets.
-const SECRETS: [&str; 5] = [
+/// The suffixes of query parameter names whose values are secret.
+const SECRET_SUFFIXES: [&str; 5] = [
     "signature=",
     "security-token=",
     "release-token=",
     "customer-key=",
     "ullage-release=",
 ];
-/// Stands for what is not known, or does not apply.
-const NOTHING: &str = "-";
+/// The placeholder for a value that is unknown or does not apply.
+const PLACEHOLDER: &str = "-";
 
-/// What a request did in one bucket. A request has a record for each.
+/// One operation of a request in one bucket. Each gets its own log record.
 #[derive(Clone, Debug)]
 pub(crate) struct Subject {
     pub(crate) bucket: Arc<Bucket>,
     pub(crate) operation: String,
     pub(crate) key: Option<String>,
     pub(crate) version: Option<String>,
-    /// Where it is not the request's.
+    /// Set if the outcome differs from that of the whole request.
     pub(crate) outcome: Option<Outcome>,
 }
 
 /// HTTP status and error code.
 pub(super) type Outcome = (u16, Option<String>);
 
-/// Who signed a request; nothing of an anonymous one.
+/// The signer of a request. All fields are `None` for an anonymous request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Signer {
     pub(crate) name: Option<String>,
@@ -47,7 +48,7 @@ pub(crate) struct Signer {
     pub(crate) version: Option<Version>,
 }
 
-/// What the records of a request have in common.
+/// The fields that all records of a request share.
 #[derive(Debug)]
 pub(crate) struct Record {
     pub(crate) at: UnixMs,
@@ -59,7 +60,7 @@ pub(crate) struct Record {
     pub(crate) outcome: Outcome,
     pub(crate) bytes_sent: u64,
     pub(crate) object_bytes: Option<u64>,
-    /// Until the answer's head was ready.
+    /// The time until the response headers were ready.
     pub(crate) turn_around: Duration,
     pub(crate) referer: Option<String>,
     pub(crate) user_agent: Option<String>,
@@ -67,62 +68,63 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// The line, with its end, of a request that took `total` until its last byte.
+    /// Formats a log line, including the newline. `total` is the time until the last byte of the response.
     pub(crate) fn line(&self, subject: &Subject, total: Duration) -> String {
         let (status, error) = subject.outcome.as_ref().unwrap_or(&self.outcome);
         let key = subject.key.as_ref().map(|key| percent::encode(key, Slash::Keep));
-        let number = |number: Option<u64>| number.map_or_else(|| NOTHING.to_owned(), |it| it.to_string());
-        let version = self.signer.version.map_or(NOTHING, |version| match version {
+        let number = |number: Option<u64>| number.map_or_else(|| PLACEHOLDER.to_owned(), |it| it.to_string());
+        let version = self.signer.version.map_or(PLACEHOLDER, |version| match version {
             Version::Two => "SigV2",
             Version::Four => "SigV4",
         });
-        let scheme = self.signer.scheme.map_or(NOTHING, |scheme| match scheme {
+        let scheme = self.signer.scheme.map_or(PLACEHOLDER, |scheme| match scheme {
             Scheme::Header => "AuthHeader",
             Scheme::Presigned => "QueryString",
             Scheme::Form => "HtmlForm",
         });
-        // A request can delete a thousand keys: its own texts stand in its own record alone.
+        // A request can delete a thousand keys, so its request line and headers appear only in its main
+        // record.
         let once = |text: Option<&str>| quoted(text.filter(|_| subject.outcome.is_none()));
         let fields: [&str; 26] = [
             &owner(subject.bucket.creator).id,
             &subject.bucket.name,
             &time(self.at),
             &self.address.to_string(),
-            &word(self.signer.name.as_deref()),
+            &unquoted(self.signer.name.as_deref()),
             &self.request_id,
-            &word(Some(&subject.operation)),
-            &word(key.as_deref()),
+            &unquoted(Some(&subject.operation)),
+            &unquoted(key.as_deref()),
             &once(Some(&self.request_line)),
             &status.to_string(),
-            &word(error.as_deref()),
+            &unquoted(error.as_deref()),
             &number(Some(self.bytes_sent).filter(|bytes| *bytes > 0 && subject.outcome.is_none())),
             &number(self.object_bytes),
             &total.as_millis().to_string(),
             &self.turn_around.as_millis().to_string(),
             &once(self.referer.as_deref()),
             &once(self.user_agent.as_deref()),
-            &word(subject.version.as_deref()),
+            &unquoted(subject.version.as_deref()),
             &self.host_id,
             version,
-            NOTHING, // Cipher suite.
+            PLACEHOLDER, // Cipher suite.
             scheme,
-            &word(self.host.as_deref().filter(|_| subject.outcome.is_none())),
-            NOTHING, // Version of TLS.
-            NOTHING, // Access point.
-            NOTHING, // Whether an ACL was required.
+            &unquoted(self.host.as_deref().filter(|_| subject.outcome.is_none())),
+            PLACEHOLDER, // TLS version.
+            PLACEHOLDER, // Access point.
+            PLACEHOLDER, // Whether an ACL was required.
         ];
         fields.join(" ") + "\n"
     }
 }
 
-/// `[06/Feb/2019:00:00:38 +0000]`
+/// Formats a time as `[06/Feb/2019:00:00:38 +0000]`.
 fn time(at: UnixMs) -> String {
     // `Wed, 06 Feb 2019 00:00:38 GMT`
     let date = at.http_date();
     format!("[{}:{} +0000]", date[5..16].replace(' ', "/"), &date[17..25])
 }
 
-fn word(text: Option<&str>) -> String {
+fn unquoted(text: Option<&str>) -> String {
     escaped(text).replace(' ', "%20")
 }
 
@@ -131,7 +133,7 @@ fn quoted(text: Option<&str>) -> String {
 }
 
 fn escaped(text: Option<&str>) -> String {
-    let text = text.filter(|text| !text.is_empty()).unwrap_or(NOTHING);
+    let text = text.filter(|text| !text.is_empty()).unwrap_or(PLACEHOLDER);
     let mut field = String::new();
     for byte in text.bytes().take(FIELD_BYTES_MAX) {
         if (b' '..=b'~').contains(&byte) && !matches!(byte, b'"' | b'\\') {
@@ -143,12 +145,13 @@ fn escaped(text: Option<&str>) -> String {
     field
 }
 
-/// A URL with `XXXX` for each value that is a secret, or holds a URL that has one.
-pub(crate) fn without_secrets(url: &str) -> String {
+/// Returns the URL with `XXXX` in place of every query value that is a secret, or that contains a URL with a
+/// secret.
+pub(crate) fn redact_secrets(url: &str) -> String {
     let Some((path, query)) = url.split_once('?') else {
         return url.to_owned();
     };
-    let is_harmless = |decoded: &str| !SECRETS.iter().any(|secret| decoded.contains(secret));
+    let is_harmless = |decoded: &str| !SECRET_SUFFIXES.iter().any(|secret| decoded.contains(secret));
     let pairs = query.split('&').map(|pair| {
         if percent::decode_query(pair).is_some_and(|decoded| is_harmless(&decoded.to_ascii_lowercase())) {
             return pair.to_owned();
@@ -158,7 +161,8 @@ pub(crate) fn without_secrets(url: &str) -> String {
     format!("{path}?{}", pairs.collect::<Vec<_>>().join("&"))
 }
 
-/// What logs call an operation of the API reference: `PAUSE_FACTOR.GET.OBJECT`.
+/// Converts an operation name from the API reference to its name in access logs, such as
+/// `PAUSE_FACTOR.GET.OBJECT`.
 pub(crate) fn operation(method: &Method, name: &str) -> String {
     let resource = match name {
         "CopyObject" => return "REST.COPY.OBJECT".to_owned(),
@@ -179,7 +183,7 @@ pub(crate) fn operation(method: &Method, name: &str) -> String {
     format!("REST.{method}.{resource}")
 }
 
-/// `GetBucketRequestPayment` is about `REQUEST_PAYMENT`, `PutObjectTagging` about `OBJECT_TAGGING`.
+/// Converts `GetBucketRequestPayment` to `REQUEST_PAYMENT`, and `PutObjectTagging` to `OBJECT_TAGGING`.
 fn resource_of(name: &str) -> String {
     let verbs = ["Get", "Put", "Head", "Post", "Delete", "List"];
     let rest = verbs

@@ -1,4 +1,4 @@
-//! Entries as files: gzipped CSV without a heading, or Parquet.
+//! Encodes inventory entries as gzipped CSV without a header row, or as Parquet.
 
 use crate::workers::snake_case;
 use flate2::write::GzEncoder;
@@ -15,10 +15,10 @@ use ullage_s3_protocol::inventory::fields::{Cell, Field, Kind};
 use ullage_s3_protocol::percent::{self, Slash};
 use ullage_s3_protocol::time::UnixMs;
 
-/// One entry: a cell for each field, `None` where it does not apply.
+/// One entry, with a cell for each field. A cell is `None` if the field does not apply.
 pub(super) type Row = Vec<Option<Cell>>;
 
-/// The columns as a manifest tells them.
+/// Returns the schema in the form that the manifest uses.
 pub(super) fn schema(format: Format, fields: &[&Field]) -> String {
     match format {
         Format::Csv => fields
@@ -33,7 +33,7 @@ pub(super) fn schema(format: Format, fields: &[&Field]) -> String {
     }
 }
 
-/// A whole file. Takes too long for a task that shares its thread.
+/// Encodes a whole file. This is too slow to run on an async worker thread.
 pub(super) fn encode(format: Format, fields: &[&Field], rows: &[Row]) -> io::Result<Vec<u8>> {
     match format {
         Format::Csv => to_csv(fields, rows),
@@ -65,7 +65,8 @@ fn to_csv(fields: &[&Field], rows: &[Row]) -> io::Result<Vec<u8>> {
         .finish()
 }
 
-/// `LastModifiedDate` is `last_modified_date` there, and `ETag` is `e_tag`.
+/// Returns a field's line of the Parquet schema. Names are in snake case: `LastModifiedDate` becomes
+/// `last_modified_date`, and `ETag` becomes `e_tag`.
 fn parquet_column(field: &Field) -> String {
     let name = snake_case(field.name);
     match field.kind {
@@ -120,11 +121,13 @@ fn write_column<T: DataType>(
     mut column: SerializedColumnWriter<'_>,
     cells: impl Iterator<Item = Option<T::T>>,
 ) -> Result<(), ParquetError> {
-    let (mut values, mut is_there) = (Vec::new(), Vec::new());
+    let (mut values, mut definition_levels) = (Vec::new(), Vec::new());
     for cell in cells {
-        is_there.push(i16::from(cell.is_some()));
+        definition_levels.push(i16::from(cell.is_some()));
         values.extend(cell);
     }
-    column.typed::<T>().write_batch(&values, Some(&is_there), None)?;
+    column
+        .typed::<T>()
+        .write_batch(&values, Some(&definition_levels), None)?;
     column.close()
 }

@@ -1,4 +1,4 @@
-//! Inventories: each gateway claims what is due, one at a time, and makes its report.
+//! Inventory reports. Each gateway claims due inventories one at a time, and generates their reports.
 
 mod files;
 mod report;
@@ -7,7 +7,7 @@ use super::context::WorkerContext;
 use super::report_metrics::ReportMetrics;
 use crate::data::store::Store;
 use crate::error::Error;
-use report::Made;
+use report::ReportOutcome;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -16,23 +16,27 @@ use ullage_model::namespace::FEATURES_LEVEL;
 use ullage_model::namespace::reports::FAILURE_BYTES_MAX;
 use ullage_model::reply::ReportsReply;
 
-/// How often a gateway asks whether an inventory is due.
-const LOOK_EVERY: Duration = Duration::from_secs(30);
+/// How often a gateway checks for due inventories.
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Makes reports for ever.
-pub(super) async fn work(shared: &WorkerContext, due: &Notify, metrics: &ReportMetrics) {
+/// Generates reports until the future is dropped.
+pub(super) async fn run(shared: &WorkerContext, due: &Notify, metrics: &ReportMetrics) {
     loop {
-        let was_set = timeout(LOOK_EVERY, due.notified()).await.is_ok();
+        let was_set = timeout(POLL_INTERVAL, due.notified()).await.is_ok();
         if let Some(store) = shared.host.serving()
             && (was_set || store.view().format_level >= FEATURES_LEVEL)
-            && let Err(error) = make_all_due(shared, metrics, store).await
+            && let Err(error) = generate_all_due(shared, metrics, store).await
         {
-            debug!(%error, "no inventory was claimed or finished; what is due stays due");
+            debug!(%error, "cannot claim or finish an inventory; it remains due");
         }
     }
 }
 
-async fn make_all_due(shared: &WorkerContext, metrics: &ReportMetrics, store: &Store) -> Result<(), Error> {
+async fn generate_all_due(
+    shared: &WorkerContext,
+    metrics: &ReportMetrics,
+    store: &Store,
+) -> Result<(), Error> {
     while let Some(ReportsReply::Claimed {
         run,
         bucket,
@@ -40,17 +44,18 @@ async fn make_all_due(shared: &WorkerContext, metrics: &ReportMetrics, store: &S
     }) = store.claim_inventory().await?
     {
         let id = run.inventory.id.as_str();
-        let failure = match Box::pin(report::make(shared, metrics, store, &run, &bucket, &document)).await {
-            Ok(Made::Whole) => {
-                info!(bucket, id, "an inventory was written");
+        let failure = match Box::pin(report::generate(shared, metrics, store, &run, &bucket, &document)).await
+        {
+            Ok(ReportOutcome::Complete) => {
+                info!(bucket, id, "wrote an inventory report");
                 metrics.inventories_written.inc();
                 None
             }
-            Ok(Made::ClaimLost) => continue,
+            Ok(ReportOutcome::ClaimLost) => continue,
             Err(error) => {
-                warn!(bucket, id, %error, "an inventory was not written; it is tried again later");
+                warn!(bucket, id, %error, "cannot write an inventory report; will retry later");
                 metrics.inventories_failed.inc();
-                // A character has four bytes at most.
+                // A character takes at most four bytes.
                 Some(error.to_string().chars().take(FAILURE_BYTES_MAX / 4).collect())
             }
         };

@@ -1,5 +1,6 @@
-//! One report: files of entries as they fill up, then the manifests, and last the checksum, which says that all of it is there
-//! (Amazon S3 user guide, "Locating your inventory list").
+//! Generates one inventory report. Data files are written as they fill up, followed by the manifests and
+//! finally the checksum, which signals that the report is complete (Amazon S3 user guide, "Locating your
+//! inventory list").
 
 use super::files::{self, Row};
 use crate::data::settings::Bucket;
@@ -23,30 +24,30 @@ use ullage_s3_protocol::time::UnixMs;
 use ullage_s3_protocol::xml::Element;
 use ullage_s3_protocol::{ErrorCode, Result, S3Error};
 
-/// Entries become a file when they take so many bytes of memory.
+/// Buffered entries are written to a file once they use this much memory.
 const ROWS_BYTES_MAX: usize = 16 << 20;
-/// After each page the metadata service is left alone for as long as the page took, and at least for this: 25,000 entries a second
-/// at most.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// The version of Amazon's manifests.
+/// The minimum delay after each page, which limits a report to 25,000 entries per second. To spare the
+/// metadata service, the delay is also at least as long as the page took.
+const PAGE_DELAY_MIN: Duration = Duration::from_millis(10);
+/// The version of Amazon's manifest format.
 const MANIFEST_VERSION: &str = "2016-11-30";
 
-/// How a run ended that did not fail.
-pub(super) enum Made {
-    Whole,
-    /// The configuration has changed or gone, or another gateway has taken over.
+/// The outcome of a run that did not fail.
+pub(super) enum ReportOutcome {
+    Complete,
+    /// The configuration was changed or deleted, or another gateway has taken over.
     ClaimLost,
 }
 
-/// Lists `bucket` as `document` says.
-pub(super) async fn make(
+/// Generates the report for `bucket` according to the inventory configuration in `document`.
+pub(super) async fn generate(
     shared: &WorkerContext,
     metrics: &ReportMetrics,
     store: &Store,
     run: &Run,
     bucket: &str,
     document: &str,
-) -> Result<Made> {
+) -> Result<ReportOutcome> {
     let inventory = Inventory::read(&Element::parse(document.as_bytes(), ROOT)?)?;
     store.settings_cache().invalidate_bucket(bucket);
     let source = store.settings_cache().bucket(bucket).await.map_err(s3_error)?;
@@ -55,7 +56,7 @@ pub(super) async fn make(
         metrics,
         inventory: &inventory,
         source: &source,
-        begun: UnixMs(shared.clock.wall().0),
+        started_at: UnixMs(shared.clock.wall().0),
         rows: Vec::new(),
         rows_bytes: 0,
         files: Vec::new(),
@@ -67,17 +68,17 @@ pub(super) async fn make(
         after: None,
     };
     loop {
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         let Some(page) = with_retries(|| store.inventory_page(request.clone()).map_err(s3_error)).await?
         else {
-            return Ok(Made::ClaimLost);
+            return Ok(ReportOutcome::ClaimLost);
         };
         report.add(&page.entries);
         if page.next.is_none() {
             break;
         }
         request.after = page.next;
-        sleep(asked.elapsed().max(PAUSE_MIN)).await;
+        sleep(requested_at.elapsed().max(PAGE_DELAY_MIN)).await;
         if report.rows_bytes >= ROWS_BYTES_MAX {
             report.write_rows().await?;
         }
@@ -86,7 +87,7 @@ pub(super) async fn make(
         report.write_rows().await?;
     }
     report.write_manifests().await?;
-    Ok(Made::Whole)
+    Ok(ReportOutcome::Complete)
 }
 
 struct Report<'a> {
@@ -94,14 +95,14 @@ struct Report<'a> {
     metrics: &'a ReportMetrics,
     inventory: &'a Inventory,
     source: &'a Bucket,
-    begun: UnixMs,
-    /// Entries that are in no file yet.
+    started_at: UnixMs,
+    /// Entries that have not been written to a file yet.
     rows: Vec<Row>,
     rows_bytes: usize,
     files: Vec<WrittenFile>,
 }
 
-/// A file of entries, as the manifest names it.
+/// A data file, as listed in the manifest.
 #[derive(Serialize)]
 struct WrittenFile {
     key: String,
@@ -142,7 +143,7 @@ impl Report<'_> {
         let (md5, bytes) = encoded.map_err(|error| {
             S3Error::new(
                 ErrorCode::InternalError,
-                format!("A file could not be encoded: {error}"),
+                format!("Cannot encode an inventory file: {error}"),
             )
         })?;
         let mut unique = [0; 16];
@@ -164,7 +165,7 @@ impl Report<'_> {
             "sourceBucket": self.source.name,
             "destinationBucket": format!("{BUCKET_ARN}{target}"),
             "version": MANIFEST_VERSION,
-            "creationTimestamp": self.begun.0.to_string(),
+            "creationTimestamp": self.started_at.0.to_string(),
             "fileFormat": inventory.format.name(),
             "fileSchema": files::schema(inventory.format, &inventory.fields),
             "files": self.files,
@@ -177,7 +178,7 @@ impl Report<'_> {
             .map(|file| format!("s3://{target}/{}", file.key))
             .collect();
         // `2016-11-06T21-32`
-        let minute = format!("{:.16}", self.begun.iso8601()).replace(':', "-");
+        let minute = format!("{:.16}", self.started_at.iso8601()).replace(':', "-");
         for (name, content_type, text) in [
             (
                 format!("hive/dt={}/symlink.txt", minute.replace('T', "-")),

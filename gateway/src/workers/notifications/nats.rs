@@ -1,7 +1,7 @@
-//! Publishing events to NATS.
+//! Publishes events to NATS.
 
 use crate::workers::failure::Failure;
-use crate::workers::outbound::{self, PATIENCE};
+use crate::workers::outbound::{self, TARGET_TIMEOUT};
 use async_nats::{Client, ConnectOptions, HeaderMap, jetstream};
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -18,57 +18,68 @@ pub(crate) struct Nats {
     pub(crate) jetstream: bool,
     pub(crate) user: Option<String>,
     pub(crate) secret: Option<Zeroizing<String>>,
-    /// Made when it is needed, and dropped with what it still buffers after any failure.
+    /// Connected on demand. After any failure the client is dropped, along with anything that it still
+    /// buffers.
     pub(crate) client: Mutex<Option<Client>>,
 }
 
 impl Nats {
-    /// Returns when the server has the message; with JetStream, when a stream has stored it.
+    /// Returns once the server has received the message or, with JetStream, once a stream has stored it.
     pub(crate) async fn publish(&self, message: Bytes) -> Result<(), Failure> {
-        let done = tokio::time::timeout(PATIENCE, Box::pin(self.try_publish(message))).await;
-        let done = done.unwrap_or_else(|_| Err(Failure::Temporary("NATS did not answer in time".to_owned())));
-        if done.is_err() {
+        let result = tokio::time::timeout(TARGET_TIMEOUT, Box::pin(self.try_publish(message))).await;
+        let result =
+            result.unwrap_or_else(|_| Err(Failure::Temporary("timed out publishing to NATS".to_owned())));
+        if result.is_err() {
             *self.client.lock().await = None;
         }
-        done
+        result
     }
 
     async fn try_publish(&self, message: Bytes) -> Result<(), Failure> {
-        let client = Box::pin(self.connected()).await?;
+        let client = Box::pin(self.connect()).await?;
         let subject = self.subject.clone();
         if self.jetstream {
-            // By it a stream drops an event that comes again.
+            // The stream uses the message ID to drop duplicates.
             let mut headers = HeaderMap::new();
             headers.insert("Nats-Msg-Id", blake3::hash(&message).to_string());
             let context = jetstream::new(client);
             let stored = context
                 .publish_with_headers(subject, headers, message)
                 .await
-                .map_err(Failure::of)?;
-            return stored.await.map(drop).map_err(Failure::of);
+                .map_err(Failure::temporary)?;
+            return stored.await.map(drop).map_err(Failure::temporary);
         }
-        // Core NATS confirms nothing, but works in order: a later message to itself that comes back on the same connection shows
-        // that this one has arrived.
+        // Core NATS has no acknowledgements, but it processes messages in order. If a later message to our
+        // own inbox comes back on the same connection, the event has arrived.
         let connects = || client.statistics().connects.load(Ordering::Relaxed);
         let (before, inbox) = (connects(), client.new_inbox());
-        let mut echo = client.subscribe(inbox.clone()).await.map_err(Failure::of)?;
-        client.publish(subject, message).await.map_err(Failure::of)?;
-        client.publish(inbox, Bytes::new()).await.map_err(Failure::of)?;
+        let mut echo = client
+            .subscribe(inbox.clone())
+            .await
+            .map_err(Failure::temporary)?;
+        client
+            .publish(subject, message)
+            .await
+            .map_err(Failure::temporary)?;
+        client
+            .publish(inbox, Bytes::new())
+            .await
+            .map_err(Failure::temporary)?;
         if echo.next().await.is_none() || connects() != before {
             return Err(Failure::Temporary("the connection to NATS was lost".to_owned()));
         }
         Ok(())
     }
 
-    async fn connected(&self) -> Result<Client, Failure> {
-        let mut kept = self.client.lock().await;
-        if let Some(client) = &*kept {
+    async fn connect(&self) -> Result<Client, Failure> {
+        let mut cached = self.client.lock().await;
+        if let Some(client) = &*cached {
             return Ok(client.clone());
         }
         let host = outbound::host(&self.url);
         let addresses = outbound::resolve(host, self.url.port().unwrap_or(DEFAULT_PORT))
             .await
-            .map_err(Failure::of)?;
+            .map_err(Failure::temporary)?;
         let servers: Vec<String> = addresses
             .iter()
             .map(|it| format!("{}://{it}", self.url.scheme()))
@@ -87,7 +98,9 @@ impl Nats {
             .ignore_discovered_servers()
             .tls_server_name(host)
             .tls_optional();
-        let client = Box::pin(options.connect(servers)).await.map_err(Failure::of)?;
-        Ok(kept.insert(client).clone())
+        let client = Box::pin(options.connect(servers))
+            .await
+            .map_err(Failure::temporary)?;
+        Ok(cached.insert(client).clone())
     }
 }

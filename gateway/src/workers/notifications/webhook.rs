@@ -1,7 +1,7 @@
-//! Publishing events to a webhook.
+//! Publishes events to a webhook.
 
 use crate::workers::failure::Failure;
-use crate::workers::outbound::{self, PATIENCE};
+use crate::workers::outbound::{self, TARGET_TIMEOUT};
 use http::header::CONTENT_TYPE;
 use reqwest::{Client, Url};
 use zeroize::Zeroizing;
@@ -19,7 +19,7 @@ impl Webhook {
         let mut request = self
             .client
             .post(self.url.clone())
-            .timeout(PATIENCE)
+            .timeout(TARGET_TIMEOUT)
             .header(CONTENT_TYPE, "application/json");
         if let Some(token) = &self.token {
             request = request.bearer_auth(token.as_str());
@@ -27,14 +27,14 @@ impl Webhook {
         let mut response = request.body(body).send().await?;
         let status = response.status();
         if !status.is_success() {
-            let reason = format!("the webhook answered {status}");
+            let reason = format!("the webhook returned {status}");
             return Err(match status.as_u16() {
                 // Authentication, overload and proxy errors do not depend on the event.
                 401 | 403 | 407 | 408 | 429 | 502..=504 => Failure::Temporary(reason),
                 _ => Failure::Entry(reason),
             });
         }
-        // Read only to keep the connection: the status has said all.
+        // The status is all that matters. Read the body only so that the connection can be reused.
         drop(outbound::body(&mut response).await);
         Ok(())
     }

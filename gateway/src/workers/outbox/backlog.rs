@@ -13,10 +13,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::ids::BucketId;
 
-/// Bounds the index to about 15 MB for keys with few entries. If this many keys fail at once, later keys wait.
+/// Limits the index to about 15 MB for keys with few entries. If this many keys fail at once, later keys
+/// wait.
 const KEYS_MAX: usize = 65_536;
 const NUMBERS_PER_KEY: usize = 64;
-/// The pause after a first failure. It doubles with each further one.
+/// The delay after the first failure. It doubles with each further failure.
 const BACKOFF_FIRST: Duration = Duration::from_millis(250);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 
@@ -35,7 +36,7 @@ impl Backoff {
         }
     }
 
-    /// Failures within one pause count once.
+    /// Records a failure. Failures within one backoff delay count only once.
     pub(super) fn fail(&mut self) {
         let now = Instant::now();
         if now >= self.until {
@@ -60,7 +61,7 @@ struct Key {
 pub(super) struct Attempt {
     key: KeyId,
     pub(super) number: u64,
-    /// Of this entry alone.
+    /// The backoff of this entry, as opposed to that of the whole target.
     pub(super) backoff: Backoff,
 }
 
@@ -76,7 +77,7 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// Where the scan continues, and how many more entries the index can accept.
+    /// Returns where the scan continues, and how many more entries the index can accept.
     pub(super) fn scan_position(&self) -> (u64, usize) {
         (self.cursor, KEYS_MAX.saturating_sub(self.keys.len()))
     }
@@ -117,7 +118,7 @@ impl Backlog {
         self.untried.pop_last().map(|(_, attempt)| attempt)
     }
 
-    /// Takes a failed entry whose pause is over.
+    /// Takes a failed entry whose backoff delay has passed.
     pub(super) fn take_retry(&mut self) -> Option<Attempt> {
         let now = Instant::now();
         let (&position, _) = self.retries.iter().find(|(_, it)| it.backoff.until <= now)?;

@@ -1,4 +1,4 @@
-//! Figures of the queues, by kind. `/metrics` is open to everybody, so it names no target.
+//! Metrics of the outbox queues, by kind. `/metrics` is unauthenticated, so no target is named.
 
 use prometheus::{IntCounterVec, IntGaugeVec, Opts, Registry};
 use ullage_model::namespace::outbox::{Outcome, Target};
@@ -21,7 +21,7 @@ impl OutboxMetrics {
         };
         let deliveries = Opts::new(
             "ullage_gateway_outbox_deliveries_total",
-            "Tries of this gateway to deliver an entry to its target",
+            "Attempts by this gateway to deliver an entry to its target",
         );
         let metrics = Self {
             waiting: gauge(
@@ -30,11 +30,11 @@ impl OutboxMetrics {
             )?,
             failing: gauge(
                 "ullage_gateway_outbox_failing_targets",
-                "Targets whose entries are being tried again",
+                "Targets with entries that are being retried",
             )?,
             full: gauge(
                 "ullage_gateway_outbox_full_targets",
-                "Targets whose queues are at their limits",
+                "Targets whose queue is full",
             )?,
             deliveries: IntCounterVec::new(deliveries, &["kind", "outcome"])?,
         };
@@ -44,14 +44,14 @@ impl OutboxMetrics {
                 metrics.deliveries.with_label_values(&[kind, outcome]).reset();
             }
         }
-        metrics.show(&[]);
+        metrics.update(&[]);
         Ok(metrics)
     }
 
-    pub(super) fn show(&self, targets: &[Target]) {
+    pub(super) fn update(&self, targets: &[Target]) {
         for kind in KINDS {
-            let set = |gauge: &IntGaugeVec, figure: fn(&Target) -> u64| {
-                let sum: u64 = targets.iter().filter(|it| kind_of(it) == kind).map(figure).sum();
+            let set = |gauge: &IntGaugeVec, value: fn(&Target) -> u64| {
+                let sum: u64 = targets.iter().filter(|it| kind_of(it) == kind).map(value).sum();
                 gauge
                     .with_label_values(&[kind])
                     .set(i64::try_from(sum).unwrap_or(i64::MAX));
@@ -62,8 +62,8 @@ impl OutboxMetrics {
         }
     }
 
-    /// Counts a try; one without an outcome is made again.
-    pub(super) fn tried(&self, target: &Target, outcome: Option<&Outcome>) {
+    /// Counts a delivery attempt. An attempt without an outcome will be retried.
+    pub(super) fn record_attempt(&self, target: &Target, outcome: Option<&Outcome>) {
         let outcome = match outcome {
             None => "retried",
             Some(Outcome::Failed(_)) => "failed",

@@ -1,7 +1,9 @@
-//! Work beside requests: delivering notifications and replicas from the queues of `ullage_model::namespace::outbox`.
+//! Delivers notifications and replicas in the background, from the queues of
+//! `ullage_model::namespace::outbox`.
 //!
-//! Every gateway looks at all queues once a second, and claims those in which something waits and which no live session has. Each
-//! claimed queue has a task of its own (`worker`), so a target that hangs holds up no other.
+//! Every gateway polls all queues once per second, and claims those that have entries and are not claimed by
+//! a live session. Each claimed queue gets its own task (`worker`), so a target that hangs does not block the
+//! others.
 
 mod backlog;
 mod metrics;
@@ -23,13 +25,13 @@ use ullage_model::ids::TargetId;
 use ullage_model::namespace::FEATURES_LEVEL;
 use ullage_model::namespace::outbox::{OutboxCommand, Target};
 
-/// Between looks at the queues: the longest that an entry waits unseen.
-const LOOK: Duration = Duration::from_secs(1);
-/// Between the steps of a resync.
-const RESYNC_PAUSE: Duration = Duration::from_millis(50);
+/// How often the queues are polled, which is the longest that a new entry goes unnoticed.
+const QUEUE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay between the steps of a resync.
+const RESYNC_STEP_DELAY: Duration = Duration::from_millis(50);
 
-/// The work, which never ends by itself.
-pub(crate) fn work(
+/// Returns the future that processes the queues. It never completes.
+pub(crate) fn run_workers(
     shared: &Arc<WorkerContext>,
     registry: &Registry,
 ) -> prometheus::Result<BoxFuture<'static, ()>> {
@@ -41,12 +43,12 @@ pub(crate) fn work(
     Ok(Box::pin(async move {
         loop {
             let pause = match queues.shared.host.serving().cloned() {
-                Some(store) if store.view().format_level >= FEATURES_LEVEL => queues.look(&store).await,
-                _ => Ok(LOOK),
+                Some(store) if store.view().format_level >= FEATURES_LEVEL => queues.poll(&store).await,
+                _ => Ok(QUEUE_POLL_INTERVAL),
             };
-            // The session's keeper tells of a metadata service that is away.
-            let pause = pause.inspect_err(|error| debug!(%error, "cannot look at the queues of targets"));
-            tokio::time::sleep(pause.unwrap_or(LOOK)).await;
+            // Debug level is enough, because the session keeper already logs an unavailable metadata service.
+            let pause = pause.inspect_err(|error| debug!(%error, "cannot poll the outbox queues"));
+            tokio::time::sleep(pause.unwrap_or(QUEUE_POLL_INTERVAL)).await;
         }
     }))
 }
@@ -54,22 +56,24 @@ pub(crate) fn work(
 struct Queues {
     shared: Arc<WorkerContext>,
     metrics: OutboxMetrics,
-    /// Each with its target as it was when it began.
+    /// The running workers, each with the state of its target when it started.
     workers: BTreeMap<TargetId, (Target, AbortOnDropHandle<()>)>,
 }
 
 impl Queues {
-    /// Ends and begins workers, takes the steps of resyncs that are due, and answers when to look again.
-    async fn look(&mut self, store: &Arc<Store>) -> Result<Duration, Error> {
+    /// Stops and starts workers, and runs the resync steps that are due. Returns the delay until the next
+    /// poll.
+    async fn poll(&mut self, store: &Arc<Store>) -> Result<Duration, Error> {
         let overview = store.outbox().await?;
-        self.metrics.show(&overview.targets);
+        self.metrics.update(&overview.targets);
         self.workers.retain(|id, (before, task)| {
-            let goes_on = |now: &Target| {
+            let is_still_valid = |now: &Target| {
                 (now.id, &now.row, now.queue.is_removed) == (*id, &before.row, before.queue.is_removed)
-                    // One that has released its queue keeps this gateway off it until it ends.
+                    // A worker that has released its queue stays listed until it exits, which keeps this
+                    // gateway from claiming the queue again.
                     && (now.queue.claimed_by.is_none() || store.holds_claim(now.queue.claimed_by))
             };
-            !task.is_finished() && overview.targets.iter().any(goes_on)
+            !task.is_finished() && overview.targets.iter().any(is_still_valid)
         });
         for target in overview.targets {
             if target.queue.waiting > 0
@@ -86,20 +90,20 @@ impl Queues {
                     .insert(target.id, (target, AbortOnDropHandle::new(tokio::spawn(work))));
             }
         }
-        let mut pause = LOOK;
+        let mut pause = QUEUE_POLL_INTERVAL;
         for resync in overview.resyncs {
             if resync.is_due {
                 store
                     .change_outbox(OutboxCommand::ContinueResync(resync.bucket))
                     .await?;
-                pause = RESYNC_PAUSE;
+                pause = RESYNC_STEP_DELAY;
             }
         }
         Ok(pause)
     }
 }
 
-/// Whether the queue is this gateway's, or could be made so.
+/// Tries to claim the queue, and returns whether this gateway holds the claim.
 async fn claim(store: &Store, target: &Target) -> Result<bool, Error> {
     if target.gateway.is_some() {
         return Ok(store.holds_claim(target.queue.claimed_by));

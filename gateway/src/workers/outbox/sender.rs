@@ -1,4 +1,4 @@
-//! One try to deliver one entry, to whichever kind of target.
+//! Makes a single attempt to deliver one entry to any kind of target.
 
 use crate::data::get::ObjectName;
 use crate::data::store::Store;
@@ -15,7 +15,7 @@ use ullage_model::ids::TargetId;
 use ullage_model::namespace::outbox::{Endpoint, Entry, Outcome, Target, Work};
 use ullage_s3_protocol::notification::events;
 
-/// A target, ready to be sent to.
+/// A client for one target.
 pub(crate) struct Sender {
     region: String,
     clock: Arc<dyn Clock>,
@@ -31,7 +31,7 @@ enum Connection {
 }
 
 impl Sender {
-    /// Connects to nothing yet.
+    /// Creates the client without connecting.
     pub(crate) fn new(
         region: &str,
         clock: &Arc<dyn Clock>,
@@ -41,10 +41,10 @@ impl Sender {
         let row = &target.row;
         let url = outbound::url(row).map_err(Failure::Temporary)?;
         let secret = store.target_secret(row)?;
-        let authorities = row.authorities.as_deref();
+        let ca_certificates = row.authorities.as_deref();
         let connection = match row.endpoint.clone() {
             Endpoint::Webhook => Connection::Webhook(Webhook {
-                client: outbound::client(&url, authorities)?,
+                client: outbound::client(&url, ca_certificates)?,
                 url,
                 token: secret,
             }),
@@ -65,7 +65,7 @@ impl Sender {
                 region,
                 access_key,
             } => Connection::S3(Box::new(Remote::new(
-                outbound::builder(&url, authorities)?,
+                outbound::builder(&url, ca_certificates)?,
                 (url, bucket, region),
                 (access_key, secret.unwrap_or_default()),
                 clock,
@@ -98,7 +98,9 @@ impl Sender {
                     };
                 }
                 (Work::Replicate(..), _) => {
-                    return Err(Failure::Permanent("the target takes no replicas".to_owned()));
+                    return Err(Failure::Permanent(
+                        "this kind of target does not accept replicas".to_owned(),
+                    ));
                 }
                 (Work::Test(time), _) => events::test(&entry.bucket_name, *time),
                 (Work::Notify(notice), _) => events::records(entry, notice, &self.region, self.clock.wall()),
@@ -107,7 +109,8 @@ impl Sender {
         })
     }
 
-    /// Sends a test event past the queue, or asks a store whether its bucket keeps versions.
+    /// Sends a test event, bypassing the queue. For an S3 target, checks instead that its bucket has
+    /// versioning enabled.
     pub(crate) fn test(&self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
             match &self.connection {
@@ -122,7 +125,9 @@ impl Sender {
         match &self.connection {
             Connection::Webhook(webhook) => webhook.publish(body).await,
             Connection::Nats(nats) => Box::pin(nats.publish(body.into())).await,
-            Connection::S3(_) => Err(Failure::Temporary("the target takes no events".to_owned())),
+            Connection::S3(_) => Err(Failure::Temporary(
+                "this kind of target does not accept events".to_owned(),
+            )),
         }
     }
 }

@@ -7,7 +7,7 @@
 //! responds, new entries start without regard to earlier failures. During an outage the worker sends one probe for each backoff
 //! pause. It probes with the newest entry, in case the apparent outage is caused by the older entries themselves.
 
-use super::LOOK;
+use super::QUEUE_POLL_INTERVAL;
 use super::backlog::{Attempt, Backlog, Backoff};
 use super::metrics::OutboxMetrics;
 use super::sender::Sender;
@@ -24,19 +24,20 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 use ullage_model::namespace::outbox::{ENTRIES_PER_PAGE, OutboxCommand, Outcome, TEXT_BYTES_MAX, Target};
 
-/// Deliveries to one target at one time.
+/// The maximum number of concurrent deliveries to one target.
 const IN_FLIGHT: usize = 16;
 const RETRIES_IN_FLIGHT: usize = IN_FLIGHT / 2;
 /// When every attempt has failed for this long, the queue is released to other gateways, which may do better.
 const FAILING_PER_CLAIM: Duration = Duration::from_secs(300);
 /// An entry that keeps failing is logged once, when it fails again after this many failures.
 const FAILURES_BEFORE_WARNING: u32 = 2;
-/// Between looks at a queue that was busy just now. The pause grows to [`LOOK`].
-const LOOK_BUSY: Duration = Duration::from_millis(20);
-/// A worker that had nothing to do for so long ends, and its connections with it.
+/// The poll interval of a queue that was recently busy. It grows to [`QUEUE_POLL_INTERVAL`] while the queue
+/// is idle.
+const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// A worker that has been idle for this long exits and closes its connections.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// Delivers until the queue is idle or no longer this gateway's.
+/// Delivers entries until the queue is idle or this gateway no longer holds its claim.
 pub(super) async fn run(
     shared: Arc<WorkerContext>,
     store: Arc<Store>,
@@ -44,7 +45,7 @@ pub(super) async fn run(
     target: Target,
 ) {
     let mut worker = Worker {
-        courier: Arc::new(Courier {
+        delivery: Arc::new(DeliveryContext {
             sender: Sender::new(&shared.region, &shared.clock, &store, &target),
             store: Arc::clone(&store),
             target: target.clone(),
@@ -67,18 +68,18 @@ pub(super) async fn run(
         worker.deliver().await
     };
     if let Err(error) = ended {
-        debug!(%error, name = worker.target.row.name, "a target's queue is left until the next look");
+        debug!(%error, name = worker.target.row.name, "outbox worker stopped; the queue will be retried at the next poll");
     }
 }
 
 /// What the delivery tasks share.
-struct Courier {
+struct DeliveryContext {
     store: Arc<Store>,
     target: Target,
     sender: Result<Sender, Failure>,
 }
 
-impl Courier {
+impl DeliveryContext {
     /// Loads an entry and tries once to deliver it. A permanent failure becomes [`Outcome::Failed`].
     async fn deliver(&self, attempt: &Attempt) -> Result<Outcome, Failure> {
         let sender = self.sender.as_ref().map_err(Failure::clone)?;
@@ -102,7 +103,9 @@ impl Courier {
                     ?reason,
                     "replication of an object failed permanently"
                 );
-                return Ok(Outcome::Failed(bounded(format!("{reason} ({bucket}/{key})"))));
+                return Ok(Outcome::Failed(truncate_text(format!(
+                    "{reason} ({bucket}/{key})"
+                ))));
             }
             Err(Failure::Entry(reason)) if attempt.backoff.failures == FAILURES_BEFORE_WARNING => {
                 warn!(
@@ -123,19 +126,19 @@ struct Worker {
     store: Arc<Store>,
     metrics: OutboxMetrics,
     target: Target,
-    courier: Arc<Courier>,
+    delivery: Arc<DeliveryContext>,
     backlog: Backlog,
     running: JoinSet<(Attempt, Result<Outcome, Failure>)>,
     running_retries: usize,
-    /// Of the target as a whole: any failure extends it, and any finished entry resets it.
+    /// The backoff of the whole target. Any failure extends it, and any finished entry resets it.
     backoff: Backoff,
-    /// Since when every attempt has ended in a failure of the whole target.
+    /// The start of the current run of attempts that all ended in a failure of the whole target.
     outage_since: Option<Instant>,
-    /// Since when every attempt has failed, for whatever reason.
+    /// The start of the current run of attempts that all failed, for any reason.
     failing_since: Option<Instant>,
     /// The latest failure, while any entry is being retried.
     error: Option<String>,
-    /// The error that the queue's row shows.
+    /// The error that is stored in the queue's row.
     reported_error: Option<String>,
 }
 
@@ -156,7 +159,7 @@ impl Worker {
             }
             let mut ended = tokio::select! {
                 Some(ended) = self.running.join_next() => Some(ended),
-                () = sleep((busy.elapsed() / 4).clamp(LOOK_BUSY, LOOK)) => continue,
+                () = sleep((busy.elapsed() / 4).clamp(BUSY_POLL_INTERVAL, QUEUE_POLL_INTERVAL)) => continue,
             };
             let mut outcomes = Vec::new();
             while let Some(joined) = ended {
@@ -173,16 +176,16 @@ impl Worker {
         self.store
             .change_outbox(OutboxCommand::Release(self.target.id))
             .await?;
-        sleep(LOOK * 3).await;
+        sleep(QUEUE_POLL_INTERVAL * 3).await;
         Ok(())
     }
 
-    /// Gives up all that waits for a target that was removed.
+    /// Discards all queued entries of a target that was removed.
     async fn discard(&mut self) -> Result<(), Error> {
         warn!(
             name = self.target.row.name,
             entries = self.target.queue.waiting,
-            "entries of a removed target are given up"
+            "discarding the queued entries of a removed target"
         );
         self.reported_error = None;
         let mut next = 0;
@@ -198,7 +201,7 @@ impl Worker {
             let failed = Outcome::Failed("the target was removed".to_owned());
             let outcomes = page.iter().map(|(number, _)| (*number, failed.clone())).collect();
             self.acknowledge(outcomes).await?;
-            sleep(LOOK_BUSY).await;
+            sleep(BUSY_POLL_INTERVAL).await;
         }
     }
 
@@ -246,9 +249,9 @@ impl Worker {
 
     fn start(&mut self, attempt: Attempt) {
         self.running_retries += usize::from(attempt.backoff.failures > 0);
-        let courier = Arc::clone(&self.courier);
+        let delivery = Arc::clone(&self.delivery);
         self.running.spawn(async move {
-            let result = courier.deliver(&attempt).await;
+            let result = delivery.deliver(&attempt).await;
             (attempt, result)
         });
     }
@@ -256,7 +259,7 @@ impl Worker {
     /// Records how an attempt ended, and returns the outcome to acknowledge unless the entry will be retried.
     fn record(&mut self, attempt: Attempt, result: Result<Outcome, Failure>) -> Option<(u64, Outcome)> {
         self.running_retries -= usize::from(attempt.backoff.failures > 0);
-        self.metrics.tried(&self.target, result.as_ref().ok());
+        self.metrics.record_attempt(&self.target, result.as_ref().ok());
         self.failing_since = result
             .is_err()
             .then(|| self.failing_since.unwrap_or_else(Instant::now));
@@ -276,22 +279,23 @@ impl Worker {
             Err(failure) => {
                 self.backlog.retry_later(attempt);
                 self.backoff.fail();
-                self.error = Some(bounded(failure.to_string()));
+                self.error = Some(truncate_text(failure.to_string()));
                 None
             }
         }
     }
 
-    /// Proposes nothing while the same failure goes on.
+    /// Reports the outcomes and the current error. Submits no command if there are no outcomes and the error
+    /// is unchanged.
     async fn acknowledge(&mut self, outcomes: Vec<(u64, Outcome)>) -> Result<(), Error> {
         match (&self.reported_error, &self.error) {
             (before, now) if before == now && outcomes.is_empty() => return Ok(()),
             (None, Some(reason)) => warn!(
                 name = self.target.row.name,
                 ?reason,
-                "a target fails; its entries wait"
+                "delivery to a target is failing; its entries remain queued"
             ),
-            (Some(_), None) => info!(name = self.target.row.name, "a target works again"),
+            (Some(_), None) => info!(name = self.target.row.name, "delivery to a target has recovered"),
             _ => {}
         }
         self.reported_error.clone_from(&self.error);
@@ -300,19 +304,20 @@ impl Worker {
             outcomes,
             error: self.error.clone(),
         };
-        // Giving up here would repeat what was delivered. Acknowledging twice does no harm.
+        // Keep retrying, because returning an error would cause the entries to be delivered again.
+        // Acknowledging twice is harmless.
         loop {
             match self.store.change_outbox(command.clone()).await {
                 Err(Error::Unavailable(_) | Error::OutcomeUnknown(_) | Error::SlowDown(_)) => {
-                    sleep(LOOK).await
+                    sleep(QUEUE_POLL_INTERVAL).await
                 }
-                done => return done,
+                result => return result,
             }
         }
     }
 }
 
-fn bounded(mut text: String) -> String {
+fn truncate_text(mut text: String) -> String {
     text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
     text
 }

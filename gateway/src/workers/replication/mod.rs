@@ -1,8 +1,9 @@
-//! Replicating one version, or a change of it, by ordinary S3 requests.
+//! Replicates one version, or a change to it, with ordinary S3 requests.
 //!
-//! An object is sent in the parts that it was made of, so its entity tag and its checksum stay. Digests go before the bytes: what is
-//! too long to be held is read twice, once for them and once as it is sent. If the target rejects the object's checksum
-//! algorithm, the object is sent again without that checksum; MD5 and SHA-256 still protect every request.
+//! An object is sent in its original parts, which preserves its ETag and checksum. Digests must be sent
+//! before the data, so a body that is too large to buffer is read twice: once to compute them and once to
+//! send it. If the target rejects the object's checksum algorithm, the object is sent again without that
+//! checksum; MD5 and SHA-256 still protect every request.
 
 pub(super) mod remote;
 
@@ -37,34 +38,35 @@ use ullage_s3_protocol::percent::{Slash, encode};
 use ullage_s3_protocol::replication::{REPLICA, STATUS};
 use ullage_s3_protocol::xml::XmlWriter;
 
-/// A body up to this length is held in memory, and read once.
-const HELD_BYTES_MAX: u64 = 1 << 20;
-/// Of one read of the source, which may not last for ever, however slow the target is.
+/// A body up to this size is buffered in memory and read only once.
+const BUFFERED_BYTES_MAX: u64 = 1 << 20;
+/// The maximum size of one read of the source, so that no read stays open indefinitely, however slow the
+/// target is.
 const READ_BYTES: u64 = 64 << 20;
 /// The smallest part size for an object that cannot be sent in its original parts.
 const PART_BYTES: u64 = 1 << 30;
 const PARTS_PER_PAGE: usize = 1000;
-/// Pauses before a part is tried again. After the last the whole object is.
-const PART_PAUSES: [Duration; 3] = [
+/// The delays between retries of a part. After the last one, the whole object is retried.
+const PART_RETRY_DELAYS: [Duration; 3] = [
     Duration::from_millis(250),
     Duration::from_secs(2),
     Duration::from_secs(15),
 ];
 
-/// The version that an entry names.
+/// The version that a queue entry refers to.
 #[derive(Clone)]
 struct Source {
     store: Arc<Store>,
     name: ObjectName,
-    /// Of a `null` version too, which may be replaced between two reads.
+    /// Detects the replacement of a `null` version between two reads.
     id: VersionId,
 }
 
 impl Source {
-    /// Its verified bytes.
+    /// Streams a range of the version's verified bytes.
     fn read(&self, range: Range<u64>) -> BoxStream<'static, Result<Bytes, Error>> {
         let source = self.clone();
-        let reads = stream::iter(cut(range, READ_BYTES)).then(move |range| {
+        let reads = stream::iter(split_range(range, READ_BYTES)).then(move |range| {
             let Self { store, name, id } = source.clone();
             async move {
                 let (first, bytes) = (range.start, range.end - range.start);
@@ -74,14 +76,14 @@ impl Source {
                     .found();
                 let object = object
                     .filter(|it| it.version.version == id)
-                    .ok_or(Error::Cut("the version was deleted"))?;
+                    .ok_or(Error::ReadAborted("the version was deleted"))?;
                 Ok::<_, Error>(object.read(first, bytes).into_stream())
             }
         });
         reads.try_flatten().boxed()
     }
 
-    /// Some of its bytes ready to be sent, and their checksum of this algorithm.
+    /// Prepares a range of the version for sending. Also returns the range's checksum for `algorithm`.
     async fn payload(
         &self,
         range: Range<u64>,
@@ -90,28 +92,28 @@ impl Source {
         let bytes = range.end - range.start;
         let mut md5 = ChecksumHasher::new(ChecksumAlgorithm::Md5);
         let mut sha256 = ChecksumHasher::new(ChecksumAlgorithm::Sha256);
-        let mut own = algorithm.map(ChecksumHasher::new);
-        let mut held = (bytes <= HELD_BYTES_MAX).then(Vec::new);
+        let mut object_hasher = algorithm.map(ChecksumHasher::new);
+        let mut buffered = (bytes <= BUFFERED_BYTES_MAX).then(Vec::new);
         let mut pieces = self.read(range.clone());
         while let Some(piece) = pieces.try_next().await? {
-            for hasher in [&mut md5, &mut sha256].into_iter().chain(&mut own) {
+            for hasher in [&mut md5, &mut sha256].into_iter().chain(&mut object_hasher) {
                 hasher.update(&piece);
             }
-            if let Some(held) = &mut held {
-                held.extend_from_slice(&piece);
+            if let Some(buffered) = &mut buffered {
+                buffered.extend_from_slice(&piece);
             }
-            // Clients' requests share this thread.
+            // Yield, because client requests share this thread.
             tokio::task::yield_now().await;
         }
-        let (source, held) = (self.clone(), held.map(Bytes::from));
-        let payload = Payload::streamed(bytes, md5.finish(), sha256.finish(), move || match &held {
-            Some(held) => stream::iter([Ok(held.clone())]).boxed(),
+        let (source, buffered) = (self.clone(), buffered.map(Bytes::from));
+        let payload = Payload::streamed(bytes, md5.finish(), sha256.finish(), move || match &buffered {
+            Some(buffered) => stream::iter([Ok(buffered.clone())]).boxed(),
             None => source.read(range.clone()).map_err(io::Error::other).boxed(),
         });
-        Ok((payload, own.map(ChecksumHasher::finish)))
+        Ok((payload, object_hasher.map(ChecksumHasher::finish)))
     }
 
-    /// The parts to send it in; none for a single PUT.
+    /// Returns the parts in which to send the version, or none for a single PUT.
     async fn parts(&self, version: &VersionRow) -> Result<Vec<Range<u64>>, Error> {
         let mut parts = Vec::new();
         match (&version.content, version.etag) {
@@ -141,16 +143,17 @@ fn plan_parts(original: Vec<Range<u64>>, bytes: u64) -> Vec<Range<u64>> {
     match bytes {
         _ if are_valid => original,
         ..=PART_BYTES_MAX => Vec::new(),
-        _ => cut(0..bytes, bytes.div_ceil(PARTS_PER_UPLOAD.into()).max(PART_BYTES)),
+        _ => split_range(0..bytes, bytes.div_ceil(PARTS_PER_UPLOAD.into()).max(PART_BYTES)),
     }
 }
 
-fn cut(range: Range<u64>, bytes: u64) -> Vec<Range<u64>> {
+fn split_range(range: Range<u64>, bytes: u64) -> Vec<Range<u64>> {
     let starts = (0..(range.end - range.start).div_ceil(bytes)).map(|index| range.start + index * bytes);
     starts.map(|start| start..range.end.min(start + bytes)).collect()
 }
 
-/// Brings to the target what `transfer` names of the version as it is now. Of one that is gone there is nothing to bring.
+/// Sends the aspect of the version that `transfer` specifies to the target, in its current state. Nothing is
+/// sent if the version no longer exists.
 pub(super) async fn replicate(
     store: &Arc<Store>,
     name: ObjectName,
@@ -158,17 +161,17 @@ pub(super) async fn replicate(
     transfer: &Transfer,
 ) -> Result<Outcome, Failure> {
     let key = name.key.as_str();
-    let nothing = ByteRange::From { first: 0, bytes: 0 };
-    let version = match store.open_replicated(name.clone(), nothing).await? {
-        Lookup::Nothing => return Ok(Outcome::Delivered),
-        Lookup::DeleteMarker(_) => return delete(remote, key).await,
+    let empty_range = ByteRange::From { first: 0, bytes: 0 };
+    let version = match store.open_replicated(name.clone(), empty_range).await? {
+        Lookup::NotFound => return Ok(Outcome::Delivered),
+        Lookup::DeleteMarker(_) => return replicate_delete_marker(remote, key).await,
         Lookup::Found(object) => object.version,
     };
     remote.require_versioning().await?;
     let (metadata, now) = (&version.metadata, remote.clock.wall());
     let (subresource, document) = match transfer {
         Transfer::Object { class, kms_key } => {
-            let mut headers = describe(metadata, now);
+            let mut headers = metadata_headers(metadata, now);
             headers.extend(class.as_deref().map(|class| header("x-amz-storage-class", class)));
             if let Some(kms_key) = kms_key {
                 headers.push(header("x-amz-server-side-encryption", "aws:kms"));
@@ -179,7 +182,7 @@ pub(super) async fn replicate(
                 name,
                 id: version.version,
             };
-            return Box::pin(object(&source, &version, remote, headers)).await;
+            return Box::pin(replicate_object(&source, &version, remote, headers)).await;
         }
         // A `null` version has replaced the marker.
         Transfer::DeleteMarker => return Ok(Outcome::Delivered),
@@ -201,22 +204,27 @@ pub(super) async fn replicate(
             )
         }
     };
-    let there = Replica::of(metadata, target).and_then(|it| it.version.as_deref());
-    let there = there
-        .ok_or_else(|| Failure::Permanent("the store has told no version id of the replica".to_owned()))?;
+    let replica_version = Replica::of(metadata, target).and_then(|it| it.version.as_deref());
+    let replica_version = replica_version.ok_or_else(|| {
+        Failure::Permanent(
+            "cannot update the replica: the target did not return a version ID for it".to_owned(),
+        )
+    })?;
     let request = remote.request(Method::PUT, key).query(subresource, "");
-    let request = request.query("versionId", there).payload(Payload::of(document));
+    let request = request
+        .query("versionId", replica_version)
+        .payload(Payload::of(document));
     remote.client.call(&request).await?;
     Ok(Outcome::Delivered)
 }
 
-async fn delete(remote: &Remote, key: &str) -> Result<Outcome, Failure> {
-    // Without versioning the same request would erase the replica.
+async fn replicate_delete_marker(remote: &Remote, key: &str) -> Result<Outcome, Failure> {
+    // Without versioning, this request would permanently delete the replica.
     remote.require_versioning().await?;
     match remote.client.call(&remote.request(Method::HEAD, key)).await {
         Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => return Ok(Outcome::Delivered),
         Err(error) if error.status().is_none() => return Err(error.into()),
-        // The target's credentials need not be allowed to read.
+        // Ignore other errors, because the target's credentials may not have read permission.
         _ => {}
     }
     let request = remote.request(Method::DELETE, key).header(STATUS, REPLICA);
@@ -224,7 +232,7 @@ async fn delete(remote: &Remote, key: &str) -> Result<Outcome, Failure> {
     Ok(Outcome::Delivered)
 }
 
-async fn object(
+async fn replicate_object(
     source: &Source,
     version: &VersionRow,
     remote: &Remote,
@@ -247,7 +255,8 @@ async fn object(
     };
     let mut result = Box::pin(copy.send()).await;
     if let (Some((algorithm, _)), Err(CopyError::Target(error))) = (checksum, &result)
-        // Stores share no error code for this: MinIO, for one, returns InvalidRequestParameter.
+        // S3 implementations have no common error code for this. MinIO, for example, returns
+        // InvalidRequestParameter.
         && matches!(error.status(), Some(StatusCode::BAD_REQUEST | StatusCode::NOT_IMPLEMENTED))
         && !error.is_transient()
         && !error.code().is_some_and(is_transit_error)
@@ -336,7 +345,7 @@ impl ObjectCopy<'_> {
         if result.is_err()
             && let Err(error) = client.abort_upload(&upload).await
         {
-            debug!(%error, "the upload of a replica is left open");
+            debug!(%error, "cannot abort a replica's multipart upload; it remains open at the target");
         }
         result
     }
@@ -344,17 +353,17 @@ impl ObjectCopy<'_> {
     async fn send_parts(&self, upload: &Upload) -> Result<Response, CopyError> {
         let mut uploaded = Vec::new();
         for (number, range) in (1..).zip(&self.parts) {
-            let mut pauses = PART_PAUSES.into_iter();
+            let mut delays = PART_RETRY_DELAYS.into_iter();
             uploaded.push(loop {
-                match (self.send_part(upload, number, range.clone()).await, pauses.next()) {
-                    (Err(error), Some(pause)) if error.is_worth_retrying_part() => {
-                        tokio::time::sleep(pause).await;
+                match (self.send_part(upload, number, range.clone()).await, delays.next()) {
+                    (Err(error), Some(delay)) if error.is_worth_retrying_part() => {
+                        tokio::time::sleep(delay).await;
                     }
                     (result, _) => break result?,
                 }
             });
         }
-        // The parts may have taken hours.
+        // Check again, because sending the parts may have taken hours.
         self.remote.require_versioning().await.map_err(CopyError::Other)?;
         let headers = vec![header(STATUS, REPLICA)];
         Ok(self
@@ -384,8 +393,8 @@ impl ObjectCopy<'_> {
     }
 }
 
-/// The headers that give a replica a version's metadata, tags and lock.
-fn describe(metadata: &Metadata, now: WallTime) -> Headers {
+/// Returns the headers that give a replica the version's metadata, tags and lock.
+fn metadata_headers(metadata: &Metadata, now: WallTime) -> Headers {
     let mut headers = metadata.headers.clone();
     headers.extend(
         metadata
@@ -444,11 +453,11 @@ fn header(name: &str, value: &str) -> (String, String) {
 
 #[cfg(test)]
 mod tests {
-    use super::{cut, plan_parts};
+    use super::{plan_parts, split_range};
     use ullage_model::limits::{OBJECT_BYTES_MAX, PART_BYTES_MAX, PART_BYTES_MIN};
 
     #[test]
-    fn parts_stay_within_the_limits_of_s3_up_to_the_largest_object() {
+    fn parts_stay_within_s3_limits_up_to_the_largest_object() {
         for bytes in [
             PART_BYTES_MAX + 1,
             (10_000 << 30) + 1,
@@ -456,13 +465,17 @@ mod tests {
             OBJECT_BYTES_MAX,
         ] {
             // No parts, one oversized part, and too many parts.
-            for original in [Vec::new(), cut(0..bytes, bytes), cut(0..bytes, bytes / 10_001)] {
+            for original in [
+                Vec::new(),
+                split_range(0..bytes, bytes),
+                split_range(0..bytes, bytes / 10_001),
+            ] {
                 let parts = plan_parts(original, bytes);
                 assert!(parts.len() <= 10_000, "{} parts for {bytes} bytes", parts.len());
                 let size = parts[0].end;
                 assert!((PART_BYTES_MIN..=PART_BYTES_MAX).contains(&size), "{size}");
                 assert!(
-                    parts == cut(0..bytes, size),
+                    parts == split_range(0..bytes, size),
                     "the parts of {bytes} bytes have gaps"
                 );
             }

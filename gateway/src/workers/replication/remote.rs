@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Replication reads only short documents.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
-/// Codes under status 400 that concern the whole target.
+/// The error codes with status 400 that concern the whole target.
 const TARGET_CODES: &[&str] = &[
     "AuthorizationHeaderMalformed",
     "IllegalLocationConstraintException",
@@ -74,12 +74,12 @@ impl Remote {
         match self.client.is_versioned(&self.bucket).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(Failure::Temporary(format!(
-                "versioning is not enabled in its bucket {}: nothing is sent until it is",
+                "versioning is not enabled on the target bucket {}; replication is paused until it is enabled",
                 self.bucket
             ))),
             Err(error) => Err(Failure::Temporary(format!(
                 "GetBucketVersioning: {}",
-                Failure::of(error)
+                Failure::temporary(error)
             ))),
         }
     }
@@ -110,6 +110,6 @@ impl From<Error> for Failure {
                 _ => Self::Entry,
             },
         };
-        kind(Self::of(error).to_string())
+        kind(Self::temporary(error).to_string())
     }
 }

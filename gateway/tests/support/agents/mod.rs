@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use ullage_gateway::cluster::agent_client::{
-    AgentClient, ChunkStream, ProbeResult, ReportStream, StoredStream,
+    AgentClient, ChunkStream, PathMeasurement, ReportStream, StoredStream,
 };
 use ullage_model::codec;
 use ullage_model::ids::{ChunkId, ClusterId, CopyId, DeviceId, Digest, LeaseId, SessionId, VendorId};
@@ -476,7 +476,7 @@ impl AgentClient for Reached {
         std::future::ready(self.0.prove_now(to, &request)).boxed()
     }
 
-    fn probe(&self, to: VendorId) -> Option<BoxFuture<'static, Result<ProbeResult, ChunkRejection>>> {
+    fn probe(&self, to: VendorId) -> Option<BoxFuture<'static, Result<PathMeasurement, ChunkRejection>>> {
         let agents = Arc::clone(&self.0);
         let probe = async move {
             agents
@@ -489,7 +489,7 @@ impl AgentClient for Reached {
                 return Err(ChunkRejection::Link("down".to_owned()));
             }
             tokio::time::sleep(Duration::from_millis(to.0)).await;
-            Ok(ProbeResult {
+            Ok(PathMeasurement {
                 round_trip: Duration::from_millis(to.0),
                 hops: Some(u8::try_from(to.0).unwrap()),
                 lost: 0,

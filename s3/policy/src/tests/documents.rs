@@ -258,13 +258,13 @@ proptest! {
         statements.insert(position.min(statements.len()), deny.to_owned());
         let policy = bucket_policy(&statement(&statements.join(",")));
         prop_assert_eq!(decide(&policy, ALICE, GetObject, "amzn-s3-demo-bucket/a/b", &facts_from(&[])), Denied);
-        let applies = |(allow, action, resource): &(bool, usize, usize), what: usize| {
-            let action = *action == 0 || *action == what;
+        let applies = |(allow, action, resource): &(bool, usize, usize), action_index: usize| {
+            let action = *action == 0 || *action == action_index;
             (*allow, action && *resource != 1)
         };
         // Compute the expected decision for DeleteObject (index 3) on another object, "c".
-        let effects: Vec<bool> = extra.iter().map(|it| applies(it, 3)).filter(|(_, effects)| *effects).map(|(allow, _)| allow).collect();
-        let expected = if effects.contains(&false) { Denied } else if effects.contains(&true) { Allowed } else { NotAllowed };
+        let matching: Vec<bool> = extra.iter().map(|it| applies(it, 3)).filter(|(_, matching)| *matching).map(|(allow, _)| allow).collect();
+        let expected = if matching.contains(&false) { Denied } else if matching.contains(&true) { Allowed } else { NotAllowed };
         prop_assert_eq!(decide(&policy, ALICE, DeleteObject, "amzn-s3-demo-bucket/c", &facts_from(&[])), expected);
     }
 }

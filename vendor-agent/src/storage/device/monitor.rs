@@ -63,7 +63,7 @@ struct State {
     /// The last space query took longer than [`QUERY_WAIT`].
     slow: bool,
     /// Ticks since the device last made progress.
-    idle_ticks: u32,
+    ticks_without_progress: u32,
     /// Ticks since the running write began.
     write_ticks: Option<u32>,
 }
@@ -72,10 +72,10 @@ impl State {
     /// Counts a tick. Returns whether the device is hung.
     fn tick(&mut self) -> bool {
         if self.query.is_some() {
-            self.idle_ticks += 1;
+            self.ticks_without_progress += 1;
         }
         self.write_ticks = self.write_ticks.map(|ticks| ticks + 1);
-        self.idle_ticks >= HUNG_TICKS || self.write_ticks >= Some(WRITE_TICKS)
+        self.ticks_without_progress >= HUNG_TICKS || self.write_ticks >= Some(WRITE_TICKS)
     }
 }
 
@@ -161,7 +161,7 @@ impl Monitor {
             let space = monitor.device.space();
             let mut state = lock(&monitor.state);
             state.slow = started_at.elapsed() > QUERY_WAIT;
-            (state.space, state.query, state.idle_ticks) = (Some(space), None, 0);
+            (state.space, state.query, state.ticks_without_progress) = (Some(space), None, 0);
             drop(state);
             monitor.changed.notify_all();
         });
@@ -203,7 +203,7 @@ impl Monitor {
         let mut state = lock(&self.state);
         state.write_ticks = None;
         if written.is_ok() {
-            state.idle_ticks = 0;
+            state.ticks_without_progress = 0;
         }
         written
     }
@@ -228,7 +228,7 @@ impl Monitor {
                 let started_at = Instant::now();
                 let result = work(&*monitor.device);
                 if result.is_ok() && started_at.elapsed() >= MIN_UNCACHED_DURATION {
-                    lock(&monitor.state).idle_ticks = 0;
+                    lock(&monitor.state).ticks_without_progress = 0;
                 }
                 result
             });

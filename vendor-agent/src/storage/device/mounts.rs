@@ -54,18 +54,18 @@ impl Mounts {
             let _ = sender.send(outcome);
         })?;
         let mut probing: Option<JoinHandle<()>> = None;
-        let mut idle_ticks = 0;
-        while idle_ticks < HUNG_TICKS {
+        let mut ticks_without_progress = 0;
+        while ticks_without_progress < HUNG_TICKS {
             match result.recv_timeout(TICK) {
                 Ok(outcome) => return outcome,
                 Err(RecvTimeoutError::Disconnected) => {
                     let panicked = std::io::Error::other("the thread panicked");
                     return Err(AgentError::file("open", path)(panicked));
                 }
-                Err(RecvTimeoutError::Timeout) => idle_ticks += 1,
+                Err(RecvTimeoutError::Timeout) => ticks_without_progress += 1,
             }
             if probing.as_ref().is_none_or(JoinHandle::is_finished) {
-                idle_ticks = 1;
+                ticks_without_progress = 1;
                 let path = path.to_owned();
                 probing = Some(spawn(move || probe(&path))?);
             }

@@ -51,7 +51,7 @@ pub(crate) struct Console {
     signed_out: SignedOutSessions,
 }
 
-/// Where a request goes after it has passed the checks.
+/// The API that handles a request once it has passed the checks.
 enum ConsoleDestination<'a> {
     /// The S3 API, with this signed request head. The body is streamed through unchanged.
     S3(Parts),

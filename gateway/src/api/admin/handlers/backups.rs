@@ -32,7 +32,7 @@ async fn record(call: &Call, request: RecordBackup) -> Result<RecordedBackup> {
     let members = call.store.members(MembersRequest::List).await?;
     let noted = members.format_level.is_some_and(|level| level >= BACKUP_LEVEL);
     if noted {
-        call.store.note_backup(WallTime(request.body.time_ms)).await?;
+        call.store.record_backup(WallTime(request.body.time_ms)).await?;
     }
     Ok(RecordedBackup { noted })
 }

@@ -135,7 +135,7 @@ where
             Ok(()) => return Ok(()),
             Err(PutError::Failed(Error::StaleSettings)) if tries < STALE_SETTINGS_RETRIES => tries += 1,
             Err(PutError::Failed(error)) => return Err(error.into()),
-            Err(PutError::Refused(error)) => return Err(error.into()),
+            Err(PutError::Rejected(error)) => return Err(error.into()),
         }
     }
 }

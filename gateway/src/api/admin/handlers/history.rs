@@ -31,7 +31,7 @@ async fn history(call: &Call, request: GetHistory) -> Result<Vec<HistoryEntry>> 
             .collect();
         for page in chunks.chunks(HISTORY_SUBJECTS_PER_QUERY) {
             let subjects: Vec<HistorySubject> = page.iter().map(|(_, subjects)| *subjects).collect();
-            let histories = call.store.past(&subjects, WallTime(0)).await?;
+            let histories = call.store.placement_history(&subjects, WallTime(0)).await?;
             let involved_vendors = history.vendors_of(&histories);
             load_vendors(call, &mut vendors, involved_vendors, version.modified).await?;
             for ((chunk, _), chunk_history) in page.iter().zip(&histories) {

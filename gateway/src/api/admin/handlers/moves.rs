@@ -46,6 +46,6 @@ async fn apply(call: &Call, kind: MoveKind, change: ControlChange) -> Result<Mov
 
 async fn state(call: &Call, kind: MoveKind) -> Result<MoveState> {
     let control = call.store.move_controls().await?.of(kind);
-    let moves = call.store.upkeep().await?.moves;
+    let moves = call.store.repair_status().await?.moves;
     Ok(MoveState::new(kind, control, &moves))
 }

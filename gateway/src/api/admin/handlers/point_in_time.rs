@@ -33,7 +33,7 @@ pub(super) async fn load_vendors(
         .map(|vendor| HistorySubject::Vendor(*vendor))
         .collect();
     if !subjects.is_empty() {
-        let histories = call.store.past(&subjects, time).await?;
+        let histories = call.store.placement_history(&subjects, time).await?;
         loaded.extend(vendors.into_iter().zip(histories));
     }
     Ok(())
@@ -70,7 +70,7 @@ pub(super) async fn object_at(call: &Call, request: &GetFatObject, text: &str) -
             .iter()
             .map(|(_, place)| HistorySubject::Chunk(*place))
             .collect();
-        let histories = call.store.past(&places, at).await?;
+        let histories = call.store.placement_history(&places, at).await?;
         let copies: Vec<Vec<CopyRow>> = histories.iter().map(|history| copies_at(history, at)).collect();
         let involved_vendors = copies.iter().flatten().map(|copy| copy.vendor).collect();
         load_vendors(call, &mut vendors, involved_vendors, at).await?;
@@ -105,7 +105,7 @@ async fn parse_history_time(call: &Call, text: &str) -> Result<WallTime> {
             call.now.iso8601()
         )));
     }
-    let Some(since) = call.store.past_since().await? else {
+    let Some(since) = call.store.history_since().await? else {
         let message = "placement history is not recorded until the cluster upgrade is finalized: run `ullage admin upgrade finalize`";
         return Err(AdminError::conflict(message));
     };

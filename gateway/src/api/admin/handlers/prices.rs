@@ -40,7 +40,7 @@ async fn approve(call: &Call, ApprovePrice { vendor, body }: ApprovePrice) -> Re
     })
 }
 
-/// The price that a vendor requests, provided that the operator cannot have seen a lower request.
+/// Returns the price that a vendor requests, provided that the operator cannot have seen a lower request.
 async fn only_requested_price(call: &Call, vendor: VendorId) -> Result<u64> {
     let rejected = |rejection: Rejection| AdminError::from(crate::error::Error::Rejected(rejection));
     call.store.refresh().await?;

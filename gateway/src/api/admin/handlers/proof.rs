@@ -97,10 +97,10 @@ async fn page(call: &Call, request: GetProof) -> Result<ProofPage> {
             }));
         proved
             .missing
-            .extend(signed.missing.into_iter().map(|(copy, message)| MissingReceipt {
+            .extend(signed.missing.into_iter().map(|(copy, reason)| MissingReceipt {
                 vendor: vendor.0,
                 copy: hex::encode(copy.to_bytes()),
-                why: message,
+                why: reason,
             }));
     }
     Ok(ProofPage {

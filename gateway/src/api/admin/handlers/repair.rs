@@ -44,7 +44,7 @@ pub(super) async fn build_overview(
     vendors: Vec<(VendorRow, Vec<(String, SpaceRow)>)>,
     now: ClusterTime,
 ) -> Result<RepairOverview> {
-    let reply = call.store.upkeep().await?;
+    let reply = call.store.repair_status().await?;
     let standings = call.store.audit_standings().await?;
     Ok(RepairOverview::new(
         reply,
@@ -121,7 +121,7 @@ async fn check_safe_to_remove(call: &Call, vendor: VendorId) -> Result<()> {
     let used: u64 = spaces.iter().map(|(_, space)| space.used).sum();
     if row.state == VendorState::Healthy && used > 0 {
         return Err(AdminError::conflict(format!(
-            "{} is online and still stores {} of copies: drain it first, or force its removal",
+            "{} was recently seen online and still stores {} of copies: drain it first, or force its removal",
             row.name,
             format_bytes(used)
         )));

@@ -5,7 +5,7 @@ use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::reservations::{self, Reservation as ProvisionalFat, parse_name};
-use crate::data::store::Reserve;
+use crate::data::store::ReserveSpaceRequest;
 use std::collections::BTreeMap;
 use tracing::info;
 use ullage_admin_api::reservations::{
@@ -47,15 +47,15 @@ async fn create(call: &Call, CreateReservation { body: new }: CreateReservation)
         None | Some(ROOT_NAME) => call.caller.actor.user,
         Some(name) => users::find(call, name).await?.user,
     };
-    let reserve = Reserve {
+    let reserve = ReserveSpaceRequest {
         owner,
         class: new.class.unwrap_or_else(|| DEFAULT_CLASS.to_owned()),
         bytes: new.bytes,
         max_price: new.max_price,
-        life_ms: new.seconds.saturating_mul(1000),
+        ttl_ms: new.seconds.saturating_mul(1000),
         by_operator: call.caller.is_root(),
     };
-    let created = reservations::make(&call.store, reserve).await?;
+    let created = reservations::reserve_space(&call.store, reserve).await?;
     Ok(with_owner_name(created, &names(call).await?))
 }
 

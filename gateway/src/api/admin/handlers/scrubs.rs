@@ -57,10 +57,10 @@ async fn last_report(call: &Call, vendor: VendorId) -> Result<(VendorRow, Option
     let row = rows.find(|row| row.vendor == vendor && row.state != VendorState::Revoked);
     let missing = || AdminError::not_found(format!("vendor {} does not exist or was removed", vendor.0));
     let row = row.ok_or_else(missing)?;
-    let reply = call.store.upkeep().await?;
+    let reply = call.store.repair_status().await?;
     if reply.health.is_none() {
         return Err(AdminError::conflict(
-            "the metadata service runs an older release that cannot order scrubs: upgrade all its nodes first",
+            "the metadata service runs an older release that cannot start scrubs: upgrade all its nodes first",
         ));
     }
     let report = reply.scrubs.into_iter().find(|(of, _)| *of == vendor);

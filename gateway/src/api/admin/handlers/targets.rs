@@ -66,11 +66,11 @@ async fn add(call: &Call, AddTarget { name, body: new }: AddTarget) -> Result<Ta
             replace: new.replace,
         })
         .await?;
-    Ok(view(call, &find_target(call, &name).await?))
+    Ok(view(call, &configured(call, &name).await?))
 }
 
 async fn remove(call: &Call, RemoveTarget { name, force }: RemoveTarget) -> Result<TargetView> {
-    let mut target = find_target(call, &name).await?;
+    let mut target = configured(call, &name).await?;
     call.store
         .change_outbox(OutboxCommand::RemoveTarget { name, force })
         .await?;
@@ -79,7 +79,7 @@ async fn remove(call: &Call, RemoveTarget { name, force }: RemoveTarget) -> Resu
 }
 
 async fn send_test(call: &Call, TestTarget { name }: TestTarget) -> Result<TestedTarget> {
-    let target = find_target(call, &name).await?;
+    let target = configured(call, &name).await?;
     let failed = |failure| {
         AdminError::new(
             StatusCode::BAD_GATEWAY,
@@ -108,13 +108,13 @@ async fn replication(call: &Call, GetReplication { bucket: name }: GetReplicatio
         .store
         .outbox_configuration(bucket, ConfigurationKind::Replication)
         .await?;
-    let find_target = configuration
+    let configured = configuration
         .ok_or_else(|| AdminError::not_found(OutboxProblem::NotReplicated.to_string()))?
         .rules
         .targets();
     let overview = call.store.outbox().await?;
     let resync = overview.resyncs.iter().find(|it| it.bucket == bucket);
-    let targets = overview.targets.iter().filter(|it| find_target.contains(&it.id));
+    let targets = overview.targets.iter().filter(|it| configured.contains(&it.id));
     Ok(Replication {
         bucket: name,
         resync: resync.map(|it| Resync {
@@ -137,7 +137,7 @@ async fn resync(call: &Call, request: StartResync) -> Result<Replication> {
     replication(call, GetReplication { bucket: name }).await
 }
 
-async fn find_target(call: &Call, name: &str) -> Result<Target> {
+async fn configured(call: &Call, name: &str) -> Result<Target> {
     let mut targets = call.store.outbox().await?.targets.into_iter();
     targets
         .find(|it| it.row.name == name && !it.queue.is_removed)

@@ -22,7 +22,7 @@ pub(super) const HANDLERS: &[Handler] = &[
 async fn list(call: &Call, request: ListVendors) -> Result<Vec<Vendor>> {
     let rows = call.store.vendors().await?.into_iter();
     let reports = &VendorReports {
-        repair: call.store.upkeep().await.ok(),
+        repair: call.store.repair_status().await.ok(),
         now: call.store.status().await?.cluster_time,
         increases: call.store.prices().await?.increases,
         trust: call.store.vendors_trust().await?,

@@ -74,7 +74,7 @@ async fn measured_rate(call: &Call, without: &[VendorId]) -> Result<Option<u64>>
     if without.is_empty() {
         return Ok(None);
     }
-    let repair = call.store.upkeep().await?;
+    let repair = call.store.repair_status().await?;
     let selected = repair.vendors.iter().filter(|it| without.contains(&it.vendor));
     let moving: u64 = selected.map(|it| it.bytes_per_second).sum();
     if moving > 0 {

@@ -21,7 +21,7 @@ fn conditional_error(error: Error, condition: &WriteCondition) -> S3Error {
 /// [`WriteCondition::Always`] for an unconditional write.
 pub(crate) fn write_error(error: PutError<S3Error>, condition: &WriteCondition) -> S3Error {
     match error {
-        PutError::Refused(refusal) => refusal,
+        PutError::Rejected(refusal) => refusal,
         PutError::Failed(error) => conditional_error(error, condition),
     }
 }

@@ -2,7 +2,7 @@
 
 use super::Call;
 use crate::api::reservations::{RESERVATION_HEADER, parse_name, show};
-use crate::data::put::plan::Under;
+use crate::data::put::plan::ReservationUse;
 use crate::s3_errors::s3_error;
 use ullage_model::fat::reservation::RESERVATION_LEVEL;
 use ullage_model::ids::{ReservationId, UserId};
@@ -46,7 +46,7 @@ impl Call<'_> {
     ///
     /// # Errors
     /// InvalidArgument for a malformed reservation ID; NotImplemented until the cluster upgrade is finalized.
-    pub(crate) async fn requested_reservation(&self) -> Result<Option<Under>> {
+    pub(crate) async fn requested_reservation(&self) -> Result<Option<ReservationUse>> {
         let Some(text) = self.request.head.header(RESERVATION_HEADER)? else {
             return Ok(None);
         };
@@ -59,23 +59,23 @@ impl Call<'_> {
         })?;
         let user = self.user_for(reservation).await?;
         self.require_level(RESERVATION_LEVEL, "Reservations").await?;
-        Ok(Some(Under {
+        Ok(Some(ReservationUse {
             reserved: (reservation, user),
-            is_named: true,
+            is_explicit: true,
         }))
     }
 
     /// Like [`Call::requested_reservation`], but falls back to the reservation that `upload` was created
     /// with. Many clients send custom headers only with the first request of a multipart upload.
-    pub(crate) async fn reservation_for_part(&self, upload: &UploadRow) -> Result<Option<Under>> {
+    pub(crate) async fn reservation_for_part(&self, upload: &UploadRow) -> Result<Option<ReservationUse>> {
         let may_use = !self.is_root_session() || upload.creator == ROOT_USER;
         let upload_reservation = upload
             .reservation
             .filter(|_| may_use)
             .zip(self.authenticated_user().ok());
-        let upload_reservation = upload_reservation.map(|reserved| Under {
+        let upload_reservation = upload_reservation.map(|reserved| ReservationUse {
             reserved,
-            is_named: false,
+            is_explicit: false,
         });
         Ok(self.requested_reservation().await?.or(upload_reservation))
     }

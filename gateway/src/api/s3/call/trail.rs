@@ -197,7 +197,7 @@ impl CompletedRequest<'_> {
             headers,
             ..
         } = self.parts;
-        let target = record::without_secrets(uri.path_and_query().map_or("/", |target| target.as_str()));
+        let target = record::redact_secrets(uri.path_and_query().map_or("/", |target| target.as_str()));
         let turn_around = self.shared.clock.monotonic().saturating_sub(self.started);
         let ago_ms = u64::try_from(turn_around.as_millis()).unwrap_or(u64::MAX);
         let error = self.error.map(|code| code.as_str().to_owned());
@@ -219,7 +219,7 @@ impl CompletedRequest<'_> {
             },
             object_bytes: self.object_bytes(reply).filter(|_| reply.status.is_success()),
             turn_around,
-            referer: header_text(headers, "referer").map(|url| record::without_secrets(&url)),
+            referer: header_text(headers, "referer").map(|url| record::redact_secrets(&url)),
             user_agent: header_text(headers, "user-agent"),
             host: header_text(headers, "host"),
         }

@@ -3,7 +3,7 @@
 
 use super::bucket_documents::fresh_bucket;
 use super::operation::Support::Yes;
-use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use super::read::lookup_version;
 use super::requested_acl::{self, Owners};
 use super::versioning::update_error;
@@ -33,7 +33,7 @@ use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error, owners};
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes(""),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::GetBucketAcl, &it.bucket),
             perform: |call, body, it| respond_without_body(body, get_bucket_acl(call, it)),
@@ -46,7 +46,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ),
         body: document(ACL_BODY_MAX),
         headers: &[ACL_HEADER],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: PutBucketAcl::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutBucketAcl, &it.bucket),
             perform: |call, body, it| respond(put_bucket_acl(call, body, it)),
@@ -56,7 +56,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("`versionId`"),
         parameters: &["versionId"],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ObjectRequest::read,
             needs: |it| {
                 RequiredPermissions::of_version((Action::GetObjectAcl, Action::GetObjectVersionAcl), it)
@@ -70,7 +70,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         parameters: &["versionId"],
         body: document(ACL_BODY_MAX),
         headers: &[ACL_HEADER],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: PutObjectAcl::read,
             needs: |it| {
                 RequiredPermissions::of_version(
@@ -84,7 +84,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes(""),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::GetBucketOwnershipControls, &it.bucket),
             perform: |call, body, it| respond_without_body(body, get_ownership(call, it)),
@@ -94,7 +94,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("all three Object Ownership settings"),
         body: document(ACL_BODY_MAX),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutBucketOwnershipControls, &it.bucket),
             perform: |call, body, it| respond(put_ownership(call, body, it)),
@@ -103,7 +103,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes("re-enables ACLs"),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutBucketOwnershipControls, &it.bucket),
             perform: |call, body, it| respond_without_body(body, delete_ownership(call, it)),
@@ -124,7 +124,7 @@ pub(super) async fn set_access(
     let change = &change;
     let result = call.run_authorized(name, |actor, bucket| async move {
         let (mut access, mut grants) = (bucket.access, bucket.grants_row().clone());
-        change(&bucket, &mut access, &mut grants).map_err(PutError::Refused)?;
+        change(&bucket, &mut access, &mut grants).map_err(PutError::Rejected)?;
         Ok(call
             .store
             .set_bucket_grants(actor, &bucket, access, grants)
@@ -136,13 +136,7 @@ pub(super) async fn set_access(
 
 async fn get_bucket_acl(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
     let bucket = fresh_bucket(call, &request.bucket).await?;
-    acl_reply(
-        call,
-        &bucket,
-        Owners::bucket_owner(bucket.creator),
-        bucket.grants(),
-    )
-    .await
+    acl_reply(call, &bucket, Owners::of_bucket(bucket.creator), bucket.grants()).await
 }
 
 /// Builds the response for an ACL. If the bucket has ACLs disabled, it shows only the owner, with full
@@ -187,7 +181,7 @@ fn check_replacement(bucket: &Bucket, grants: &[Grant]) -> Result<()> {
 }
 
 async fn put_bucket_acl(call: &Call<'_>, body: Body<'_>, request: &PutBucketAcl) -> Result<Reply> {
-    let owners = Owners::bucket_owner(call.bucket(&request.bucket).await?.creator);
+    let owners = Owners::of_bucket(call.bucket(&request.bucket).await?.creator);
     let requested = read_acl(body, request.acl.as_ref()).await?;
     let grants = owners.resolve(call, &requested).await?;
     let stored_acl = requested_acl::to_stored_bucket_acl(call, grants.clone()).await?;
@@ -269,8 +263,8 @@ async fn put_object_acl(call: &Call<'_>, body: Body<'_>, request: &PutObjectAcl)
         let grants = owners_of(&bucket, &found)
             .resolve(call, requested)
             .await
-            .map_err(PutError::Refused)?;
-        check_replacement(&bucket, &grants).map_err(PutError::Refused)?;
+            .map_err(PutError::Rejected)?;
+        check_replacement(&bucket, &grants).map_err(PutError::Rejected)?;
         let (bucket, key) = (bucket_ref(&bucket), key.to_owned());
         if let Some(canned) = CannedAcl::of(&grants).filter(|_| !supports_grant_lists) {
             return Ok(call

@@ -245,7 +245,7 @@ impl AppendUpload<'_> {
 
 impl Upload for AppendUpload<'_> {
     type Finish = AppendFinish;
-    type Refusal = S3Error;
+    type Rejection = S3Error;
 
     fn object_key(&self) -> Option<&ObjectKey> {
         self.sealing.key()

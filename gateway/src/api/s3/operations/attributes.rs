@@ -2,7 +2,7 @@
 
 use super::encryption;
 use super::operation::Support::Yes;
-use super::operation::{Dispatch, Handler, Operation, respond_without_body};
+use super::operation::{Handler, Operation, Work, respond_without_body};
 use super::read::lookup_version;
 use crate::api::s3::call::Call;
 use crate::api::s3::route::Verb::Get;
@@ -25,7 +25,7 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
          returned",
     ),
     parameters: &["versionId"],
-    dispatch: Dispatch::Handler(&Handler {
+    work: Work::Handler(&Handler {
         read: GetObjectAttributes::read,
         needs: GetObjectAttributes::needs,
         perform: |call, body, it| respond_without_body(body, get(call, it)),

@@ -31,7 +31,7 @@ pub(super) async fn document(
 ) -> Result<String> {
     let name = &request.bucket;
     let found = call.run_authorized(name, |_, bucket| async move {
-        if !call.has_level(kind.level()).await.map_err(PutError::Refused)? {
+        if !call.has_level(kind.level()).await.map_err(PutError::Rejected)? {
             return Ok(None);
         }
         Ok(call.store.bucket_document(&bucket, kind).await?)
@@ -75,13 +75,13 @@ pub(super) async fn set_checked(
     let name = &request.bucket;
     let (document, check) = (&document, &check);
     let result = call.run_authorized(name, |actor, bucket| async move {
-        check(&bucket).map_err(PutError::Refused)?;
-        if document.is_none() && !call.has_level(kind.level()).await.map_err(PutError::Refused)? {
+        check(&bucket).map_err(PutError::Rejected)?;
+        if document.is_none() && !call.has_level(kind.level()).await.map_err(PutError::Rejected)? {
             return Ok(());
         }
         call.require_level(kind.level(), call.operation)
             .await
-            .map_err(PutError::Refused)?;
+            .map_err(PutError::Rejected)?;
         let set = call
             .store
             .set_bucket_document(actor, bucket_ref(&bucket), kind, document.clone());

@@ -1,7 +1,7 @@
 //! Operations on bucket policies. Policies are evaluated in [`crate::api::s3::call::authorize`].
 
 use super::operation::Support::Yes;
-use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use super::{bucket_documents, public_access};
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call, audited};
@@ -30,7 +30,7 @@ use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("returns NoSuchBucketPolicy if none is set"),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::GetBucketPolicy, &it.bucket),
             perform: |call, body, it| respond_without_body(body, get_policy(call, it)),
@@ -42,7 +42,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "up to 20 KiB; see [access.md](../using-s3/access.md) for the supported policy elements",
         ),
         body: document(BUCKET_POLICY_BYTES_MAX),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutBucketPolicy, &it.bucket),
             perform: |call, body, it| respond(put_policy(call, body, it)),
@@ -51,7 +51,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes(""),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::DeleteBucketPolicy, &it.bucket),
             perform: |call, body, it| respond_without_body(body, delete_policy(call, it)),
@@ -60,7 +60,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes(""),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::GetBucketPolicyStatus, &it.bucket),
             perform: |call, body, it| respond_without_body(body, get_policy_status(call, it)),
@@ -151,7 +151,7 @@ impl BucketPolicy {
         actor: Actor,
         bucket: &Bucket,
     ) -> std::result::Result<(), PutError<S3Error>> {
-        public_access::check_policy(bucket, &self.policy).map_err(PutError::Refused)?;
+        public_access::check_policy(bucket, &self.policy).map_err(PutError::Rejected)?;
         Ok(store
             .set_bucket_policy(actor, bucket, self.text.clone(), self.accounts.clone())
             .await?)

@@ -3,7 +3,7 @@
 use super::acl::check_ownership;
 use super::listing::{reserve_listing_memory, with_reservation};
 use super::operation::Support::{Partly, Yes};
-use super::operation::{Discovery, Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::operation::{Discovery, Handler, Operation, Work, document, respond, respond_without_body};
 use super::requested_acl::{self, Owners};
 use super::{headers, public_access};
 use crate::api::limits::{CONCURRENT_BUCKET_CHECKS, LISTED_BYTES};
@@ -48,7 +48,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
              buckets that it may list",
         ),
         parameters: &["prefix", "max-buckets", "continuation-token", "bucket-region"],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ListBuckets::read,
             // Each listed bucket is authorized separately.
             needs: |_| RequiredPermissions::ByHandler,
@@ -69,7 +69,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         body: document(CREATE_BUCKET_BODY_MAX),
         headers: &[ACL_HEADER, OWNERSHIP_HEADER],
         rejects: &[headers::UNSUPPORTED_BUCKET_TYPES],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: CreateBucket::read,
             // Authorization depends on the requested region, which is in the body.
             needs: |_| RequiredPermissions::ByHandler,
@@ -80,7 +80,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes("returns [`x-amz-bucket-region`](#regions), even when access is denied"),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::ListBucket, &it.bucket),
             perform: |call, body, it| respond_without_body(body, head(call, it)),
@@ -92,7 +92,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         support: Yes(
             "returns BucketNotEmpty if the bucket contains versions or delete markers; incomplete multipart uploads are deleted with the bucket",
         ),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::DeleteBucket, &it.bucket),
             perform: |call, body, it| respond_without_body(body, delete(call, it)),
@@ -101,7 +101,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes(""),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::GetBucketLocation, &it.bucket),
             perform: |call, body, it| respond_without_body(body, location(call, it)),
@@ -202,19 +202,17 @@ async fn create_bucket(
     let needs = required_permissions(request, document);
     let has_settings = needs.len() > 1;
     let created = call.run_authorized_without_bucket(&needs, |actor| async move {
-        if let Err(error_for_name) = check_new_bucket_name(name) {
+        if let Err(name_error) = check_new_bucket_name(name) {
             // An existing bucket may have a name that is invalid for new buckets. Re-creating it gets the
             // same response as for any other existing bucket.
             match call.store.settings_cache().bucket(name).await {
-                Err(Error::Rejected(Rejection::NoSuchBucket)) => {
-                    return Err(PutError::Refused(error_for_name));
-                }
+                Err(Error::Rejected(Rejection::NoSuchBucket)) => return Err(PutError::Rejected(name_error)),
                 found => drop(found?),
             }
         }
         let new = new_bucket(call, actor, request, document)
             .await
-            .map_err(PutError::Refused)?;
+            .map_err(PutError::Rejected)?;
         if new.grants == BucketGrantsRow::default() && new.tags.is_none() && !new.object_lock {
             return Ok(call
                 .store
@@ -223,7 +221,7 @@ async fn create_bucket(
         }
         call.require_level(FEATURES_LEVEL, "Creating a bucket with tags or object lock")
             .await
-            .map_err(PutError::Refused)?;
+            .map_err(PutError::Rejected)?;
         Ok(call.store.create_bucket_with(new).await?)
     });
     match created.await {
@@ -254,7 +252,7 @@ async fn new_bucket(
 ) -> Result<NewBucket> {
     let account = AccountId::of(actor.user);
     let grants = match &request.acl {
-        Some(requested) => Owners::bucket_owner(actor.user).resolve(call, requested).await?,
+        Some(requested) => Owners::of_bucket(actor.user).resolve(call, requested).await?,
         None => vec![OWNER_GRANT],
     };
     let ownership = request.ownership.unwrap_or_default();

@@ -150,7 +150,7 @@ pub(super) async fn load(
     limit: usize,
 ) -> Result<Vec<(String, String)>> {
     let found = call.run_authorized(bucket, |_, bucket| async move {
-        if !call.has_level(FEATURES_LEVEL).await.map_err(PutError::Refused)? {
+        if !call.has_level(FEATURES_LEVEL).await.map_err(PutError::Rejected)? {
             return Ok(Vec::new());
         }
         Ok(call.store.configurations(&bucket, kind, from, limit).await?)

@@ -1,9 +1,9 @@
 //! CopyObject. The copy refers to the source's data if the storage class and the kind of encryption are
 //! unchanged. Otherwise the data is copied through the gateway.
 
-use super::copy_source::{CopiedBytes, DigestCache, Source, is_full_object, retry_on_change, without_retry};
+use super::copy_source::{CopiedBytes, DigestCache, Source, final_result, is_full_object, retry_on_change};
 use super::operation::Support::Partly;
-use super::operation::{Dispatch, Handler, Operation, respond_without_body};
+use super::operation::{Handler, Operation, Work, respond_without_body};
 use super::write::DEFAULT_CHECKSUM;
 use super::{encryption, headers, object_options};
 use crate::api::reservations::RESERVATION_HEADER;
@@ -60,7 +60,7 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
     ],
     rejects: &[headers::EVENT_HOLD],
     conditional: true,
-    dispatch: Dispatch::Handler(&Handler {
+    work: Work::Handler(&Handler {
         read: CopyObject::read,
         needs: CopyObject::needs,
         perform: |call, body, it| respond_without_body(body, object(call, it)),
@@ -125,20 +125,20 @@ impl ObjectCopyAttempt<'_> {
         // A configured default encryption counts as a change, because copying an object onto itself is how
         // users apply it to existing objects.
         if self.request.changes_nothing() && self.target.document(BucketDocumentKind::Encryption).is_none() {
-            return Err(PutError::Refused(S3Error::new(
+            return Err(PutError::Rejected(S3Error::new(
                 ErrorCode::InvalidRequest,
                 "This copy request is illegal because it is trying to copy an object to itself without changing the \
                  object's metadata, storage class, website redirect location or encryption attributes.",
             )));
         }
         let source = Source::find(self.call, &self.caller, &self.request.source).await?;
-        self.authorize(&source).map_err(PutError::Refused)?;
+        self.authorize(&source).map_err(PutError::Rejected)?;
         let requested = self.call.require_checksum(self.request.checksum).await;
-        requested.map_err(PutError::Refused)?;
+        requested.map_err(PutError::Rejected)?;
         let requested = &self.request.options.encryption;
         let sealing =
             encryption::sealing_of_copy(requested, self.call, &self.target, &source.version.metadata);
-        let (sealing, may_share) = sealing.await.map_err(PutError::Refused)?;
+        let (sealing, may_share) = sealing.await.map_err(PutError::Rejected)?;
         self.sealing = sealing;
         let encryption_headers = self.encryption_headers();
         self.call.progress.set_encryption_headers(&encryption_headers);
@@ -259,9 +259,9 @@ impl ObjectCopyAttempt<'_> {
         }
         let whole_range = (0, version.bytes);
         let compute = async {
-            self.check_size(version.bytes).await.map_err(PutError::Refused)?;
+            self.check_size(version.bytes).await.map_err(PutError::Rejected)?;
             let bytes = source.read(self.call, whole_range, requested).await?;
-            bytes.compute_checksum().await.map_err(PutError::Refused)
+            bytes.compute_checksum().await.map_err(PutError::Rejected)
         };
         let checksum = self
             .digest_cache
@@ -288,7 +288,7 @@ impl ObjectCopyAttempt<'_> {
             metadata: self
                 .metadata(source.version.metadata)
                 .await
-                .map_err(PutError::Refused)?,
+                .map_err(PutError::Rejected)?,
             checksum,
         };
         Ok(self.call.store.copy(copy).await?)
@@ -305,7 +305,7 @@ impl ObjectCopyAttempt<'_> {
             .checksum
             .or(source_algorithm)
             .unwrap_or(DEFAULT_CHECKSUM);
-        self.check_size(version.bytes).await.map_err(PutError::Refused)?;
+        self.check_size(version.bytes).await.map_err(PutError::Rejected)?;
         let put = PutRequest {
             class: self.class.to_owned(),
             bytes: Some(version.bytes),
@@ -313,7 +313,7 @@ impl ObjectCopyAttempt<'_> {
                 .call
                 .requested_reservation()
                 .await
-                .map_err(PutError::Refused)?,
+                .map_err(PutError::Rejected)?,
             request_id: self.call.request_id,
         };
         let store = self.call.store;
@@ -322,10 +322,10 @@ impl ObjectCopyAttempt<'_> {
             metadata: self
                 .metadata(source.version.metadata)
                 .await
-                .map_err(PutError::Refused)?,
+                .map_err(PutError::Rejected)?,
             attempt: self,
         };
-        let stored = without_retry(
+        let stored = final_result(
             store.put(&put, &mut upload).await,
             &upload.attempt.request.condition,
         )?;
@@ -349,7 +349,7 @@ struct ObjectCopyUpload<'a> {
 
 impl Upload for ObjectCopyUpload<'_> {
     type Finish = ObjectFinish;
-    type Refusal = S3Error;
+    type Rejection = S3Error;
 
     const IS_SERVER_SIDE_COPY: bool = true;
 

@@ -3,11 +3,11 @@
 //! upload's class.
 
 use super::copy::copy_response;
-use super::copy_source::{CopiedBytes, DigestCache, Source, is_full_object, retry_on_change, without_retry};
+use super::copy_source::{CopiedBytes, DigestCache, Source, final_result, is_full_object, retry_on_change};
 use super::encryption;
 use super::multipart::open_upload;
 use super::operation::Support::Yes;
-use super::operation::{Dispatch, Handler, Operation, respond_without_body};
+use super::operation::{Handler, Operation, Work, respond_without_body};
 use super::write::DEFAULT_CHECKSUM;
 use crate::api::reservations::RESERVATION_HEADER;
 use crate::api::s3::call::authorize::Caller;
@@ -41,7 +41,7 @@ use ullage_s3_protocol::{Reply, Result, S3Error, sse};
 pub(super) const OPERATIONS: &[Operation] = &[Operation {
     support: Yes("see [below](#copies); ranges, `versionId`, conditions on the source, SSE-C on either side"),
     headers: &[RESERVATION_HEADER, sse::CUSTOMER_ALGORITHM],
-    dispatch: Dispatch::Handler(&Handler {
+    work: Work::Handler(&Handler {
         read: UploadPartCopy::read,
         needs: UploadPartCopy::needs,
         perform: |call, body, it| respond_without_body(body, part(call, it)),
@@ -95,18 +95,18 @@ impl PartCopyAttempt<'_> {
     /// requested checksums.
     async fn copy(mut self) -> std::result::Result<(StoredPart, Option<VersionName>), PutError<S3Error>> {
         let upload = open_upload(self.call, &self.target, &self.request.upload);
-        let (upload, row) = upload.await.map_err(PutError::Refused)?;
+        let (upload, row) = upload.await.map_err(PutError::Rejected)?;
         let upload_algorithm = row.checksum.map(|(named, _)| algorithm(named));
         let source = Source::find(self.call, &self.caller, &self.request.source).await?;
         let range = self
             .request
             .resolve(source.version.bytes)
-            .map_err(PutError::Refused)?;
+            .map_err(PutError::Rejected)?;
         let customer_key = self.request.customer_key.as_ref();
-        encryption::check_not_blocked(&self.target, customer_key).map_err(PutError::Refused)?;
+        encryption::check_not_blocked(&self.target, customer_key).map_err(PutError::Rejected)?;
         self.sealing = encryption::sealing_of_existing(self.call, &row.metadata, customer_key)
             .await
-            .map_err(PutError::Refused)?;
+            .map_err(PutError::Rejected)?;
         let may_share = self.sealing.key().is_none() && source.version.metadata.extras().encryption.is_none();
         self.call
             .progress
@@ -153,7 +153,7 @@ impl PartCopyAttempt<'_> {
                 let compute = async {
                     self.check_quota(upload, range).await?;
                     let bytes = source.read(self.call, span, wanted).await?;
-                    bytes.compute_digests().await.map_err(PutError::Refused)
+                    bytes.compute_digests().await.map_err(PutError::Rejected)
                 };
                 let compute = self
                     .digest_cache
@@ -192,7 +192,7 @@ impl PartCopyAttempt<'_> {
     ) -> std::result::Result<(), PutError<S3Error>> {
         let part = (upload, self.request.part_number);
         let fits = quota::check_part(self.call, &self.target, part, Some(range.length));
-        fits.await.map_err(PutError::Refused)
+        fits.await.map_err(PutError::Rejected)
     }
 
     async fn by_streaming(
@@ -209,7 +209,7 @@ impl PartCopyAttempt<'_> {
         let put = PutRequest {
             class: row.class.clone(),
             bytes: Some(range.length),
-            reserved: reserved.map_err(PutError::Refused)?,
+            reserved: reserved.map_err(PutError::Rejected)?,
             request_id: self.call.request_id,
         };
         let mut part = PartCopyUpload {
@@ -221,7 +221,7 @@ impl PartCopyAttempt<'_> {
             upload,
             attempt: self,
         };
-        without_retry(
+        final_result(
             self.call.store.put(&put, &mut part).await,
             &WriteCondition::Always,
         )
@@ -253,7 +253,7 @@ struct PartCopyUpload<'a> {
 
 impl Upload for PartCopyUpload<'_> {
     type Finish = PartFinish;
-    type Refusal = S3Error;
+    type Rejection = S3Error;
 
     const IS_SERVER_SIDE_COPY: bool = true;
 

@@ -60,11 +60,11 @@ where
 }
 
 /// Marks a storage error as final. The data path has already retried with the data that it had buffered.
-pub(super) fn without_retry<T>(
-    without_retry: std::result::Result<T, PutError<S3Error>>,
+pub(super) fn final_result<T>(
+    final_result: std::result::Result<T, PutError<S3Error>>,
     condition: &WriteCondition,
 ) -> std::result::Result<T, PutError<S3Error>> {
-    without_retry.map_err(|error| PutError::Refused(write_error(error, condition)))
+    final_result.map_err(|error| PutError::Rejected(write_error(error, condition)))
 }
 
 /// The version, byte range and checksum algorithm of a cached digest.
@@ -125,27 +125,27 @@ impl<'a> Source<'a> {
         source: &CopySource,
     ) -> std::result::Result<Self, PutError<S3Error>> {
         let bucket = call.source(&source.bucket, source.expected_owner.as_deref(), caller);
-        let (bucket, permission) = bucket.await.map_err(PutError::Refused)?;
-        let requested_version = version_name(source.version_id.as_deref()).map_err(PutError::Refused)?;
+        let (bucket, permission) = bucket.await.map_err(PutError::Rejected)?;
+        let requested_version = version_name(source.version_id.as_deref()).map_err(PutError::Rejected)?;
         let name = object_name(call, &bucket, &source.key, requested_version);
         let lookup = call.store.head(&bucket, &name).await?;
         if matches!(lookup, Lookup::DeleteMarker(_)) {
             // The error for a delete marker would reveal that the key exists.
             call.require_may_list(&source.need())
                 .await
-                .map_err(PutError::Refused)?;
+                .map_err(PutError::Rejected)?;
         }
         let FoundVersion {
             version,
             name: reported_version,
             ..
-        } = Self::found(lookup, source).map_err(PutError::Refused)?;
-        permission.check(&version.metadata).map_err(PutError::Refused)?;
+        } = Self::found(lookup, source).map_err(PutError::Rejected)?;
+        permission.check(&version.metadata).map_err(PutError::Rejected)?;
         let object_key = encryption::check_read(call, &version.metadata, source.customer_key.as_ref())
-            .map_err(PutError::Refused)?;
+            .map_err(PutError::Rejected)?;
         source
             .check_preconditions(&etag(&version.etag), time(version.modified))
-            .map_err(PutError::Refused)?;
+            .map_err(PutError::Rejected)?;
         Ok(Self {
             bucket,
             name,
@@ -203,7 +203,7 @@ impl<'a> Source<'a> {
             .ok_or(Error::Rejected(Rejection::SourceChanged))?;
         self.permission
             .check(&object.version.metadata)
-            .map_err(PutError::Refused)?;
+            .map_err(PutError::Rejected)?;
         if let Some(key) = &self.object_key {
             object.unlock(key.clone());
         }

@@ -2,7 +2,7 @@
 
 use super::bucket_documents;
 use super::operation::Support::Yes;
-use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Delete, Get, Options, Put};
 use crate::data::settings::Bucket;
@@ -27,7 +27,7 @@ use ullage_s3_protocol::{Endpoint, ErrorCode, Head, Reply, Result};
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("returns NoSuchCORSConfiguration if none is set"),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::GetBucketCORS, &it.bucket),
             perform: |call, body, it| respond_without_body(body, get_cors(call, it)),
@@ -40,7 +40,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ),
         body: document(CORS_BODY_MAX),
         digest_required: true,
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutBucketCORS, &it.bucket),
             perform: |call, body, it| respond(put_cors(call, body, it)),
@@ -49,7 +49,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes(""),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutBucketCORS, &it.bucket),
             perform: |call, body, it| respond_without_body(body, delete_cors(call, it)),
@@ -62,12 +62,12 @@ pub(super) const OPERATIONS: &[Operation] = &[
              bucket has no rules, or it does not exist. Responses to requests with `Origin`, including \
              errors, carry the rule's headers; `Vary` is sent even if no rule matches",
         ),
-        dispatch: Dispatch::Preflight,
+        work: Work::Preflight,
         ..Operation::new("PreflightBucket", Options.bucket(&[]))
     },
     Operation {
         support: Yes("same as PreflightBucket"),
-        dispatch: Dispatch::Preflight,
+        work: Work::Preflight,
         ..Operation::new("PreflightObject", Options.object(&[]))
     },
 ];

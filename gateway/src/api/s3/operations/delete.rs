@@ -3,7 +3,7 @@
 use super::listing::with_reservation;
 use super::object_lock;
 use super::operation::Support::Partly;
-use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use crate::api::limits::DELETES_IN_FLIGHT;
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call, trail};
@@ -38,7 +38,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ),
         parameters: &["versionId"],
         conditional: true,
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: DeleteObject::read,
             needs: DeleteObject::needs,
             perform: |call, body, it| respond_without_body(body, delete_object(call, it)),
@@ -52,7 +52,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ),
         body: document(DELETE_OBJECTS_BODY_MAX),
         digest_required: true,
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             // Each key is authorized separately.
             needs: |_| RequiredPermissions::ByHandler,
@@ -105,7 +105,7 @@ async fn command_conditions(
         conditions.level(),
         "A delete condition on size or modification time",
     );
-    supported.await.map_err(PutError::Refused)?;
+    supported.await.map_err(PutError::Rejected)?;
     Ok(conditions)
 }
 
@@ -134,7 +134,9 @@ async fn conditions_on_version(
             .as_ref()
             .map(|(etag, bytes, modified)| (etag, *bytes, *modified)),
     ) {
-        return Err(PutError::Refused(object.condition.failure_error(named.is_some())));
+        return Err(PutError::Rejected(
+            object.condition.failure_error(named.is_some()),
+        ));
     }
     // A version with an ID is immutable, so the condition still holds when the command runs.
     if let VersionName::Id(_) = version {
@@ -145,7 +147,7 @@ async fn conditions_on_version(
         command_conditions(call, &object.condition).await
     } else {
         let name = object.condition.name();
-        Err(PutError::Refused(S3Error::unsupported_header(name)))
+        Err(PutError::Rejected(S3Error::unsupported_header(name)))
     }
 }
 
@@ -172,7 +174,7 @@ async fn delete(call: &Call<'_>, bucket: &str, object: &ObjectToDelete) -> Resul
             conditions,
         };
         let bypass = object_lock::bypasses_governance(call, actor, &bucket, &object.key).await;
-        Ok(if bypass.map_err(PutError::Refused)? {
+        Ok(if bypass.map_err(PutError::Rejected)? {
             call.store.delete_bypassing(delete).await?
         } else {
             call.store.delete(delete).await?

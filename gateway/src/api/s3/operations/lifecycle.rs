@@ -3,7 +3,7 @@
 
 use super::bucket_documents;
 use super::operation::Support::{Partly, Yes};
-use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use super::read::lookup_version;
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call, audited};
@@ -36,7 +36,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "see [lifecycle.md](../using-s3/lifecycle.md); the legacy PutBucketLifecycle format is also accepted",
         ),
         body: document(RULES_DOCUMENT_BYTES_MAX),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutLifecycleConfiguration, &it.bucket),
             perform: |call, body, it| respond(put(call, body, it)),
@@ -45,7 +45,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes("returns each rule in the format in which it was set"),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::GetLifecycleConfiguration, &it.bucket),
             perform: |call, body, it| respond_without_body(body, get(call, it)),
@@ -54,7 +54,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes("no object expires after the response is sent"),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutLifecycleConfiguration, &it.bucket),
             perform: |call, body, it| {
@@ -71,7 +71,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ),
         parameters: &["versionId"],
         body: document(RESTORE_DOCUMENT_BYTES_MAX),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ObjectRequest::read,
             needs: |it| {
                 let (bucket, key, version) = it.as_parts();
@@ -138,7 +138,7 @@ async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result
 async fn configure(call: &Call<'_>, request: &BucketRequest, rules: Option<&BucketLifecycle>) -> Result<()> {
     let result = call.run_authorized(&request.bucket, |actor, bucket| async move {
         // Below this format level, a bucket cannot have any rules to delete.
-        if call.has_level(FEATURES_LEVEL).await.map_err(PutError::Refused)? {
+        if call.has_level(FEATURES_LEVEL).await.map_err(PutError::Rejected)? {
             call.store
                 .configure_lifecycle(actor, bucket_ref(&bucket), rules.cloned())
                 .await?;

@@ -1,7 +1,7 @@
 //! ListObjects and ListObjectsV2.
 
 use super::operation::Support::Yes;
-use super::operation::{Discovery, Dispatch, Handler, Operation, respond_without_body};
+use super::operation::{Discovery, Handler, Operation, Work, respond_without_body};
 use crate::api::limits::LISTED_BYTES;
 use crate::api::s3::call::Call;
 use crate::api::s3::call::errors::write_error;
@@ -27,7 +27,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("same as ListObjectsV2, but with `marker`"),
         parameters: &["prefix", "delimiter", "marker", "max-keys", "encoding-type"],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ListObjects::read,
             needs: |it| RequiredPermissions::of_bucket(Action::ListBucket, &it.scope.bucket),
             perform: |call, body, it| respond_without_body(body, objects(call, it)),
@@ -49,7 +49,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "encoding-type",
             "fetch-owner",
         ],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ListObjectsV2::read,
             needs: |it| RequiredPermissions::of_bucket(Action::ListBucket, &it.scope.bucket),
             perform: |call, body, it| respond_without_body(body, objects_v2(call, it)),

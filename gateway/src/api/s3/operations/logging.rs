@@ -1,7 +1,7 @@
 //! A bucket's access logging configuration. The records are written in [`crate::workers::access_log`].
 
 use super::operation::Support::Yes;
-use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use super::{bucket_documents, delivery};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Get, Put};
@@ -24,7 +24,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "[access logs](../using-s3/reports.md#access-logs) in both key formats, with target grants; the caller needs write access to the target bucket",
         ),
         body: document(BODY_BYTES_MAX),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutBucketLogging, &it.bucket),
             perform: |call, body, it| respond(put(call, body, it)),
@@ -33,7 +33,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes(""),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::GetBucketLogging, &it.bucket),
             perform: |call, body, it| respond_without_body(body, get(call, it)),

@@ -2,7 +2,7 @@
 //! `copy_part.rs`.
 
 use super::operation::Support::{Partly, Yes};
-use super::operation::{Dispatch, Handler, Operation, respond, respond_without_body};
+use super::operation::{Handler, Operation, Work, respond, respond_without_body};
 use super::{encryption, headers, lifecycle, object_options};
 use crate::api::reservations::RESERVATION_HEADER;
 use crate::api::s3::call::errors::write_error;
@@ -54,7 +54,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             RESERVATION_HEADER,
         ],
         rejects: &[headers::EVENT_HOLD],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: CreateMultipartUpload::read,
             needs: CreateMultipartUpload::needs,
             perform: |call, body, it| respond_without_body(body, create(call, it)),
@@ -74,7 +74,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         },
         headers: &[sse::CUSTOMER_ALGORITHM],
         conditional: true,
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: CompleteMultipartUpload::read,
             needs: |it| RequiredPermissions::of_object(Action::PutObject, &it.upload.bucket, &it.upload.key),
             perform: |call, body, it| respond(complete(call, body, it)),
@@ -86,7 +86,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "returns NoSuchUpload for a completed upload, and leaves its object intact; `x-amz-if-match-initiated-time` returns 501",
         ),
         rejects: &[headers::CONDITIONAL_ABORT],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: |head| UploadRequest::read(head),
             needs: |it| RequiredPermissions::of_object(Action::AbortMultipartUpload, &it.bucket, &it.key),
             perform: |call, body, it| respond_without_body(body, abort(call, it)),
@@ -116,15 +116,15 @@ async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Repl
         };
         async move {
             let applied = object_options::apply(&request.options, call, &caller, &bucket, &mut new.metadata);
-            applied.await.map_err(PutError::Refused)?;
+            applied.await.map_err(PutError::Rejected)?;
             let requested = request.checksum.map(|(algorithm, _)| algorithm);
             call.require_checksum(requested)
                 .await
-                .map_err(PutError::Refused)?;
+                .map_err(PutError::Rejected)?;
             let requested = &request.options.encryption;
             let sealing = encryption::sealing(requested, call, &bucket)
                 .await
-                .map_err(PutError::Refused)?;
+                .map_err(PutError::Rejected)?;
             sealing.apply(&mut new.metadata);
             let mut headers = sse::describe(&new.metadata, requested.customer_key());
             headers.extend(lifecycle::abort_headers(&bucket, &request.key, call.store.wall()));
@@ -145,7 +145,7 @@ async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Repl
 
 async fn abort(call: &Call<'_>, request: &UploadRequest) -> Result<Reply> {
     let aborted = call.run_authorized(&request.bucket, |actor, bucket| async move {
-        let upload = parse_upload_id(&request.upload_id).map_err(PutError::Refused)?;
+        let upload = parse_upload_id(&request.upload_id).map_err(PutError::Rejected)?;
         let key = request.key.clone();
         Ok(call
             .store

@@ -2,7 +2,7 @@
 //! that the operator has created, so a configuration can never choose an address for a gateway to connect to.
 
 use super::operation::Support::{Partly, Yes};
-use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Get, Put};
@@ -30,7 +30,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "see [notifications.md](../using-s3/notifications.md); sends to webhooks and NATS subjects that the operator has configured; EventBridge is not supported",
         ),
         body: document(BODY_BYTES_MAX),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutBucketNotification, &it.bucket),
             perform: |call, body, it| respond(put(call, body, it)),
@@ -42,7 +42,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes("returns an empty configuration if none is set"),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::GetBucketNotification, &it.bucket),
             perform: |call, body, it| respond_without_body(body, get(call, it)),
@@ -101,7 +101,7 @@ pub(super) async fn load_document(
     kind: ConfigurationKind,
 ) -> Result<Option<String>> {
     let found = call.run_authorized(&request.bucket, |_, bucket| async move {
-        if !call.has_level(FEATURES_LEVEL).await.map_err(PutError::Refused)? {
+        if !call.has_level(FEATURES_LEVEL).await.map_err(PutError::Rejected)? {
             return Ok(None);
         }
         let found = call.store.outbox_configuration(bucket.bucket, kind).await?;

@@ -4,7 +4,7 @@
 
 use super::bucket_documents;
 use super::operation::Support::Yes;
-use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use super::read::lookup_version;
 use super::versioning::update_error;
 use crate::api::s3::call::errors::write_error;
@@ -38,7 +38,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("returns ObjectLockConfigurationNotFoundError if object lock is not enabled"),
 
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::GetBucketObjectLockConfiguration, &it.bucket),
             perform: |call, body, it| respond_without_body(body, get_configuration(call, it)),
@@ -50,7 +50,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "see [object-lock.md](../using-s3/object-lock.md); can also be enabled on an existing bucket that has versioning enabled",
         ),
         body: document(BODY_BYTES_MAX),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutBucketObjectLockConfiguration, &it.bucket),
             perform: |call, body, it| respond(put_configuration(call, body, it)),
@@ -60,7 +60,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("`versionId`"),
         parameters: &["versionId"],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ObjectRequest::read,
             needs: |it| RequiredPermissions::Of(vec![need(Action::GetObjectRetention, it)]),
             perform: |call, body, it| respond_without_body(body, get_retention(call, it)),
@@ -71,7 +71,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         support: Yes("`versionId`, both modes, `x-amz-bypass-governance-retention`"),
         parameters: &["versionId"],
         body: document(BODY_BYTES_MAX),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ObjectRequest::read,
             // Authorization depends on the retention in the body.
             needs: |_| RequiredPermissions::ByHandler,
@@ -82,7 +82,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("`versionId`"),
         parameters: &["versionId"],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ObjectRequest::read,
             needs: |it| RequiredPermissions::Of(vec![need(Action::GetObjectLegalHold, it)]),
             perform: |call, body, it| respond_without_body(body, get_legal_hold(call, it)),
@@ -93,7 +93,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         support: Yes("`versionId`"),
         parameters: &["versionId"],
         body: document(BODY_BYTES_MAX),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ObjectRequest::read,
             // Authorization depends on the legal hold status in the body.
             needs: |_| RequiredPermissions::ByHandler,
@@ -293,7 +293,7 @@ async fn change(
         call.run_authorized_change(name, (key, version), &needs, |actor, bucket, seen| async move {
             let bypass = bypasses_governance(call, actor, &bucket, key)
                 .await
-                .map_err(PutError::Refused)?;
+                .map_err(PutError::Rejected)?;
             let change = ChangeLock {
                 actor,
                 bucket: bucket_ref(&bucket),

@@ -35,7 +35,7 @@ pub struct Operation {
     pub(crate) digest_required: bool,
     /// The operation's role in region discovery.
     pub(crate) discovery: Discovery,
-    pub(crate) dispatch: Dispatch,
+    pub(crate) work: Work,
 }
 
 /// How completely an operation is supported, with notes for the compatibility table.
@@ -58,7 +58,7 @@ pub(crate) enum Discovery {
 }
 
 /// How the requests of an operation are dispatched.
-pub(crate) enum Dispatch {
+pub(crate) enum Work {
     /// Requests get 501.
     Unsupported,
     /// A CORS preflight request, which is not authenticated.
@@ -172,12 +172,12 @@ impl Operation {
             body: BodyUse::None,
             digest_required: false,
             discovery: Discovery::None,
-            dispatch: Dispatch::Unsupported,
+            work: Work::Unsupported,
         }
     }
 
     pub fn is_supported(&self) -> bool {
-        !matches!(self.dispatch, Dispatch::Unsupported)
+        !matches!(self.work, Work::Unsupported)
     }
 
     /// Returns whether the operation uses this query parameter.

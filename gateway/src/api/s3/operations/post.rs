@@ -3,7 +3,7 @@
 
 use super::headers;
 use super::operation::Support::Yes;
-use super::operation::{Dispatch, Operation};
+use super::operation::{Operation, Work};
 use super::write::{PUT_OBJECT, store_object};
 use crate::api::context::ApiContext;
 use crate::api::identity::identify_signer;
@@ -41,7 +41,7 @@ pub(crate) const POST_OBJECT: Operation = Operation {
          20 KiB of fields may precede the file; anything after the file is ignored",
     ),
     rejects: &[headers::FORM_FIELDS],
-    dispatch: Dispatch::Form,
+    work: Work::Form,
     ..Operation::new("PostObject", Post.bucket(&[]))
 };
 

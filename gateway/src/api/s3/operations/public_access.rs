@@ -4,7 +4,7 @@
 use super::acl::set_access;
 use super::bucket_documents::fresh_bucket;
 use super::operation::Support::Yes;
-use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::accepted::ACCOUNT;
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call, audited};
@@ -29,7 +29,7 @@ use ullage_s3_protocol::{ErrorCode, Head, Reply, Result, S3Error};
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("returns NoSuchPublicAccessBlockConfiguration if none is set"),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::GetBucketPublicAccessBlock, &it.bucket),
             perform: |call, body, it| respond_without_body(body, get(call, it)),
@@ -41,7 +41,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "all four settings, enforced as described in [access.md](../using-s3/access.md); omitted settings are off",
         ),
         body: document(ACL_BODY_MAX),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutBucketPublicAccessBlock, &it.bucket),
             perform: |call, body, it| respond(put(call, body, it)),
@@ -50,7 +50,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes(""),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutBucketPublicAccessBlock, &it.bucket),
             perform: |call, body, it| respond_without_body(body, delete(call, it)),
@@ -60,7 +60,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("the S3 Control operation GetPublicAccessBlock"),
         headers: &[ACCOUNT],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: parse_account,
             needs: |_| RequiredPermissions::of_bucket(Action::GetAccountPublicAccessBlock, ""),
             perform: |call, body, it| respond_without_body(body, get_account_block(call, *it)),
@@ -74,7 +74,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         support: Yes("the S3 Control operation PutPublicAccessBlock"),
         headers: &[ACCOUNT],
         body: document(ACL_BODY_MAX),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: parse_account,
             needs: |_| RequiredPermissions::of_bucket(Action::PutAccountPublicAccessBlock, ""),
             perform: |call, body, it| respond(put_account_block(call, body, *it)),
@@ -87,7 +87,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("the S3 Control operation DeletePublicAccessBlock"),
         headers: &[ACCOUNT],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: parse_account,
             needs: |_| RequiredPermissions::of_bucket(Action::PutAccountPublicAccessBlock, ""),
             perform: |call, body, it| respond_without_body(body, set_account_block(call, *it, None)),

@@ -2,7 +2,7 @@
 //! response is an error; if later bytes fail, the connection is aborted.
 
 use super::operation::Support::Yes;
-use super::operation::{Dispatch, Handler, Operation, respond_without_body};
+use super::operation::{Handler, Operation, Work, respond_without_body};
 use super::versioning::found;
 use super::{encryption, object_options, release};
 use crate::api::s3::call::errors::write_error;
@@ -38,7 +38,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ),
         parameters: PARAMETERS,
         headers: &[OFFER, sse::CUSTOMER_ALGORITHM],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ReadObject::read,
             needs: ReadObject::needs,
             perform: |call, body, it| respond_without_body(body, get(call, it)),
@@ -54,7 +54,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ),
         parameters: PARAMETERS,
         headers: &[OFFER, sse::CUSTOMER_ALGORITHM],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ReadObject::read,
             needs: ReadObject::needs,
             perform: |call, body, it| respond_without_body(body, head(call, it)),

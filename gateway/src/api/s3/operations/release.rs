@@ -4,7 +4,7 @@
 
 use super::encryption;
 use super::operation::Support::Yes;
-use super::operation::{Dispatch, Handler, Operation, respond_without_body};
+use super::operation::{Handler, Operation, Work, respond_without_body};
 use super::read::{WHOLE_OBJECT, lookup_version, object_name};
 use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::s3::call::Call;
@@ -45,7 +45,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ),
         parameters: &["versionId"],
         headers: &[TOKEN, DIGEST],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ReleaseObject::read,
             needs: |it| {
                 let version = it.version_id.as_deref();
@@ -62,7 +62,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "Ullage extension for checkout: returns [the vendors' receipts for a release](../using-s3/checkout.md#receipts) to the user who released the object",
         ),
         parameters: &[AFTER],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: GetReleaseReceipts::read,
             // The object has been deleted, and its bucket may have been too, so the handler authorizes by the
             // user who released it.

@@ -4,7 +4,7 @@
 
 use super::copy_source::retry_on_change;
 use super::operation::Support::Partly;
-use super::operation::{Dispatch, Handler, Operation, respond_without_body};
+use super::operation::{Handler, Operation, Work, respond_without_body};
 use super::read::object_name;
 use super::requested_acl::is_owner_only;
 use crate::api::limits::DELETES_IN_FLIGHT;
@@ -39,7 +39,7 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
     ),
     headers: &[SCOPE],
     conditional: true,
-    dispatch: Dispatch::Handler(&Handler {
+    work: Work::Handler(&Handler {
         read: RenameObject::read,
         needs: RenameObject::needs,
         perform: |call, body, it| respond_without_body(body, rename(call, it)),
@@ -116,7 +116,7 @@ impl RenameAttempt<'_> {
         let (call, request) = (self.call, self.request);
         require_editable(call, &self.bucket, call.operation)
             .await
-            .map_err(PutError::Refused)?;
+            .map_err(PutError::Rejected)?;
         let digest = request_digest(request, &self.caller).filter(|_| !request.is_prefix);
         if digest.is_some()
             && self
@@ -152,7 +152,7 @@ impl RenameAttempt<'_> {
     }
 
     fn no_source(&self) -> PutError<S3Error> {
-        PutError::Refused(S3Error::from(ErrorCode::NoSuchKey).with("Key", &self.request.from))
+        PutError::Rejected(S3Error::from(ErrorCode::NoSuchKey).with("Key", &self.request.from))
     }
 
     /// Returns the keys to rename.
@@ -172,7 +172,7 @@ impl RenameAttempt<'_> {
         match objects.len() {
             0 => Err(self.no_source()),
             1..=RENAMES_MAX => Ok(objects.into_iter().map(|(key, _)| key).collect()),
-            _ => Err(PutError::Refused((&EditProblem::TooManyObjects).into())),
+            _ => Err(PutError::Rejected((&EditProblem::TooManyObjects).into())),
         }
     }
 
@@ -180,7 +180,7 @@ impl RenameAttempt<'_> {
         let request = self.request;
         let to = from.replacen(&request.from, &request.to, 1);
         if to.len() > KEY_BYTES_MAX {
-            return Err(PutError::Refused(ErrorCode::KeyTooLongError.into()));
+            return Err(PutError::Rejected(ErrorCode::KeyTooLongError.into()));
         }
         for need in [
             request.source_need((Action::RenameObject, Action::RenameObject), &from),
@@ -188,19 +188,19 @@ impl RenameAttempt<'_> {
         ] {
             self.call
                 .require_not_denied(&self.caller, &self.bucket, &need)
-                .map_err(PutError::Refused)?;
+                .map_err(PutError::Rejected)?;
         }
         let (source, replaced) = match futures::future::try_join(self.head(&from), self.head(&to)).await? {
             (Some(source), replaced) => (source, replaced),
             (None, _) if request.is_prefix => return Err(Error::Rejected(Rejection::SourceChanged).into()),
             (None, _) => return Err(self.no_source()),
         };
-        self.authorize(&from, &to, &source).map_err(PutError::Refused)?;
+        self.authorize(&from, &to, &source).map_err(PutError::Rejected)?;
         let encryption = source.metadata.extras().encryption.as_ref();
         self.call
             .check_kms_key(&self.bucket, Some(&to), encryption)
             .await
-            .map_err(PutError::Refused)?;
+            .map_err(PutError::Rejected)?;
         check_conditions(&request.source_conditions, Some(&source), "x-amz-rename-source-")?;
         check_conditions(&request.destination_conditions, replaced.as_ref(), "")?;
         Ok(RenameEntry {
@@ -243,7 +243,7 @@ fn check_conditions(conditions: &ReadConditions, object: Option<&VersionRow>, pr
         Some(ReadVerdict::NotModified) if conditions.if_none_match.is_some() => "If-None-Match",
         Some(ReadVerdict::NotModified) => "If-Modified-Since",
     };
-    Err(PutError::Refused(S3Error::precondition(&format!(
+    Err(PutError::Rejected(S3Error::precondition(&format!(
         "{prefix}{failed}"
     ))))
 }

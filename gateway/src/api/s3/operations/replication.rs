@@ -3,7 +3,7 @@
 
 use super::notification::{BODY_BYTES_MAX, configure, load_document, targets};
 use super::operation::Support::{Partly, Yes};
-use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use crate::cluster::session::origin;
@@ -24,7 +24,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
              supported",
         ),
         body: document(BODY_BYTES_MAX),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutReplicationConfiguration, &it.bucket),
             perform: |call, body, it| respond(put(call, body, it)),
@@ -33,7 +33,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes("returns ReplicationConfigurationNotFoundError if none is set"),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::GetReplicationConfiguration, &it.bucket),
             perform: |call, body, it| respond_without_body(body, get(call, it)),
@@ -42,7 +42,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes("pending changes are still replicated"),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutReplicationConfiguration, &it.bucket),
             perform: |call, body, it| respond_without_body(body, delete(call, it)),

@@ -3,7 +3,7 @@
 
 use super::bucket_documents;
 use super::operation::Support::{Partly, Yes};
-use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Get, Put};
 use http::StatusCode;
@@ -21,7 +21,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
              `x-amz-request-charged`, and anonymous callers are rejected; no actual billing takes place",
         ),
         body: document(BODY_BYTES_MAX),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutBucketRequestPayment, &it.bucket),
             perform: |call, body, it| respond(put(call, body, it)),
@@ -30,7 +30,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes(""),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::GetBucketRequestPayment, &it.bucket),
             perform: |call, body, it| respond_without_body(body, get(call, it)),

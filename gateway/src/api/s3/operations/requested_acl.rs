@@ -23,21 +23,21 @@ const NOT_CANNED: &str = "An ACL other than private, public-read, public-read-wr
 pub(super) struct Owners {
     pub(super) owner: UserId,
     /// Set only if the object is owned by an account other than the bucket's.
-    bucket_owner: Option<UserId>,
+    of_bucket: Option<UserId>,
 }
 
 impl Owners {
-    pub(super) fn bucket_owner(creator: UserId) -> Self {
+    pub(super) fn of_bucket(creator: UserId) -> Self {
         Self {
             owner: canonical_user(creator),
-            bucket_owner: None,
+            of_bucket: None,
         }
     }
 
     pub(super) fn of_object(bucket: &Bucket, owner: UserId, other_owner: Option<AccountId>) -> Self {
         Self {
             owner: canonical_user(owner),
-            bucket_owner: other_owner.map(|_| canonical_user(bucket.creator)),
+            of_bucket: other_owner.map(|_| canonical_user(bucket.creator)),
         }
     }
 
@@ -51,8 +51,7 @@ impl Owners {
         match requested {
             RequestAcl::Canned(grants) => {
                 resolved.extend_from_slice(grants);
-                resolved
-                    .retain(|(grantee, _)| *grantee != Grantee::BucketOwner || self.bucket_owner.is_some());
+                resolved.retain(|(grantee, _)| *grantee != Grantee::BucketOwner || self.of_bucket.is_some());
             }
             RequestAcl::Listed { owner: Some(id), .. } if parse_canonical_id(id) != Some(self.owner) => {
                 return Err(S3Error::new(
@@ -76,7 +75,7 @@ impl Owners {
         let user = match named {
             RequestGrantee::Group(group) => return Ok(*group),
             RequestGrantee::Id(id) => match parse_canonical_id(id) {
-                Some(user) if user == self.owner || Some(user) == self.bucket_owner => user,
+                Some(user) if user == self.owner || Some(user) == self.of_bucket => user,
                 _ => user_by_canonical_id(call, id).await?,
             },
             RequestGrantee::Email(address) => {
@@ -89,7 +88,7 @@ impl Owners {
         };
         Ok(match user {
             _ if user == self.owner => Grantee::Owner,
-            _ if Some(user) == self.bucket_owner => Grantee::BucketOwner,
+            _ if Some(user) == self.of_bucket => Grantee::BucketOwner,
             _ => Grantee::Id(user),
         })
     }

@@ -4,11 +4,11 @@
 mod documents;
 
 use super::operation::Support::Yes;
-use super::operation::{Dispatch, Handler, Operation, respond_without_body};
+use super::operation::{Handler, Operation, Work, respond_without_body};
 use crate::api::reservations::{self, Reservation, parse_name, parse_size, parse_ttl};
 use crate::api::s3::call::Call;
 use crate::api::s3::route::Verb::{Delete, Get, Post};
-use crate::data::store::Reserve;
+use crate::data::store::ReserveSpaceRequest;
 use crate::error::Error;
 use crate::s3_errors::s3_error;
 use documents::{reservation, reservation_list};
@@ -31,7 +31,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "Ullage extension: `POST /?ullage-reservation&size=100GiB&for=7d`, optionally with `class` and `max-price`; see [reservations.md](../using-s3/reservations.md)",
         ),
         parameters: &["size", "for", "class", "max-price"],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: CreateReservationRequest::read,
             needs: |_| needs(Action::CreateReservation),
             perform: |call, body, it| respond_without_body(body, create(call, it)),
@@ -41,7 +41,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("Ullage extension: `POST /?ullage-reservation&id=ID&for=7d`"),
         parameters: &["for"],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ExtendReservationRequest::read,
             needs: |_| needs(Action::CreateReservation),
             perform: |call, body, it| respond_without_body(body, extend(call, it)),
@@ -50,7 +50,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes("Ullage extension: `GET /?ullage-reservation`"),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: |_| Ok(()),
             needs: |()| needs(Action::ListReservations),
             perform: |call, body, ()| respond_without_body(body, list(call)),
@@ -59,7 +59,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes("Ullage extension: `GET /?ullage-reservation&id=ID`"),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: parse_id,
             needs: |_| needs(Action::ListReservations),
             perform: |call, body, it| respond_without_body(body, show(call, *it)),
@@ -71,7 +71,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "Ullage extension: `DELETE /?ullage-reservation&id=ID`; frees the reservation's unused space",
         ),
         parameters: &["id"],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: parse_id,
             needs: |_| needs(Action::DeleteReservation),
             perform: |call, body, it| respond_without_body(body, delete(call, *it)),
@@ -159,58 +159,54 @@ fn parse_id(head: &Head<'_>) -> Result<ReservationId> {
 async fn create(call: &Call<'_>, request: &CreateReservationRequest) -> Result<Reply> {
     let owner = call.authenticated_user()?;
     call.require_level(RESERVATION_LEVEL, "Reservations").await?;
-    let reserve = Reserve {
+    let reserve = ReserveSpaceRequest {
         owner,
         class: request.class.clone(),
         bytes: request.bytes,
         max_price: request.max_price,
-        life_ms: request.lifetime_ms,
+        ttl_ms: request.lifetime_ms,
         by_operator: call.caller.is_root(),
     };
-    let created = reservations::make(call.store, reserve).await;
-    created
-        .map(|created| reservation(&created))
-        .map_err(reservation_error)
+    let created = reservations::reserve_space(call.store, reserve).await;
+    created.map(|created| reservation(&created)).map_err(failure)
 }
 
 async fn extend(call: &Call<'_>, request: &ExtendReservationRequest) -> Result<Reply> {
     let id = request.reservation;
     let user = call.user_for(id).await?;
     let extended = call.store.extend_reservation(user, id, request.lifetime_ms);
-    extended.await.map_err(reservation_error)?;
+    extended.await.map_err(failure)?;
     show(call, id).await
 }
 
 async fn show(call: &Call<'_>, id: ReservationId) -> Result<Reply> {
     let found = reservations::show(call.store, call.user_for(id).await?, id).await;
-    found.map(|found| reservation(&found)).map_err(reservation_error)
+    found.map(|found| reservation(&found)).map_err(failure)
 }
 
 async fn list(call: &Call<'_>) -> Result<Reply> {
     let user = call.authenticated_user()?;
     let owner = (!call.caller.is_root()).then_some(user);
-    let listed: Vec<Reservation> = reservations::list(call.store, owner)
-        .await
-        .map_err(reservation_error)?;
+    let listed: Vec<Reservation> = reservations::list(call.store, owner).await.map_err(failure)?;
     Ok(reservation_list(&listed))
 }
 
 async fn delete(call: &Call<'_>, id: ReservationId) -> Result<Reply> {
     let returned = call.store.return_reservation(call.user_for(id).await?, id).await;
-    returned.map(|()| deleted()).map_err(reservation_error)
+    returned.map(|()| deleted()).map_err(failure)
 }
 
 /// Converts an error to an S3 error whose message reports how much space is available, or which value is out
 /// of range.
-fn reservation_error(reservation_error: Error) -> S3Error {
-    match reservation_error {
-        Error::NoRoom(reason) => S3Error::new(
+fn failure(failure: Error) -> S3Error {
+    match failure {
+        Error::NoSpace(reason) => S3Error::new(
             ErrorCode::InsufficientStorage,
             format!("Insufficient space: {reason}."),
         ),
-        Error::Rejected(Rejection::Invalid(reason_text)) => {
-            S3Error::new(ErrorCode::InvalidRequest, format!("{reason_text}."))
+        Error::Rejected(Rejection::Invalid(message)) => {
+            S3Error::new(ErrorCode::InvalidRequest, format!("{message}."))
         }
-        reservation_error => s3_error(reservation_error),
+        failure => s3_error(failure),
     }
 }

@@ -2,7 +2,7 @@
 //! that PutBucketTagging replaces as a whole.
 
 use super::operation::Support::Yes;
-use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::accepted::ACCOUNT;
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call, audited};
@@ -24,7 +24,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("S3 Control operation: lists a bucket's tags"),
         headers: &[ACCOUNT],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: Resource::read,
             needs: |it| RequiredPermissions::of_bucket(Action::ListTagsForResource, &it.bucket),
             perform: |call, body, it| respond_without_body(body, list(call, it)),
@@ -35,7 +35,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         support: Yes("S3 Control operation: sets the given bucket tags and keeps the others"),
         headers: &[ACCOUNT],
         body: document(TAGGING_BODY_MAX),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: Resource::read,
             needs: |_| RequiredPermissions::ByHandler,
             perform: |call, body, it| respond(tag(call, body, it)),
@@ -46,7 +46,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         support: Yes("S3 Control operation: removes the given bucket tags"),
         headers: &[ACCOUNT],
         parameters: &[KEYS],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: Resource::read,
             needs: |_| RequiredPermissions::ByHandler,
             perform: |call, body, it| respond_without_body(body, untag(call, it)),
@@ -124,7 +124,7 @@ async fn change(call: &Call<'_>, resource: &Resource, action: Action, named: &Ta
         if action == Action::TagResource {
             tags.extend_from_slice(&named.0);
         }
-        let tags = Tags::checked(tags, BUCKET_TAGS_MAX).map_err(PutError::Refused)?;
+        let tags = Tags::checked(tags, BUCKET_TAGS_MAX).map_err(PutError::Rejected)?;
         let document = (!tags.0.is_empty()).then(|| tagging_document(&tags));
         Ok(call
             .store
@@ -139,7 +139,7 @@ async fn change(call: &Call<'_>, resource: &Resource, action: Action, named: &Ta
 async fn load_tags(call: &Call<'_>, bucket: &Bucket) -> std::result::Result<Tags, PutError<S3Error>> {
     match call.store.bucket_document(bucket, Tagging).await? {
         Some(document) => {
-            Tags::parse_document(document.as_bytes(), BUCKET_TAGS_MAX).map_err(PutError::Refused)
+            Tags::parse_document(document.as_bytes(), BUCKET_TAGS_MAX).map_err(PutError::Rejected)
         }
         None => Ok(Tags::default()),
     }

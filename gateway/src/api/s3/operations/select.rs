@@ -7,7 +7,7 @@ mod worker;
 
 use super::encryption;
 use super::operation::Support::Yes;
-use super::operation::{Dispatch, Handler, Operation, document, respond};
+use super::operation::{Handler, Operation, Work, document, respond};
 use super::read::{WHOLE_OBJECT, object_name};
 use super::versioning::found;
 use crate::api::s3::call::errors::write_error;
@@ -31,7 +31,7 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
     parameters: &["select-type", "versionId"],
     headers: &[sse::CUSTOMER_ALGORITHM],
     body: document(BODY_BYTES_MAX),
-    dispatch: Dispatch::Handler(&Handler {
+    work: Work::Handler(&Handler {
         read: |head| Ok((ObjectRequest::read(head)?, sse::customer_key(head)?)),
         needs: |(it, _)| {
             RequiredPermissions::Of(vec![RequiredPermission::version(

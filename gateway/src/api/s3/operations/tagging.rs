@@ -2,7 +2,7 @@
 
 use super::bucket_documents;
 use super::operation::Support::Yes;
-use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use super::read::lookup_version;
 use super::versioning::update_error;
 use crate::api::s3::call::{Body, Call};
@@ -24,7 +24,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("`versionId`"),
         parameters: &["versionId"],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ObjectRequest::read,
             needs: |it| RequiredPermissions::of_version(GET, it),
             perform: |call, body, it| respond_without_body(body, get(call, it)),
@@ -38,7 +38,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ),
         parameters: &["versionId"],
         body: document(TAGGING_BODY_MAX),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ObjectRequest::read,
             // Authorization depends on the tags in the body.
             needs: |_| RequiredPermissions::ByHandler,
@@ -49,7 +49,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("`versionId`"),
         parameters: &["versionId"],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ObjectRequest::read,
             needs: |it| RequiredPermissions::of_version(DELETE, it),
             perform: |call, body, it| respond_without_body(body, delete(call, it)),
@@ -58,7 +58,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes("returns NoSuchTagSet if none is set"),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::GetBucketTagging, &it.bucket),
             perform: |call, body, it| {
@@ -77,7 +77,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ),
         body: document(TAGGING_BODY_MAX),
         digest_required: true,
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutBucketTagging, &it.bucket),
             perform: |call, body, it| respond(put_bucket_tags(call, body, it)),
@@ -86,7 +86,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes(""),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutBucketTagging, &it.bucket),
             perform: |call, body, it| respond_without_body(body, delete_bucket_tags(call, it)),

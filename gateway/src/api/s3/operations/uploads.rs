@@ -3,7 +3,7 @@
 use super::listing::{reserve_listing_memory, with_reservation};
 use super::multipart::open_upload;
 use super::operation::Support::Yes;
-use super::operation::{Dispatch, Handler, Operation, respond_without_body};
+use super::operation::{Handler, Operation, Work, respond_without_body};
 use crate::api::limits::LISTED_BYTES;
 use crate::api::s3::call::Call;
 use crate::api::s3::call::errors::write_error;
@@ -31,7 +31,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "max-uploads",
             "encoding-type",
         ],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ListMultipartUploads::read,
             needs: |it| RequiredPermissions::of_bucket(Action::ListBucketMultipartUploads, &it.bucket),
             perform: |call, body, it| respond_without_body(body, list(call, it)),
@@ -43,7 +43,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "`part-number-marker`, `max-parts` 0 to 1000; includes checksums if the upload requested them",
         ),
         parameters: &["part-number-marker", "max-parts"],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ListParts::read,
             needs: |it| {
                 RequiredPermissions::of_object(

@@ -3,7 +3,7 @@
 
 use super::listing::{reserve_listing_memory, with_reservation};
 use super::operation::Support::Yes;
-use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use crate::api::limits::LISTED_BYTES;
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::owners::OtherWriters;
@@ -36,7 +36,7 @@ use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("omits `Status` if versioning was never configured"),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::GetBucketVersioning, &it.bucket),
             perform: |call, body, it| respond_without_body(body, get(call, it)),
@@ -50,7 +50,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
              has at most one such version",
         ),
         body: document(VERSIONING_BODY_MAX),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutBucketVersioning, &it.bucket),
             perform: |call, body, it| respond(put(call, body, it)),
@@ -71,7 +71,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "max-keys",
             "encoding-type",
         ],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: ListObjectVersions::read,
             needs: |it| RequiredPermissions::of_bucket(Action::ListBucketVersions, &it.scope.bucket),
             perform: |call, body, it| respond_without_body(body, list(call, it)),
@@ -92,8 +92,8 @@ pub(super) fn found<T>(
 ) -> Result<T> {
     match (lookup, version_id) {
         (Lookup::Found(found), _) => Ok(found),
-        (Lookup::Nothing, None) => Err(no_such_key(key)),
-        (Lookup::Nothing, Some(version_id)) => Err(no_such_version(key, version_id)),
+        (Lookup::NotFound, None) => Err(no_such_key(key)),
+        (Lookup::NotFound, Some(version_id)) => Err(no_such_version(key, version_id)),
         (Lookup::DeleteMarker(row), None) => Err(hidden_by_delete_marker(key, &row.name().to_string())),
         (Lookup::DeleteMarker(row), Some(version_id)) => Err(delete_marker_not_allowed(
             method,

@@ -3,7 +3,7 @@
 
 use super::bucket_documents;
 use super::operation::Support::Yes;
-use super::operation::{Dispatch, Handler, Operation, document, respond, respond_without_body};
+use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use http::StatusCode;
@@ -23,7 +23,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "index and error documents, redirects, up to 50 routing rules; [served](../using-s3/website.md) under `website_domain`",
         ),
         body: document(BUCKET_DOCUMENT_BYTES_MAX as u64),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::PutBucketWebsite, &it.bucket),
             perform: |call, body, it| respond(put(call, body, it)),
@@ -32,7 +32,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes("returns NoSuchWebsiteConfiguration if none is set"),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::GetBucketWebsite, &it.bucket),
             perform: |call, body, it| {
@@ -44,7 +44,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes(""),
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| RequiredPermissions::of_bucket(Action::DeleteBucketWebsite, &it.bucket),
             perform: |call, body, it| respond_without_body(body, delete(call, it)),

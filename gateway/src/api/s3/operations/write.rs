@@ -4,7 +4,7 @@
 
 use super::multipart::open_upload;
 use super::operation::Support::{Partly, Yes};
-use super::operation::{Dispatch, Handler, Operation, respond};
+use super::operation::{Handler, Operation, Work, respond};
 use super::{append, encryption, headers, object_options};
 use crate::api::io::request_body::{ByteSource, DecodedBody, RequestBody};
 use crate::api::reservations::RESERVATION_HEADER;
@@ -47,7 +47,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         body: BodyUse::Object,
         headers: &[RESERVATION_HEADER, sse::CUSTOMER_ALGORITHM],
         rejects: &[headers::WRITE_AT_OFFSET],
-        dispatch: Dispatch::Handler(&Handler {
+        work: Work::Handler(&Handler {
             read: UploadPart::read,
             needs: |it| RequiredPermissions::of_object(Action::PutObject, &it.upload.bucket, &it.upload.key),
             perform: |call, body, it| respond(upload_part(call, body, it)),
@@ -82,7 +82,7 @@ pub(crate) const PUT_OBJECT: Operation = Operation {
     ],
     rejects: &[headers::CONTENT_RANGE, headers::EVENT_HOLD],
     conditional: true,
-    dispatch: Dispatch::Handler(&Handler {
+    work: Work::Handler(&Handler {
         read: PutObject::read,
         needs: PutObject::needs,
         perform: |call, body, it| respond(put(call, body, it)),
@@ -245,7 +245,7 @@ struct ObjectUpload<'a, S> {
 
 impl<S: ByteSource> Upload for ObjectUpload<'_, S> {
     type Finish = ObjectFinish;
-    type Refusal = S3Error;
+    type Rejection = S3Error;
 
     fn object_key(&self) -> Option<&ObjectKey> {
         self.sealing.key()
@@ -297,7 +297,7 @@ struct PartUpload<'a> {
 
 impl Upload for PartUpload<'_> {
     type Finish = PartFinish;
-    type Refusal = S3Error;
+    type Rejection = S3Error;
 
     fn object_key(&self) -> Option<&ObjectKey> {
         self.sealing.key()

@@ -5,7 +5,7 @@
 
 use super::{ChunkSender, PendingCopy};
 use crate::cluster::paths::{Direction, Fault};
-use crate::data::put::leg::Leg;
+use crate::data::put::transfer::WriteTransfer;
 use crate::data::put::validate::ReceiptFault;
 use std::time::Duration;
 use ullage_model::ids::VendorId;
@@ -52,7 +52,7 @@ impl ChunkSender<'_> {
     }
 
     /// Records the outcome of a hop. If that identifies a broken link, chains avoid both of its vendors for a while.
-    pub(super) fn update_transfer(&mut self, transfer: usize, update: impl FnOnce(&mut Leg)) {
+    pub(super) fn update_transfer(&mut self, transfer: usize, update: impl FnOnce(&mut WriteTransfer)) {
         let Some(transfer) = self.transfers.iter_mut().find(|it| it.number == transfer) else {
             return;
         };
@@ -77,7 +77,7 @@ impl ChunkSender<'_> {
         let vendor = pending.placement.vendor;
         let metrics = &self.engine.context.metrics;
         tracing::warn!(%vendor, chunk = %self.id, %fault, "rejected an invalid receipt from a vendor");
-        metrics.receipts_refused.inc();
+        metrics.receipts_rejected.inc();
         self.last_fault = format!("{vendor}: {fault}");
         if pending.relayed && matches!(fault, ReceiptFault::Signature | ReceiptFault::Layout(_)) {
             // An earlier hop may have tampered with the receipt.
@@ -125,10 +125,10 @@ impl ChunkSender<'_> {
             .filter_map(|transfer| {
                 transfer
                     .is_overdue(now)
-                    .then_some((transfer.number, transfer.silence_limit()))
+                    .then_some((transfer.number, transfer.stall_timeout()))
             })
             .collect();
-        let silent = ChunkRejection::Link("timed out waiting for progress or a receipt".to_owned());
+        let timed_out = ChunkRejection::Link("timed out waiting for progress or a receipt".to_owned());
         for (transfer, silence_limit) in overdue {
             if let Some(at) = self.pending.iter().position(|it| it.transfer == transfer) {
                 let pending = self.pending.remove(at);
@@ -139,11 +139,11 @@ impl ChunkSender<'_> {
                 paths.failed(vendor, now, Fault::Unresponsive);
                 if pending.relayed {
                     // The vendor may have responded, and an earlier hop may have dropped its report.
-                    self.update_transfer(transfer, |transfer| transfer.lost(vendor, &silent));
+                    self.update_transfer(transfer, |transfer| transfer.lost(vendor, &timed_out));
                 }
-                self.fail(pending, false, &silent);
+                self.fail(pending, false, &timed_out);
             }
-            self.fail_transfer(transfer, &silent);
+            self.fail_transfer(transfer, &timed_out);
         }
     }
 

@@ -109,13 +109,13 @@ impl Call<'_> {
             Some(ObjectEncryption::Customer { .. }) | None => Vec::new(),
         };
         let is_allowed = |(caller, need): &(Caller, RequiredPermission)| {
-            let case = AccessCheck {
+            let check = AccessCheck {
                 kms_key: Some(&names),
                 continues_upload: upload_creator == Some(caller.actor.user)
                     && need.action == Action::PutObject,
                 ..self.access_check(caller, Some(bucket), need)
             };
-            case.evaluate() == Verdict::Allowed
+            check.evaluate() == Verdict::Allowed
         };
         match deferred.iter().all(is_allowed) {
             true => Ok(()),

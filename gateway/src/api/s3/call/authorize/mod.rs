@@ -197,13 +197,13 @@ impl Call<'_> {
     /// only for lack of options that a client sends once, at the start: encryption, an ACL or tags. Without
     /// this exception, a policy that requires one of them would block all multipart uploads.
     async fn continues_own_upload(&self, bucket: &Bucket, need: &RequiredPermission) -> Result<bool> {
-        let case = AccessCheck {
+        let check = AccessCheck {
             continues_upload: true,
             ..self.access_check(&self.caller, Some(bucket), need)
         };
         if need.action != Action::PutObject
             || !reads_parameter(self.request.effective_head, "uploadId")
-            || case.evaluate() != Verdict::Allowed
+            || check.evaluate() != Verdict::Allowed
         {
             return Ok(false);
         }
@@ -390,7 +390,7 @@ impl Call<'_> {
             let is_allowed = verdicts.fold(!needs.is_empty(), |all, it| all && it == Verdict::Allowed);
             is_allowed
                 .then_some(caller.actor)
-                .ok_or_else(|| PutError::Refused(self.request.denied()))
+                .ok_or_else(|| PutError::Rejected(self.request.denied()))
         };
         let mut actor = allowed(&self.caller)?;
         for _ in 0..STALE_SETTINGS_RETRIES {
@@ -398,7 +398,7 @@ impl Call<'_> {
                 Err(PutError::Failed(Error::StaleSettings)) => {}
                 other => return other,
             }
-            let caller = self.reload_caller().await.map_err(PutError::Refused)?;
+            let caller = self.reload_caller().await.map_err(PutError::Rejected)?;
             actor = allowed(&caller)?;
         }
         act(actor).await
@@ -470,16 +470,16 @@ impl Call<'_> {
             let row = self
                 .look_up(bucket, expected_owner)
                 .await
-                .map_err(PutError::Refused)?;
-            let authorization = authorize(&caller, &row).map_err(PutError::Refused)?;
+                .map_err(PutError::Rejected)?;
+            let authorization = authorize(&caller, &row).map_err(PutError::Rejected)?;
             self.check_kms_key_of_upload(&row)
                 .await
-                .map_err(PutError::Refused)?;
+                .map_err(PutError::Rejected)?;
             match act(caller, row, authorization).await {
                 Err(PutError::Failed(Error::StaleSettings)) if tries < STALE_SETTINGS_RETRIES => tries += 1,
                 other => return other,
             }
-            caller = self.reload_caller().await.map_err(PutError::Refused)?;
+            caller = self.reload_caller().await.map_err(PutError::Rejected)?;
         }
     }
 }

@@ -44,7 +44,7 @@ impl ObjectPermission<'_> {
             .iter()
             .chain(self.allowed.iter().filter(|_| is_foreign));
         let allows = |need| {
-            let case = AccessCheck {
+            let check = AccessCheck {
                 request: &self.request,
                 region: self.region,
                 caller: &self.caller,
@@ -54,7 +54,7 @@ impl ObjectPermission<'_> {
                 continues_upload: false,
                 kms_key: None,
             };
-            case.evaluate() == Verdict::Allowed
+            check.evaluate() == Verdict::Allowed
         };
         if needs.all(allows) {
             Ok(())
@@ -73,7 +73,7 @@ impl ObjectPermission<'_> {
         version: impl Fn(&T) -> &VersionRow,
     ) -> std::result::Result<Lookup<T>, PutError<S3Error>> {
         if let Lookup::Found(found) = &found {
-            self.check(&version(found).metadata).map_err(PutError::Refused)?;
+            self.check(&version(found).metadata).map_err(PutError::Rejected)?;
         }
         Ok(found)
     }
@@ -221,7 +221,7 @@ impl<'a> Call<'a> {
                 {
                     permission
                         .check(&Metadata::default())
-                        .map_err(PutError::Refused)?;
+                        .map_err(PutError::Rejected)?;
                     return Err(Error::Rejected(
                         name.1.map_or(Rejection::NoSuchKey, |_| Rejection::NoSuchVersion),
                     )
@@ -251,11 +251,11 @@ impl<'a> Call<'a> {
         let rejection = match (self.store.head(&permission.bucket, &name).await?, version) {
             (Lookup::Found(found), _) => {
                 let version = found.version;
-                permission.check(&version.metadata).map_err(PutError::Refused)?;
+                permission.check(&version.metadata).map_err(PutError::Rejected)?;
                 return Ok(version);
             }
             (_, None) => Rejection::NoSuchKey,
-            (Lookup::Nothing, Some(_)) => Rejection::NoSuchVersion,
+            (Lookup::NotFound, Some(_)) => Rejection::NoSuchVersion,
             (Lookup::DeleteMarker(_), Some(_)) => Rejection::DeleteMarker,
         };
         Err(Error::Rejected(rejection).into())

@@ -4,7 +4,7 @@ use crate::api::s3::call::{Body, Call};
 use crate::api::s3::operations::bucket_documents;
 use crate::api::s3::operations::operation::Support::{Partly, Yes};
 use crate::api::s3::operations::operation::{
-    Dispatch, Handler, Operation, document, respond, respond_without_body,
+    Handler, Operation, Work, document, respond, respond_without_body,
 };
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use crate::data::settings::Bucket;
@@ -20,7 +20,7 @@ use ullage_s3_protocol::{ErrorCode, Reply, Result};
 
 pub(super) const GET: Operation = Operation {
     support: Yes("returns `AES256` if none is set"),
-    dispatch: Dispatch::Handler(&Handler {
+    work: Work::Handler(&Handler {
         read: BucketRequest::read,
         needs: |it| RequiredPermissions::of_bucket(Action::GetEncryptionConfiguration, &it.bucket),
         perform: |call, body, it| respond_without_body(body, get(call, it)),
@@ -33,7 +33,7 @@ pub(super) const PUT: Operation = Operation {
         "[encryption.md](../using-s3/encryption.md#bucket-defaults): `AES256`, `aws:kms`, `BucketKeyEnabled`, `BlockedEncryptionTypes`; `aws:kms:dsse` is 501",
     ),
     body: document(BODY_BYTES_MAX),
-    dispatch: Dispatch::Handler(&Handler {
+    work: Work::Handler(&Handler {
         read: BucketRequest::read,
         needs: |it| RequiredPermissions::of_bucket(Action::PutEncryptionConfiguration, &it.bucket),
         perform: |call, body, it| respond(put(call, body, it)),
@@ -43,7 +43,7 @@ pub(super) const PUT: Operation = Operation {
 
 pub(super) const DELETE: Operation = Operation {
     support: Yes("resets the default to `AES256`"),
-    dispatch: Dispatch::Handler(&Handler {
+    work: Work::Handler(&Handler {
         read: BucketRequest::read,
         needs: |it| RequiredPermissions::of_bucket(Action::PutEncryptionConfiguration, &it.bucket),
         perform: |call, body, it| respond_without_body(body, delete(call, it)),

@@ -5,7 +5,7 @@ use super::bucket::BODY_BYTES_MAX;
 use super::kms::RequestedKms;
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::operations::operation::Support::Partly;
-use crate::api::s3::operations::operation::{Dispatch, Handler, Operation, document, respond};
+use crate::api::s3::operations::operation::{Handler, Operation, Work, document, respond};
 use crate::api::s3::operations::read::object_name;
 use crate::api::s3::operations::versioning::{found, update_error};
 use crate::api::s3::route::Verb::Put;
@@ -30,7 +30,7 @@ pub(super) const UPDATE: Operation = Operation {
     ),
     parameters: &["versionId"],
     body: document(BODY_BYTES_MAX),
-    dispatch: Dispatch::Handler(&Handler {
+    work: Work::Handler(&Handler {
         read: ObjectRequest::read,
         needs: |it| RequiredPermissions::Of(vec![need(it)]),
         perform: |call, body, it| respond(update(call, body, it)),
@@ -51,13 +51,13 @@ async fn update(call: &Call<'_>, body: Body<'_>, request: &ObjectRequest) -> Res
     let (version, needs) = (version_name(version_id)?, [need(request)]);
     let changed =
         call.run_authorized_change(name, (key, version), &needs, |actor, bucket, seen| async move {
-            super::require_signature(call).map_err(PutError::Refused)?;
+            super::require_signature(call).map_err(PutError::Rejected)?;
             let lookup = call
                 .store
                 .head(&bucket, &object_name(call, &bucket, key, version))
                 .await?;
             let row = found(lookup, "PUT", key, version_id)
-                .map_err(PutError::Refused)?
+                .map_err(PutError::Rejected)?
                 .version;
             let (object_key, from) = match row.metadata.extras().encryption.clone() {
                 None => (call.store.new_object_key(), None),
@@ -65,7 +65,7 @@ async fn update(call: &Call<'_>, body: Body<'_>, request: &ObjectRequest) -> Res
                 Some(ObjectEncryption::Customer { .. }) => {
                     let message =
                         "The encryption of an SSE-C object cannot be updated. Copy it with its key instead.";
-                    return Err(PutError::Refused(S3Error::new(
+                    return Err(PutError::Rejected(S3Error::new(
                         ErrorCode::InvalidRequest,
                         message,
                     )));
@@ -80,10 +80,10 @@ async fn update(call: &Call<'_>, body: Body<'_>, request: &ObjectRequest) -> Res
             let to = requested
                 .wrap(call, &bucket, &object_key)
                 .await
-                .map_err(PutError::Refused)?;
+                .map_err(PutError::Rejected)?;
             call.check_kms_key(&bucket, None, Some(&ObjectEncryption::Kms(to.clone())))
                 .await
-                .map_err(PutError::Refused)?;
+                .map_err(PutError::Rejected)?;
             let update = UpdateEncryption {
                 actor,
                 bucket: bucket_ref(&bucket),

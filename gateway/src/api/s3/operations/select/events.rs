@@ -2,7 +2,7 @@
 //! SelectObjectContent Response").
 
 use super::worker::RunningSelect;
-use crate::limits::READ_LIFE;
+use crate::limits::READ_REGISTRATION_TTL;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
@@ -17,7 +17,7 @@ use ullage_s3_protocol::{ErrorCode, Result, S3Error};
 /// stored size.
 const SELECT_TIMEOUT: Duration = Duration::from_secs(45 * 60);
 const _: () = assert!(
-    SELECT_TIMEOUT.as_secs() < READ_LIFE.as_secs(),
+    SELECT_TIMEOUT.as_secs() < READ_REGISTRATION_TTL.as_secs(),
     "a select must time out before its read does"
 );
 

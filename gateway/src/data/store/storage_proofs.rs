@@ -1,5 +1,5 @@
-//! Storage proofs: vendors are asked to read their copies of an object, all bytes of them, and to sign for them. Nothing is
-//! kept for that when objects are stored.
+//! Storage proofs: each vendor reads its copies of an object in full and signs a receipt for them. This needs
+//! no extra data to be stored with objects.
 
 use super::Store;
 use crate::cluster::session::Session;
@@ -20,55 +20,55 @@ use ullage_protocol::proof::{
     COPIES_PER_PROOF_REQUEST, ProveRequest, ProvenCopy, STORAGE_CONTEXT, StorageList,
 };
 
-/// What a vendor signed, and the copies for which it did not.
+/// A vendor's signed receipts, and the copies that it did not prove.
 #[derive(Debug, Default)]
-pub struct Signed {
-    /// The bytes that a signature covers, and the signature.
+pub struct VendorProof {
+    /// The signed bytes and the signature of each receipt.
     pub receipts: Vec<(Vec<u8>, Signature)>,
-    /// Copies that are missing in them, or for which it signed with another digest, and why.
+    /// The copies that the receipts omit or list with the wrong digest, each with the reason.
     pub missing: Vec<(CopyId, String)>,
 }
 
 impl Store {
-    /// Has each vendor read its copies, which should be as given, and sign for them together with `nonce`. What turns out
-    /// damaged or lost is reported, as after a read.
+    /// Requests that each vendor read its copies and sign them together with `nonce`. `copies` gives the
+    /// expected contents. Copies that turn out to be damaged or lost are reported, as they are after a read.
     ///
     /// # Errors
-    /// When the gateway has no session. That a vendor does not answer is in the result.
+    /// Fails if the gateway has no session. A vendor that does not respond is reported in the result instead.
     pub async fn prove(
         &self,
         cluster: ClusterId,
         nonce: [u8; 32],
         copies: BTreeMap<VendorId, Vec<ProvenCopy>>,
-    ) -> Result<Vec<(VendorId, Signed)>, Error> {
+    ) -> Result<Vec<(VendorId, VendorProof)>, Error> {
         let session = self.engine.keeper.live_session().await?;
         let view = session.view();
-        let asked = copies.into_iter().map(|(vendor, copies)| {
+        let proofs = copies.into_iter().map(|(vendor, copies)| {
             let (session, info) = (&session, view.vendors.get(&vendor));
             async move {
-                let mut signed = Signed::default();
+                let mut signed = VendorProof::default();
                 for copies in copies.chunks(COPIES_PER_PROOF_REQUEST) {
                     let Some(info) = info else {
-                        let why = || "it is no vendor of this cluster any more".to_owned();
-                        signed.missing.extend(copies.iter().map(|it| (it.copy, why())));
+                        let reason = || "the vendor is no longer a member of this cluster".to_owned();
+                        signed.missing.extend(copies.iter().map(|it| (it.copy, reason())));
                         continue;
                     };
-                    self.ask(session, info, (cluster, nonce), copies, &mut signed)
+                    self.request_proof(session, info, (cluster, nonce), copies, &mut signed)
                         .await;
                 }
                 (vendor, signed)
             }
         });
-        Ok(join_all(asked).await)
+        Ok(join_all(proofs).await)
     }
 
-    async fn ask(
+    async fn request_proof(
         &self,
         session: &Session,
         info: &VendorInfo,
         (cluster, nonce): (ClusterId, [u8; 32]),
         copies: &[ProvenCopy],
-        signed: &mut Signed,
+        signed: &mut VendorProof,
     ) {
         let vendor = info.row.vendor;
         let request = ProveRequest {
@@ -77,14 +77,14 @@ impl Store {
             nonce,
             copies: copies.iter().map(|it| it.copy).collect(),
         };
-        let answer = self.engine.context.agents.prove(vendor, request).await;
-        let reply = match answer {
+        let response = self.engine.context.agents.prove(vendor, request).await;
+        let reply = match response {
             Ok(reply) => reply,
             Err(refusal) => {
-                let why = refusal.to_string();
+                let reason = refusal.to_string();
                 signed
                     .missing
-                    .extend(copies.iter().map(|it| (it.copy, why.clone())));
+                    .extend(copies.iter().map(|it| (it.copy, reason.clone())));
                 return;
             }
         };
@@ -94,37 +94,40 @@ impl Store {
                 && (list.cluster, list.vendor, list.nonce) == (cluster, vendor, nonce)
         });
         let Some(list) = list else {
-            tracing::error!(%vendor, name = info.row.name, "a vendor's storage receipt is not what it was asked to sign");
-            let why = || "its receipt is not what it was asked to sign".to_owned();
-            signed.missing.extend(copies.iter().map(|it| (it.copy, why())));
+            tracing::error!(%vendor, name = info.row.name, "vendor's storage receipt is invalid or does not match the request");
+            let reason = || "the vendor's receipt is invalid or does not match the request".to_owned();
+            signed.missing.extend(copies.iter().map(|it| (it.copy, reason())));
             return;
         };
-        for wanted in copies.iter().filter(|wanted| !list.copies.contains(wanted)) {
-            let refusal = reply.missing.iter().find(|(copy, _)| *copy == wanted.copy);
-            let (why, lost) = match refusal.map(|(_, refusal)| refusal) {
+        for expected in copies.iter().filter(|expected| !list.copies.contains(expected)) {
+            let refusal = reply.missing.iter().find(|(copy, _)| *copy == expected.copy);
+            let (reason, lost) = match refusal.map(|(_, refusal)| refusal) {
                 Some(refusal @ ChunkRejection::NotFound(_)) => (refusal.to_string(), Some(true)),
                 Some(refusal @ ChunkRejection::CopyDamaged(_)) => (refusal.to_string(), Some(false)),
                 Some(refusal) => (refusal.to_string(), None),
-                None => ("it has other bytes than were stored".to_owned(), Some(false)),
+                None => (
+                    "the vendor's copy differs from the data that was stored".to_owned(),
+                    Some(false),
+                ),
             };
             if let Some(lost) = lost {
                 session.report_damaged(
                     vendor,
                     DamagedCopy {
-                        copy: wanted.copy,
+                        copy: expected.copy,
                         lost,
                     },
                 );
             }
-            signed.missing.push((wanted.copy, why));
+            signed.missing.push((expected.copy, reason));
         }
         signed.receipts.push((covered, reply.signature));
     }
 
-    /// The data key of an extent's blob.
+    /// Returns the data key of an extent's blob.
     ///
     /// # Errors
-    /// When this gateway does not have the key that it is wrapped with.
+    /// Fails if this gateway does not have the key that wraps it.
     pub fn data_key(&self, extent: &Extent, object: Option<&ObjectKey>) -> Result<(BlobId, [u8; 32]), Error> {
         let key = self
             .engine

@@ -1,12 +1,13 @@
 //! One transfer of a chunk, to one vendor or along a chain of them, and the rule for when it has stalled.
 //!
-//! A leg first waits until flow control admits it to the link of its first vendor. After that it may take any time as
-//! long as it makes progress. It is overdue when the vendor's link as a whole is silent or below the minimum rate, or
-//! when this one transfer makes no progress on a link that is otherwise moving.
+//! A transfer first waits until flow control admits it to the link of its first vendor. After that it may
+//! take any time as long as it makes progress. It is overdue when the vendor's link as a whole is idle or
+//! below the minimum rate, or when this one transfer makes no progress on a link that is otherwise moving.
 //!
-//! Vendors of older releases send no progress reports, and neither does any vendor in the first second. Until the first
-//! report, the only sign of life is that the connection accepts more bytes. That ends megabytes before the vendor has
-//! them all, so the timeout then also covers the time that the chunk needs at the link's rate.
+//! Vendors of older releases send no progress reports, and neither does any vendor in the first second. Until
+//! the first report, the only sign of progress is that the connection accepts more bytes. That ends megabytes
+//! before the vendor has them all, so the timeout then also covers the time that the chunk needs at the
+//! link's rate.
 
 use crate::cluster::agent_client::ReportStream;
 use crate::cluster::flow::{Load, Permit, RATE_MIN};
@@ -14,7 +15,7 @@ use crate::cluster::paths::Direction;
 use crate::cluster::session::GatewayContext;
 use crate::data::chunker::SealedChunk;
 use crate::data::put::chain::is_near;
-use crate::limits::PART_FRAMES;
+use crate::limits::FRAMES_PER_MESSAGE;
 use futures::stream::{self, AbortHandle, BoxStream};
 use futures::{FutureExt as _, StreamExt as _};
 use prometheus::IntGauge;
@@ -28,55 +29,55 @@ use ullage_protocol::frames::STORED_FRAME;
 
 /// Bytes that the connection accepts this soon only fill local buffers, which a frozen vendor does not prevent.
 const BUFFERS_FILL_WITHIN: Duration = Duration::from_millis(500);
-/// A transfer may be silent for this many times as long as its bytes need at the link's rate, up to the given time.
+/// A transfer may go without progress for this multiple of the time that its bytes need at the link's rate,
+/// up to the given duration.
 const TRANSFER_ALLOWANCE: (u32, Duration) = (3, Duration::from_secs(60));
-/// An allowance from this on means that the vendor is distant, not merely on a busy machine.
+/// An allowance of at least this much means that the vendor is distant, not merely on a busy machine.
 const DISTANT_ALLOWANCE: Duration = Duration::from_millis(500);
 /// A link of a chain is slow if its receiver lags behind its sender by this long, and by as long as the sender took.
 const LAG_MIN: Duration = Duration::from_secs(2);
 
-/// What is heard of a leg, by its number.
+/// An event of the transfer with the given number.
 pub(super) enum Event {
-    /// The link has capacity for a leg that was queued.
+    /// The link has capacity for a transfer that was queued.
     Admitted(usize, Permit),
-    /// A hop reported.
+    /// A hop sent a report.
     Report(usize, HopReport),
-    /// The first hop refused the chunk before it took it.
+    /// The first hop rejected the chunk before accepting any of it.
     Refused(usize, ChunkRejection),
-    /// No further report will come.
+    /// No more reports will arrive.
     Ended(usize),
 }
 
-/// The events of one leg.
 pub(super) type Events = BoxStream<'static, Event>;
 
-/// What became of a hop's copy.
-enum Fate {
-    Waiting,
+/// The outcome of the copy at one hop.
+enum HopOutcome {
+    Pending,
     /// Its receipt arrived at this time.
     Stored(Duration),
-    /// It did not store, for a reason of its own.
+    /// The hop failed to store the copy because of a local problem.
     Failed,
-    /// It did not get what was sent, or what it said did not come back.
+    /// The chunk did not reach the hop, or the hop's report did not reach the gateway.
     Lost(String),
 }
 
 struct Hop {
     vendor: VendorId,
-    fate: Fate,
+    outcome: HopOutcome,
     received_bytes: u64,
     /// When it last reported that it had received only a part of the chunk.
     receiving_at: Option<Duration>,
 }
 
 /// A queued or running transfer. Dropping it aborts the transfer.
-pub(super) struct Leg {
+pub(super) struct WriteTransfer {
     pub(super) number: usize,
     context: Arc<GatewayContext>,
     first: VendorId,
     hops: Vec<Hop>,
     bytes: u64,
-    named: bool,
+    broken_link_reported: bool,
     /// When it left the queue.
     sent_at: Option<Duration>,
     /// Held until the first hop has an outcome.
@@ -85,13 +86,14 @@ pub(super) struct Leg {
     moved_at: Duration,
     /// When the connection last accepted bytes after its buffers were full, in µs; 0 if it has not.
     accepted_at: Arc<AtomicU64>,
-    silence_limit: Duration,
-    /// What the first vendor's distance adds to that. It is looked up only when the leg seems overdue.
+    stall_timeout: Duration,
+    /// The extra time allowed for the first vendor's distance. It is looked up only when the transfer seems
+    /// overdue.
     allowance: Duration,
     abort: Option<AbortHandle>,
 }
 
-impl Drop for Leg {
+impl Drop for WriteTransfer {
     fn drop(&mut self) {
         if let Some(abort) = &self.abort {
             abort.abort();
@@ -99,8 +101,8 @@ impl Drop for Leg {
     }
 }
 
-impl Leg {
-    /// A leg that will carry `bytes` along `route`; `None` if the route is empty.
+impl WriteTransfer {
+    /// Creates a transfer of `bytes` along `route`. Returns `None` if the route is empty.
     pub(super) fn new(
         context: &Arc<GatewayContext>,
         number: usize,
@@ -109,14 +111,14 @@ impl Leg {
     ) -> Option<Self> {
         let first = *route.first()?;
         let paths = &context.paths;
-        // The longest of them, because the reports of a hop pass those before it.
-        let silence_limit = route
+        // Use the longest timeout, because a hop's reports travel back through the hops before it.
+        let stall_timeout = route
             .iter()
             .map(|vendor| paths.stall_timeout(*vendor, Direction::Write))
             .max()?;
         let hop = |vendor: &VendorId| Hop {
             vendor: *vendor,
-            fate: Fate::Waiting,
+            outcome: HopOutcome::Pending,
             received_bytes: 0,
             receiving_at: None,
         };
@@ -126,12 +128,12 @@ impl Leg {
             first,
             hops: route.iter().map(hop).collect(),
             bytes,
-            named: false,
+            broken_link_reported: false,
             sent_at: None,
             permit: None,
             moved_at: Duration::ZERO,
             accepted_at: Arc::default(),
-            silence_limit,
+            stall_timeout,
             allowance: Duration::ZERO,
             abort: None,
         })
@@ -144,12 +146,12 @@ impl Leg {
             .try_admit(self.first, Direction::Write, self.bytes)
     }
 
-    /// Waits for capacity. That needs no timeout of its own: the legs ahead either progress or become overdue, and a leg
-    /// that is admitted to a stalled link is overdue at once.
+    /// Waits for capacity. That needs no timeout of its own: the transfers ahead either progress or become
+    /// overdue, and a transfer that is admitted to a stalled link is overdue at once.
     pub(super) fn enqueue(&mut self) -> Events {
         let (context, number, first, bytes) =
             (Arc::clone(&self.context), self.number, self.first, self.bytes);
-        let queued = Queued::new(&context.metrics.transfers_queued);
+        let queued = QueuedGuard::new(&context.metrics.transfers_queued);
         let admitted = async move {
             let _queued = queued;
             Event::Admitted(number, context.flows.admit(first, Direction::Write, bytes).await)
@@ -168,10 +170,10 @@ impl Leg {
         let (now, number) = (self.now(), self.number);
         (self.sent_at, self.moved_at, self.permit) = (Some(now), now, Some(permit));
         let parts = parts(&self.context, chunk, digest, &self.accepted_at);
-        let answer = self.context.agents.put_chunk(self.first, header, parts);
+        let response = self.context.agents.put_chunk(self.first, header, parts);
         self.abortable(
-            answer
-                .map(move |answer| events(number, answer))
+            response
+                .map(move |response| events(number, response))
                 .flatten_stream()
                 .boxed(),
         )
@@ -206,11 +208,11 @@ impl Leg {
         (micros > 0).then(|| Duration::from_micros(micros))
     }
 
-    /// Records a progress report. Only new bytes within the chunk's length count, so false reports cannot keep the leg
-    /// alive for longer than true ones could.
+    /// Records a progress report. Only new bytes within the chunk's length count, so false reports cannot
+    /// keep the transfer alive for longer than true ones could.
     pub(super) fn progressed(&mut self, vendor: VendorId, received_bytes: u64) {
         let now = self.now();
-        let is_receiver = |hop: &Hop| hop.vendor == vendor && matches!(hop.fate, Fate::Waiting);
+        let is_receiver = |hop: &Hop| hop.vendor == vendor && matches!(hop.outcome, HopOutcome::Pending);
         let Some(at) = self.hops.iter().position(is_receiver) else {
             return;
         };
@@ -234,29 +236,30 @@ impl Leg {
     /// Takes both ends of a link out of chains if the hop at `at` is still receiving long after its sender has stored.
     fn check_lag(&self, at: usize, now: Duration) {
         let (from, to) = (&self.hops[at - 1], &self.hops[at]);
-        let (Fate::Stored(stored_at), Some(sent_at)) = (&from.fate, self.sent_at) else {
+        let (HopOutcome::Stored(stored_at), Some(sent_at)) = (&from.outcome, self.sent_at) else {
             return;
         };
         if now.saturating_sub(*stored_at) > stored_at.saturating_sub(sent_at).max(LAG_MIN) {
-            tracing::debug!(from = %from.vendor, to = %to.vendor, "a link of a chain is slow");
+            tracing::debug!(from = %from.vendor, to = %to.vendor, "forwarding between two vendors is slow; sending chunks to both directly for now");
             self.context.paths.relay_was_slow(from.vendor, now);
             self.context.paths.relay_was_slow(to.vendor, now);
         }
     }
 
-    /// When it is aborted unless it makes progress before; `None` while it is queued.
-    pub(super) fn due(&self, now: Duration) -> Option<Duration> {
+    /// Returns the time at which the transfer is aborted unless it makes progress, or `None` while it is
+    /// queued.
+    pub(super) fn deadline(&self, now: Duration) -> Option<Duration> {
         self.sent_at?;
-        let silence_limit = self.silence_limit + self.allowance;
+        let stall_timeout = self.stall_timeout + self.allowance;
         let Some(permit) = &self.permit else {
-            return Some(self.moved_at + silence_limit);
+            return Some(self.moved_at + stall_timeout);
         };
         let load = permit.load();
-        let timeout = silence_limit.max(self.transfer_allowance(&load));
+        let timeout = stall_timeout.max(self.transfer_allowance(&load));
         let link_moved_at = now.saturating_sub(load.stalled_for);
         let has_reported = permit.remaining() < self.bytes;
         Some(if has_reported {
-            (self.moved_at + timeout).min(link_moved_at + silence_limit)
+            (self.moved_at + timeout).min(link_moved_at + stall_timeout)
         } else {
             self.accepted_at().unwrap_or(self.moved_at.min(link_moved_at)) + timeout
         })
@@ -264,7 +267,7 @@ impl Leg {
 
     /// Whether it has stalled, even allowing for the vendor's current round trip.
     pub(super) fn is_overdue(&mut self, now: Duration) -> bool {
-        if self.due(now).is_none_or(|due| due > now) {
+        if self.deadline(now).is_none_or(|due| due > now) {
             return false;
         }
         // On a busy machine, new connections make even a local vendor seem distant. Its probes show that it is not.
@@ -272,7 +275,7 @@ impl Leg {
         if is_slow || !is_near(&self.context, self.first) {
             self.allowance = self.context.agents.allowance(self.first);
         }
-        self.due(now).is_some_and(|due| due <= now)
+        self.deadline(now).is_some_and(|due| due <= now)
     }
 
     fn transfer_allowance(&self, load: &Load) -> Duration {
@@ -282,13 +285,13 @@ impl Leg {
         }
         // A small chunk can wait in the socket behind a large one.
         let bytes = self.bytes.max(load.in_flight.min(CHUNK_BYTES_DEFAULT));
-        let (times, most) = TRANSFER_ALLOWANCE;
-        (load.time_for(bytes) * times).min(most)
+        let (factor, max) = TRANSFER_ALLOWANCE;
+        (load.time_for(bytes) * factor).min(max)
     }
 
-    /// How long the leg may be silent on a fast link.
-    pub(super) fn silence_limit(&self) -> Duration {
-        self.silence_limit
+    /// Returns how long the transfer may go without progress on a fast link.
+    pub(super) fn stall_timeout(&self) -> Duration {
+        self.stall_timeout
     }
 
     /// Whether `vendor` gets the chunk from another hop, not from the gateway itself.
@@ -296,48 +299,49 @@ impl Leg {
         self.first != vendor
     }
 
-    /// A hop has stored its copy.
+    /// Records that a hop has stored its copy.
     pub(super) fn stored(&mut self, vendor: VendorId) {
         if let Some(permit) = self.permit.as_mut().filter(|_| vendor == self.first) {
             permit.progressed(self.bytes);
         }
-        self.set(vendor, Fate::Stored(self.now()));
+        self.set_outcome(vendor, HopOutcome::Stored(self.now()));
     }
 
-    /// A hop has not stored its copy, for a reason of its own.
+    /// Records that a hop failed to store its copy because of a local problem.
     pub(super) fn failed(&mut self, vendor: VendorId) {
-        self.set(vendor, Fate::Failed);
+        self.set_outcome(vendor, HopOutcome::Failed);
     }
 
-    /// A hop's copy was lost on the way there, or its word on the way back.
-    pub(super) fn lost(&mut self, vendor: VendorId, why: &dyn std::fmt::Display) {
-        self.set(vendor, Fate::Lost(why.to_string()));
+    /// Records that the chunk did not reach a hop, or that the hop's report did not come back.
+    pub(super) fn lost(&mut self, vendor: VendorId, reason: &dyn std::fmt::Display) {
+        self.set_outcome(vendor, HopOutcome::Lost(reason.to_string()));
     }
 
-    /// The link that broke, told once: before the first hop that did not get its copy, if all before it have theirs.
-    /// What is lost further on is a consequence.
+    /// Returns the broken link of the chain, at most once. It is the link to the first hop that did not get
+    /// its copy, provided that all earlier hops have stored theirs. Losses further along the chain are
+    /// consequences of it.
     pub(super) fn broken_link(&mut self) -> Option<(VendorId, VendorId, String)> {
         let at = self
             .hops
             .iter()
-            .position(|hop| !matches!(hop.fate, Fate::Stored(_)))?;
+            .position(|hop| !matches!(hop.outcome, HopOutcome::Stored(_)))?;
         let from = self.hops.get(at.checked_sub(1)?)?.vendor;
-        match &self.hops[at].fate {
-            Fate::Lost(why) if !self.named => {
-                self.named = true;
-                Some((from, self.hops[at].vendor, why.clone()))
+        match &self.hops[at].outcome {
+            HopOutcome::Lost(reason) if !self.broken_link_reported => {
+                self.broken_link_reported = true;
+                Some((from, self.hops[at].vendor, reason.clone()))
             }
             _ => None,
         }
     }
 
-    fn set(&mut self, vendor: VendorId, fate: Fate) {
+    fn set_outcome(&mut self, vendor: VendorId, outcome: HopOutcome) {
         self.moved_at = self.now();
         if vendor == self.first {
             self.permit = None;
         }
         if let Some(hop) = self.hops.iter_mut().find(|hop| hop.vendor == vendor) {
-            hop.fate = fate;
+            hop.outcome = outcome;
         }
     }
 
@@ -346,43 +350,43 @@ impl Leg {
     }
 }
 
-/// Counts a leg that waits for capacity.
-struct Queued(IntGauge);
+/// Counts a transfer in the gauge of queued transfers until it is dropped.
+struct QueuedGuard(IntGauge);
 
-impl Queued {
+impl QueuedGuard {
     fn new(gauge: &IntGauge) -> Self {
         gauge.inc();
         Self(gauge.clone())
     }
 }
 
-impl Drop for Queued {
+impl Drop for QueuedGuard {
     fn drop(&mut self) {
         self.0.dec();
     }
 }
 
-fn events(leg: usize, answer: Result<ReportStream, ChunkRejection>) -> Events {
-    match answer {
+fn events(transfer: usize, response: Result<ReportStream, ChunkRejection>) -> Events {
+    match response {
         Ok(reports) => {
-            let end = stream::once(async move { Event::Ended(leg) });
+            let end = stream::once(async move { Event::Ended(transfer) });
             reports
-                .map(move |report| Event::Report(leg, report))
+                .map(move |report| Event::Report(transfer, report))
                 .chain(end)
                 .boxed()
         }
-        Err(refusal) => stream::once(async move { Event::Refused(leg, refusal) }).boxed(),
+        Err(refusal) => stream::once(async move { Event::Refused(transfer, refusal) }).boxed(),
     }
 }
 
-/// The stored bytes in messages of whole frames, then their digest.
+/// Streams the stored bytes in messages of whole frames, followed by their digest.
 fn parts(
     context: &Arc<GatewayContext>,
     chunk: &SealedChunk,
     digest: Digest,
     accepted_at: &Arc<AtomicU64>,
 ) -> BoxStream<'static, Result<ChunkPart, ChunkRejection>> {
-    let step = PART_FRAMES * STORED_FRAME;
+    let step = FRAMES_PER_MESSAGE * STORED_FRAME;
     let stored = chunk.stored.clone();
     let count = stored.len().div_ceil(step);
     let (context, accepted_at) = (Arc::clone(context), Arc::clone(accepted_at));
