@@ -41,6 +41,9 @@ pub enum AgentError {
     /// The local FAT's index failed. It can be deleted, because it is rebuilt from the segments.
     #[error("local FAT index: {0}")]
     Index(String),
+    /// A background task or thread of the agent panicked or stopped.
+    #[error("{0}; restart the vendor agent")]
+    Task(String),
     #[error("cannot start thread {name}: {source}")]
     Thread { name: String, source: std::io::Error },
     /// The metadata service was unreachable or rejected the request.

@@ -417,7 +417,7 @@ async fn first_error(running: &mut JoinSet<Result<(), AgentError>>) -> Result<()
         match result {
             Ok(result) => result?,
             Err(error) => {
-                return Err(AgentError::Index(format!("an agent task panicked: {error}")));
+                return Err(AgentError::Task(format!("an agent task panicked: {error}")));
             }
         }
     }

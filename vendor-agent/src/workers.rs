@@ -29,7 +29,7 @@ impl Workers {
         match self {
             Self::Threads => tokio::task::spawn_blocking(work)
                 .await
-                .map_err(|error| AgentError::Index(format!("a blocking task did not complete: {error}"))),
+                .map_err(|error| AgentError::Task(format!("a blocking task did not complete: {error}"))),
             Self::Tasks { .. } => Ok(work()),
         }
     }

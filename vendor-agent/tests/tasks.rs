@@ -94,7 +94,7 @@ fn workers() -> usize {
         tasks.map(|task| std::fs::read_to_string(task.unwrap().path().join("comm")).unwrap_or_default());
     names
         .filter(|name| {
-            ["lane-", "keeper-", "signer"]
+            ["writer-", "compactor-", "signer"]
                 .iter()
                 .any(|kind| name.starts_with(kind))
         })

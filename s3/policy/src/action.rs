@@ -40,7 +40,7 @@ macro_rules! actions {
 
             /// Returns whether conditions on this action may test the target object's tags
             /// (`s3:ExistingObjectTag`).
-            pub fn knows_object_tags(self) -> bool {
+            pub fn supports_object_tags(self) -> bool {
                 matches!(
                     self,
                     Self::GetObject
@@ -263,7 +263,7 @@ impl Actions {
     /// Returns whether at least one of these actions supports conditions on object tags.
     pub(super) fn supports_object_tags(&self) -> bool {
         let mut all = Action::ALL.iter().filter(|action| self.contains(**action));
-        all.any(|action| action.knows_object_tags())
+        all.any(|action| action.supports_object_tags())
     }
 
     pub(super) fn levels(&self) -> impl Iterator<Item = Level> {

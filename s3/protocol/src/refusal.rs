@@ -37,7 +37,7 @@ refusals! {
     /// This gateway has too much data in flight.
     Memory "memory";
     /// The cluster is out of space.
-    NoRoom "no_room";
+    NoSpace "no_room";
     /// Too few vendors are online, or too few accepted their copies.
     Vendors "vendors";
     /// The metadata service is unavailable or overloaded.
@@ -59,7 +59,7 @@ impl Refusal {
             ErrorCode::AccessDenied => Some(Self::Denied),
             ErrorCode::QuotaExceeded => Some(Self::Quota),
             ErrorCode::SlowDown => Some(Self::Memory),
-            ErrorCode::InsufficientStorage => Some(Self::NoRoom),
+            ErrorCode::InsufficientStorage => Some(Self::NoSpace),
             ErrorCode::ServiceUnavailable => Some(Self::Metad),
             _ => None,
         }

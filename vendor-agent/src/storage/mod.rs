@@ -236,6 +236,6 @@ pub(crate) async fn wait_control(
 ) -> Result<(), AgentError> {
     match written.await {
         Ok(result) => Ok(result?),
-        Err(_) => Err(AgentError::Index("the device writer has stopped".to_owned())),
+        Err(_) => Err(AgentError::Task("the device writer has stopped".to_owned())),
     }
 }

@@ -115,7 +115,7 @@ impl DeviceWriter {
         metrics: Arc<Metrics>,
         workers: Workers,
     ) -> Result<(Arc<Self>, Worker), AgentError> {
-        let name = format!("lane-{}", device.id().0);
+        let name = format!("writer-{}", device.id().0);
         let writer = Arc::new(Self {
             device,
             monitor,

@@ -327,7 +327,7 @@ async fn audited(
             caller = caller.as_ref().or(request.web_subject.get()),
             operation = request.action,
             parameters = parameters.join(" "),
-            created_key = request.created_key.get(),
+            made_key = request.created_key.get(),
             outcome,
             "IAM or STS change request"
         );

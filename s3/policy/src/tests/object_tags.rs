@@ -148,7 +148,7 @@ fn rejects_tag_conditions_on_unsupported_actions() {
     ] {
         parse(&statement("Deny", actions, TAGGED)).expect(actions);
     }
-    for action in Action::ALL.iter().filter(|action| action.knows_object_tags()) {
+    for action in Action::ALL.iter().filter(|action| action.supports_object_tags()) {
         parse(&statement(
             "Allow",
             &format!(r#""s3:{}""#, action.as_str()),

@@ -101,7 +101,10 @@ pub enum LookupError {
 
 impl From<LookupError> for AgentError {
     fn from(error: LookupError) -> Self {
-        AgentError::Index(error.to_string())
+        AgentError::Index(match error {
+            LookupError::Failed(cause) => cause,
+            LookupError::WouldWait => error.to_string(),
+        })
     }
 }
 

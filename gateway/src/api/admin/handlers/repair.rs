@@ -81,7 +81,7 @@ async fn change_plan(
     options: VendorPlanOptions,
 ) -> Result<VendorPlanStatus> {
     let line = AuditLine::new(|outcome| {
-        info!(target: AUDIT, user = call.name, vendor = vendor.0, of = %vendor, change = ?change, ?options, outcome, "vendor plan change");
+        info!(target: AUDIT, user = call.name, vendor = vendor.0, of = %vendor, word = ?change, terms = ?options, outcome, "vendor plan change");
     });
     let apply = async {
         let store = &call.store;

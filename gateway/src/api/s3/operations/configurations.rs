@@ -23,50 +23,50 @@ const PAGE_SIZE: usize = 100;
 
 /// Declares the four operations (put, get, list and delete) for one kind of configuration.
 macro_rules! by_id {
-    ($family:ident, $name:literal, $parameter:literal, $reads:ident, $writes:ident, $put:expr, $here:expr) => {{
+    ($family:ident, $name:literal, $parameter:literal, $reads:ident, $writes:ident, $put:expr, $support:expr) => {{
         use super::configurations::BODY_BYTES_MAX;
-        use super::operation::{Handler, Here, Work, answer, document, respond_without_body};
+        use super::operation::{Handler, Support, Work, document, respond, respond_without_body};
         use crate::api::s3::route::Verb::{Delete, Get, Put};
         use ullage_s3_policy::Action;
         use ullage_s3_protocol::configurations::{ConfigurationRequest, ListConfigurationsRequest};
-        use ullage_s3_protocol::requests::needs::Needs;
+        use ullage_s3_protocol::requests::needs::RequiredPermissions;
         &[
             Operation {
-                here: $here,
+                support: $support,
                 parameters: &["id"],
                 body: document(BODY_BYTES_MAX),
                 work: Work::Handler(&Handler {
                     read: ConfigurationRequest::read,
-                    needs: |it| Needs::of_bucket(Action::$writes, &it.bucket),
-                    perform: |call, body, it| responses($put(call, body, it)),
+                    needs: |it| RequiredPermissions::of_bucket(Action::$writes, &it.bucket),
+                    perform: |call, body, it| respond($put(call, body, it)),
                 }),
                 ..Operation::new(concat!("PutBucket", $name), Put.bucket(&[$parameter]))
             },
             Operation {
-                here: Here::Yes("returns NoSuchConfiguration if none exists"),
+                support: Support::Yes("returns NoSuchConfiguration if none exists"),
                 work: Work::Handler(&Handler {
                     read: ConfigurationRequest::read,
-                    needs: |it| Needs::of_bucket(Action::$reads, &it.bucket),
+                    needs: |it| RequiredPermissions::of_bucket(Action::$reads, &it.bucket),
                     perform: |call, body, it| respond_without_body(body, $family.get(call, it)),
                 }),
                 ..Operation::new(concat!("GetBucket", $name), Get.bucket(&[$parameter]).with("id"))
             },
             Operation {
-                here: Here::Yes("100 per page"),
+                support: Support::Yes("100 per page"),
                 parameters: &["continuation-token"],
                 work: Work::Handler(&Handler {
                     read: ListConfigurationsRequest::read,
-                    needs: |it| Needs::of_bucket(Action::$reads, &it.bucket),
+                    needs: |it| RequiredPermissions::of_bucket(Action::$reads, &it.bucket),
                     perform: |call, body, it| respond_without_body(body, $family.list(call, it)),
                 }),
                 ..Operation::new(concat!("ListBucket", $name, "s"), Get.bucket(&[$parameter]))
             },
             Operation {
-                here: Here::Yes("returns NoSuchConfiguration if none exists"),
+                support: Support::Yes("returns NoSuchConfiguration if none exists"),
                 parameters: &["id"],
                 work: Work::Handler(&Handler {
                     read: ConfigurationRequest::read,
-                    needs: |it| Needs::of_bucket(Action::$writes, &it.bucket),
+                    needs: |it| RequiredPermissions::of_bucket(Action::$writes, &it.bucket),
                     perform: |call, body, it| respond_without_body(body, $family.delete(call, it)),
                 }),
                 ..Operation::new(concat!("DeleteBucket", $name), Delete.bucket(&[$parameter]))

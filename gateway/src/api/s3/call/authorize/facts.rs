@@ -113,7 +113,7 @@ impl AccessCheck<'_> {
     /// Returns a tag of the existing object that the permission concerns, if there is one.
     fn existing_tag(&self, name: &str) -> Fact<'_> {
         match self.object {
-            _ if !self.need.of_existing || !self.need.action.knows_object_tags() => Fact::Absent,
+            _ if !self.need.of_existing || !self.need.action.supports_object_tags() => Fact::Absent,
             None => Fact::Unknown,
             Some(object) => Fact::tag(&object.tags, name),
         }
