@@ -47,7 +47,7 @@ pub enum Commands {
     Table {
         #[command(flatten)]
         endpoints: Endpoints,
-        /// Run only the rows with these names.
+        /// Run only the rows with these names [default: all rows].
         #[arg(long, value_delimiter = ',')]
         rows: Vec<String>,
         /// Duration of each run, in seconds.
@@ -69,7 +69,7 @@ pub enum Commands {
         /// Data directory for both clusters.
         #[arg(long)]
         directory: PathBuf,
-        /// Path of the Garage binary. If omitted, only Ullage is measured.
+        /// Path of the Garage binary [default: none, and only Ullage is measured].
         #[arg(long)]
         garage: Option<PathBuf>,
         /// Enable fsync in Garage. Ullage always uses fsync.
@@ -102,7 +102,7 @@ pub enum Commands {
         /// Path of the etcd binary.
         #[arg(long, default_value = "/usr/bin/etcd")]
         etcd: PathBuf,
-        /// Measure only one of the two services.
+        /// Measure only one of the two services [default: both].
         #[arg(long, value_enum)]
         only: Option<Only>,
         /// Duration of each run, in seconds.
@@ -114,11 +114,11 @@ pub enum Commands {
         /// Number of client threads.
         #[arg(long, default_value_t = 2)]
         threads: usize,
-        /// Run only the rows with these client counts.
+        /// Run only the rows with these client counts [default: all rows].
         #[arg(long, value_delimiter = ',')]
         clients: Vec<usize>,
         /// Use strace to delay every fsync on every node by this many milliseconds. Runs a single row, with
-        /// 64 clients.
+        /// 64 clients [default: no delay].
         #[arg(long)]
         slow_sync: Option<u64>,
         /// Print JSON instead of a table.
@@ -143,6 +143,7 @@ pub enum Commands {
     },
     /// Measure client latency while a lost vendor's chunks are re-replicated, and the repair rate without
     /// client load. Uses a cluster of five vendors and kills two of them.
+    #[command(name = "repair", alias = "upkeep")]
     Upkeep {
         /// Data directory for the cluster.
         #[arg(long)]
@@ -159,6 +160,7 @@ pub enum Commands {
     },
     /// Measure writes and reads with vendors on emulated Internet links, and fail if a goal is missed.
     /// Requires root. Measures the binary at ULLAGE_BIN, or the one in this program's directory.
+    #[command(name = "links", alias = "lines")]
     Lines(Lines),
     /// Measure raw disk performance: append and fdatasync at the table's object sizes.
     Disk {
@@ -169,6 +171,7 @@ pub enum Commands {
         output: Output,
     },
     /// Run a plain in-memory HTTP server until interrupted, as an upper bound for comparison.
+    #[command(name = "baseline", alias = "bound")]
     Bound {
         /// Address to listen on.
         #[arg(long, default_value = "127.0.0.1:9999")]
@@ -221,7 +224,7 @@ pub struct Endpoints {
     /// The first endpoint.
     #[arg(long, value_parser = Target::parse)]
     pub a: Target,
-    /// The second endpoint.
+    /// The second endpoint [default: none].
     #[arg(long, value_parser = Target::parse)]
     pub b: Option<Target>,
     /// Number of rounds.
@@ -235,7 +238,7 @@ pub struct Endpoints {
 #[derive(Args)]
 pub struct Lines {
     /// Run only these scenarios: 100-20, 100-10, 50-5, 20-2, 10-1 (Mbit/s to and from each vendor), unequal,
-    /// nat, gigabit.
+    /// nat, gigabit [default: all scenarios].
     #[arg(long, value_delimiter = ',')]
     pub scenarios: Vec<String>,
     /// Number of rounds per scenario. Each round starts a new cluster.
@@ -254,8 +257,8 @@ pub struct Output {
     /// Print JSON instead of a table.
     #[arg(long)]
     pub json: bool,
-    /// A directory on the disk whose raw performance is measured. Defaults to the first endpoint's data
-    /// directory.
+    /// A directory on the disk whose raw performance is measured [default: the first endpoint's data
+    /// directory].
     #[arg(long)]
     pub disk_directory: Option<PathBuf>,
 }
@@ -277,7 +280,7 @@ pub struct Load {
     /// Maximum duration, in seconds.
     #[arg(long, default_value_t = 5)]
     seconds: u64,
-    /// Maximum number of operations.
+    /// Maximum number of operations [default: no limit].
     #[arg(long)]
     count: Option<u64>,
     /// Number of objects to upload beforehand for get, head, mixed, range, list and delete.
@@ -329,5 +332,19 @@ impl Load {
             self.workload.name(),
             format_size(self.size).replace(' ', "")
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Cli;
+    use clap::CommandFactory as _;
+
+    #[test]
+    fn old_command_names_are_aliases() {
+        let bench = Cli::command();
+        for (old, new) in [("upkeep", "repair"), ("lines", "links"), ("bound", "baseline")] {
+            assert_eq!(bench.find_subcommand(old).map(clap::Command::get_name), Some(new));
+        }
     }
 }

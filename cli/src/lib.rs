@@ -10,6 +10,7 @@ mod completion;
 mod escape;
 mod keygen;
 mod logging;
+mod mistakes;
 mod process_metrics;
 mod progress;
 mod service;
@@ -75,7 +76,16 @@ struct BadConfiguration(String);
 
 /// Runs the command given on the command line, and returns its exit code.
 pub fn run() -> ExitCode {
-    let arguments = Arguments::parse();
+    let arguments = match Arguments::try_parse() {
+        Ok(arguments) => arguments,
+        Err(error) => {
+            let Some(explanation) = mistakes::explain(&error) else {
+                error.exit()
+            };
+            eprintln!("ullage: {explanation}");
+            return ExitCode::from(2);
+        }
+    };
     logging::start();
     let result = match arguments.command {
         Command::Standalone(options) => standalone::run(&options),

@@ -26,7 +26,7 @@ settings! {
         ///
         /// Each gateway needs its own. The restarted gateway ends its earlier session, which would otherwise hold the space for
         /// 30 s. Objects are never stored there.
-        #[setting(Directory)]
+        #[setting(Directory, shown_default = "none")]
         pub data: Option<PathBuf>,
         /// Address of the S3 endpoint; `:9000` means all addresses of this machine.
         ///
@@ -65,12 +65,12 @@ settings! {
         #[setting(Text, standalone)]
         pub region: String = "us-east-1".to_owned(),
         /// Domain for virtual-host-style requests: BUCKET.DOMAIN.
-        #[setting(Domain, standalone)]
+        #[setting(Domain, standalone, shown_default = "none")]
         pub domain: Option<String>,
         /// Domain under which buckets are served as websites: BUCKET.DOMAIN.
         ///
         /// [Websites](../using-s3/website.md) are served on the S3 port. No host name that clients use for S3 may be below this domain.
-        #[setting(Domain, standalone)]
+        #[setting(Domain, standalone, shown_default = "none")]
         pub website_domain: Option<String>,
         /// How long access log records are buffered before they are written to their buckets.
         ///
@@ -103,15 +103,15 @@ settings! {
         /// URLs of the OpenID Connect issuers whose ID tokens STS accepts.
         ///
         /// The gateway fetches keys from these servers and no others. See [web identities](../using-s3/iam.md#web-identities).
-        #[setting(List, standalone, value_name = "URL,...")]
+        #[setting(List, standalone, value_name = "URL,...", shown_default = "none")]
         pub oidc_issuers: Vec<String>,
         /// File with CA certificates (PEM) that are trusted for OpenID Connect issuers, in addition to the system's.
-        #[setting(File, standalone)]
+        #[setting(File, standalone, shown_default = "none")]
         pub oidc_ca_file: Option<PathBuf>,
         /// File with a JWT that is sent as a bearer token when the keys of its own issuer are fetched.
         ///
         /// [Kubernetes requires this](../using-s3/iam.md#the-issuer-of-a-kubernetes-cluster).
-        #[setting(File, standalone)]
+        #[setting(File, standalone, shown_default = "none")]
         pub oidc_token_file: Option<PathBuf>,
         /// Whether `/metrics/buckets` on the admin port reports what each bucket holds, without authentication.
         ///
@@ -121,15 +121,15 @@ settings! {
         /// File with the TLS certificate chain of the S3 endpoint (PEM). It can be replaced at any time.
         ///
         /// See [TLS for S3](#tls-for-s3).
-        #[setting(File, standalone)]
+        #[setting(File, standalone, shown_default = "none (plain HTTP)")]
         pub tls_cert_file: Option<PathBuf>,
         /// File with the certificate's private key (PEM).
-        #[setting(File, standalone)]
+        #[setting(File, standalone, shown_default = "none")]
         pub tls_key_file: Option<PathBuf>,
         /// Addresses and networks of proxies, separated by commas, whose X-Forwarded-For and X-Forwarded-Proto are trusted.
         ///
         /// This applies to [proxies](#tls-for-s3) in front of the S3 port or the admin port. In a file: `["10.0.0.0/8"]`.
-        #[setting(List, standalone, value_name = "ADDRESSES")]
+        #[setting(List, standalone, value_name = "ADDRESSES", shown_default = "none")]
         pub trusted_proxies: TrustedProxies,
         /// How long new connections are still accepted after SIGTERM, while `/health/ready` already fails.
         #[setting(Seconds, standalone)]

@@ -148,13 +148,13 @@ settings! {
         /// File with the join key, created by `ullage keygen`. Vendor agents that have the same key need no join token.
         ///
         /// The file is read whenever a vendor joins, so a new [join key](../operating/scaling.md#add-capacity) takes effect at once.
-        #[setting(File)]
+        #[setting(File, shown_default = "none")]
         pub join_key_file: Option<PathBuf>,
         /// Metadata backup from which a new cluster starts. Only the first of the peers reads it, and only while the data directories
         /// of all metadata nodes are empty. In a standalone store, DIR/metad must be empty or missing.
         ///
         /// See [restoring a backup](../operating/disaster-recovery.md#restore).
-        #[setting(File, standalone)]
+        #[setting(File, standalone, shown_default = "none")]
         pub restore_from: Option<PathBuf>,
         /// For trials only: the length of a day in lifecycle rules. With 10s, objects that expire after 30 days are deleted after
         /// five minutes, in every bucket.
@@ -203,7 +203,7 @@ settings! {
         /// its data with the new node at its address.
         ///
         /// With `false`, only `ullage admin metad` promotes and replaces nodes.
-        #[setting(Bool, shown_default = AUTO_PROMOTION_DEFAULT)]
+        #[setting(Bool, shown_default = AUTO_PROMOTION_DEFAULT, renamed = "auto_promotion")]
         pub seats: Option<bool>,
     }
 }
@@ -227,7 +227,7 @@ settings! {
         #[setting(Milliseconds, shown_default = DEAD_MS_DEFAULT)]
         pub dead_ms: Option<u64>,
         /// Time without a heartbeat after which a vendor is declared lost and its chunks are re-replicated.
-        #[setting(Milliseconds, shown_default = LOST_AFTER_MS_DEFAULT)]
+        #[setting(Milliseconds, shown_default = LOST_AFTER_MS_DEFAULT, renamed = "lost_after_ms")]
         pub give_up_ms: Option<u64>,
         /// How often per day, on average, each vendor must prove that it stores a copy; 0 = never.
         #[setting(Count, value_name = "NUMBER", shown_default = AUDITS_PER_DAY_DEFAULT)]
@@ -336,7 +336,7 @@ impl MetadFile {
         let lost_after = self.vendors.give_up_ms.unwrap_or(LOST_AFTER_MS_DEFAULT);
         if lost_after < dead {
             return Err(invalid_setting(
-                "vendors.give_up_ms",
+                "vendors.lost_after_ms",
                 format!("{lost_after} ms must be at least dead_ms ({dead} ms)"),
             ));
         }

@@ -14,6 +14,10 @@
 /// text. Further paragraphs appear only in `docs/reference/settings.md`, so links are relative to that file. The attribute names the
 /// [`Format`](crate::Format), followed by options, which are builder methods of [`Setting`](crate::Setting). A field without
 /// `= VALUE` has the default of its type. Fields that are not settings go into a block `internal { … }` after the struct.
+///
+/// The option `renamed = "NEW"` changes a released setting's name, and keeps the field's name as an alias. Flags override
+/// variables and variables override the file, whichever name each uses. Among flags, and among variables, the new name wins. A
+/// file that contains both names is rejected.
 #[macro_export]
 macro_rules! settings {
     (@default) => { ::std::default::Default::default() };

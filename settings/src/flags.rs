@@ -53,7 +53,13 @@ impl<C> FromArgMatches for Flags<C> {
 }
 
 fn arguments(settings: &[Setting]) -> Vec<Arg> {
-    settings.iter().flat_map(Setting::flagged).map(argument).collect()
+    let mut arguments = Vec::new();
+    for setting in settings.iter().flat_map(Setting::flagged) {
+        arguments.push(argument(setting));
+        // An argument has only one variable, so an alias needs an argument of its own.
+        arguments.extend(setting.under_alias().map(|old| argument(&old).hide(true)));
+    }
+    arguments
 }
 
 /// The type that each parser produces must be the one that [`value`] requests.
@@ -99,7 +105,7 @@ fn table(matches: &ArgMatches, settings: &[Setting]) -> Result<Table, Error> {
 }
 
 fn value(matches: &ArgMatches, setting: &Setting) -> Option<Result<Value, Error>> {
-    let id = &setting.path();
+    let id = &effective_id(matches, setting);
     match setting.syntax {
         Syntax::Text | Syntax::Checked(_) => matches.get_one::<String>(id).map(Value::try_from),
         Syntax::Path => matches.get_one::<PathBuf>(id).map(Value::try_from),
@@ -111,6 +117,15 @@ fn value(matches: &ArgMatches, setting: &Setting) -> Option<Result<Value, Error>
         Syntax::Bool | Syntax::Switch => matches.get_one::<bool>(id).map(Value::try_from),
         Syntax::Tables(_) => matches.get_many::<Entries>(id).map(array),
         Syntax::Section => Some(table(matches, &setting.children).map(Value::Table)),
+    }
+}
+
+/// Returns the ID of the argument whose value applies: the alias's only if it comes from a stronger source than the new name's.
+fn effective_id(matches: &ArgMatches, setting: &Setting) -> String {
+    let id = setting.path();
+    match setting.under_alias().map(|old| old.path()) {
+        Some(old) if matches.value_source(&old) > matches.value_source(&id) => old,
+        _ => id,
     }
 }
 

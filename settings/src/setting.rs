@@ -13,7 +13,7 @@ pub trait Declared: Default {
     /// Returns the settings in the order of their declaration.
     fn settings() -> Vec<Setting>;
 
-    /// Stores `value` in the setting `key`.
+    /// Stores `value` in the setting whose [field](Setting::field) is `key`.
     ///
     /// # Errors
     /// There is no such setting, or the value is invalid.
@@ -78,6 +78,8 @@ pub enum Syntax {
 pub struct Setting {
     /// The TOML key.
     pub key: &'static str,
+    /// The key under which an earlier release knew this setting. It is still accepted.
+    pub alias: Option<&'static str>,
     /// The key of the table that contains this setting, unless it is at the top level.
     pub parent: Option<&'static str>,
     /// The settings inside this one.
@@ -104,6 +106,7 @@ impl Setting {
         }
         Self {
             key,
+            alias: None,
             parent: None,
             children,
             default: None,
@@ -120,6 +123,13 @@ impl Setting {
     #[must_use]
     pub fn required(mut self) -> Self {
         self.is_required = true;
+        self
+    }
+
+    /// Gives the setting a new name. The field's name stays valid as a key, a flag and a variable.
+    #[must_use]
+    pub fn renamed(mut self, key: &'static str) -> Self {
+        self.alias = Some(std::mem::replace(&mut self.key, key));
         self
     }
 
@@ -150,6 +160,22 @@ impl Setting {
     pub fn shown_default<T: Display>(mut self, value: T) -> Self {
         self.default = Some(with_unit(value.to_string(), self.syntax));
         self
+    }
+
+    /// Returns the name of the struct's field.
+    #[must_use]
+    pub fn field(&self) -> &'static str {
+        self.alias.unwrap_or(self.key)
+    }
+
+    /// Returns this setting under its old name, if it was renamed.
+    #[must_use]
+    pub fn under_alias(&self) -> Option<Self> {
+        Some(Self {
+            key: self.alias?,
+            alias: None,
+            ..self.clone()
+        })
     }
 
     /// Returns the settings that have a flag: this one, or those inside it if it is a section.
@@ -194,6 +220,7 @@ impl Setting {
         let summary = summary.trim_end_matches('.');
         match &self.default {
             Some(default) => format!("{summary} [default: {default}]"),
+            None if self.is_required => format!("{summary} [required]"),
             None => summary.to_owned(),
         }
     }

@@ -102,7 +102,7 @@ fn only_flags_that_were_given_become_values() {
 fn help_has_the_first_paragraph_and_the_default_with_a_unit() {
     let command = command();
     for (id, variable, help) in [
-        ("data", "ULLAGE_DATA", "Data directory"),
+        ("data", "ULLAGE_DATA", "Data directory [required]"),
         (
             "cache_bytes",
             "ULLAGE_CACHE_BYTES",

@@ -44,26 +44,26 @@ settings! {
         pub metad: Vec<String>,
         /// File with the one-time join token, created by `ullage admin invite vendor`. A token or the join key is needed until the
         /// vendor is registered.
-        #[setting(File)]
+        #[setting(File, shown_default = "none")]
         pub join_token_file: Option<PathBuf>,
         /// File with the join key, created by `ullage keygen`. It replaces a token if the metadata nodes have the same key.
         ///
         /// It needs `metad`, and is read at startup. If both files are set, the token is used.
-        #[setting(File)]
+        #[setting(File, shown_default = "none")]
         pub join_key_file: Option<PathBuf>,
         /// Owner of the vendor.
         ///
         /// Placement ignores it: only an [assigned owner](../operating/placement.md#owners) counts.
-        #[setting(Text)]
+        #[setting(Text, shown_default = "none")]
         pub owner: String,
         /// Region of the vendor.
-        #[setting(Text)]
+        #[setting(Text, shown_default = "none")]
         pub region: String,
         /// Failure zone of the vendor. Vendors that fail together belong to the same zone.
-        #[setting(Text)]
+        #[setting(Text, shown_default = "none")]
         pub zone: String,
         /// Rack of the vendor.
-        #[setting(Text)]
+        #[setting(Text, shown_default = "none")]
         pub rack: String,
         /// Price, in millionths of a currency unit per GiB and month.
         #[setting(Number, value_name = "PRICE")]
@@ -122,7 +122,7 @@ settings! {
         /// at once.
         ///
         /// See [restarts and maintenance](../operating/maintenance.md).
-        #[setting(Seconds)]
+        #[setting(Seconds, renamed = "shutdown_timeout_s")]
         pub shutdown_patience_s: u64 = 30,
     }
     internal {

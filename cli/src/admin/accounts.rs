@@ -17,7 +17,7 @@ pub(super) enum AccountCommand {
     Create {
         /// The account's name, which S3 shows as the owner's display name.
         name: String,
-        /// An email address by which ACLs can refer to the account.
+        /// An email address by which ACLs can refer to the account [default: none].
         #[arg(long)]
         email: Option<String>,
         #[command(flatten)]
@@ -31,7 +31,7 @@ pub(super) enum AccountCommand {
         /// The account's number or name.
         account: String,
         /// The limit, such as 500GB or 2TiB. It covers objects, noncurrent versions and parts of incomplete
-        /// uploads.
+        /// uploads. Required unless --none is given.
         #[arg(long, value_name = "SIZE", value_parser = parse_bytes, required_unless_present = "none")]
         bytes: Option<u64>,
         /// Remove the quota.
@@ -54,10 +54,10 @@ pub(super) enum AccountCommand {
 
 #[derive(Debug, Args)]
 pub(super) struct NewKeys {
-    /// The access key. If omitted, a key pair is generated and shown only once.
+    /// The access key [default: generated].
     #[arg(long, requires = "secret_key")]
     access_key: Option<String>,
-    /// The secret key.
+    /// The secret key [default: generated, and shown only once].
     #[arg(long, requires = "access_key")]
     secret_key: Option<String>,
 }

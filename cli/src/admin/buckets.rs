@@ -27,10 +27,10 @@ pub(super) struct NewQuota {
     /// The bucket's name.
     bucket: String,
     /// Maximum total size, such as 500MB or 2GiB. It covers objects, noncurrent versions and parts of
-    /// incomplete uploads.
+    /// incomplete uploads [default: no limit].
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes, required_unless_present_any = ["objects", "none"])]
     bytes: Option<u64>,
-    /// Maximum number of objects. Each noncurrent version counts as one.
+    /// Maximum number of objects. Each noncurrent version counts as one [default: no limit].
     #[arg(long)]
     objects: Option<u64>,
     /// Remove the quota.

@@ -5,7 +5,8 @@ use super::client::{Client, Raw};
 use super::doctor::fault::Fault;
 use super::print::{Cell, Printer, Table, ToCell as _};
 use super::units::Unit;
-use clap::Args;
+use clap::builder::PossibleValue;
+use clap::{Arg, Args};
 use std::collections::BTreeSet;
 use ullage_admin_api::classes::{self as api, Class, DeleteClass, ListClasses, SetClass, UpdateClass};
 use ullage_admin_api::vendors::{ListVendors, Vendor};
@@ -13,9 +14,9 @@ use ullage_model::fat::rows::majority;
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_model::units::{self, parse_bytes};
 
-/// The values of `--clear`, with their names in the admin API.
+/// The values of `--clear`, with their names in the admin API, which are accepted as aliases.
 const CONSTRAINTS: [(&str, &str); 8] = [
-    ("least", "least"),
+    ("write-quorum", "least"),
     ("zones", "zones"),
     ("device-class", "device_class"),
     ("max-price", "max_price"),
@@ -35,14 +36,23 @@ pub(super) struct ClassRule {
 }
 
 #[derive(Debug, Args)]
+#[command(mut_args(|flag| match flag.get_long() {
+    None | Some("clear") => flag,
+    Some(_) => with_shown_default(flag, "unchanged"),
+}))]
 pub(super) struct ClassUpdate {
     /// The name of the class.
     name: String,
     #[command(flatten)]
     settings: Settings,
-    /// Remove these constraints (comma-separated). Clearing `least` resets the write quorum to a majority of
-    /// the copies.
-    #[arg(long, value_delimiter = ',', value_name = "CONSTRAINT", value_parser = CONSTRAINTS.map(|(flag, _)| flag))]
+    /// Remove these constraints (comma-separated). Clearing `write-quorum` resets it to a majority of the
+    /// copies [default: none].
+    #[arg(
+        long,
+        value_delimiter = ',',
+        value_name = "CONSTRAINT",
+        value_parser = CONSTRAINTS.map(|(flag, field)| PossibleValue::new(flag).alias(field))
+    )]
     clear: Vec<String>,
 }
 
@@ -53,24 +63,24 @@ struct Settings {
     #[arg(long)]
     copies: Option<u32>,
     /// Write quorum: the number of copies that a write must store to succeed while vendors are offline. The
-    /// remaining copies are created later [`class set` default: a majority].
-    #[arg(long)]
-    least: Option<u32>,
-    /// Minimum number of distinct zones that the copies must span [`class set` default: 0].
+    /// remaining copies are created later [default: a majority of the copies].
+    #[arg(long, alias = "least", value_name = "COPIES")]
+    write_quorum: Option<u32>,
+    /// Minimum number of distinct zones that the copies must span [default: 0].
     #[arg(long)]
     zones: Option<u32>,
-    /// Device class on which the copies must be stored.
+    /// Device class on which the copies must be stored [default: any].
     #[arg(long)]
     device_class: Option<String>,
-    /// Maximum vendor price per GiB-month, in millionths of the currency.
+    /// Maximum vendor price per GiB-month, in millionths of the currency [default: no limit].
     #[arg(long, value_name = "MILLIONTHS", value_parser = super::parse_price)]
     max_price: Option<u64>,
     #[command(flatten)]
     bounds: PlacementConstraints,
-    /// Minimum number of pieces into which a vendor splits a chunk [`class set` default: 1].
+    /// Minimum number of pieces into which a vendor splits a chunk [default: 1].
     #[arg(long)]
     pieces: Option<u32>,
-    /// Plaintext size of a chunk: a multiple of 32 KiB between 1 and 16 MiB [`class set` default: 4MiB].
+    /// Plaintext size of a chunk: a multiple of 32 KiB between 1 and 16 MiB [default: 4MiB].
     #[arg(long = "chunk", value_name = "SIZE", value_parser = parse_bytes)]
     chunk_bytes: Option<u64>,
 }
@@ -79,19 +89,26 @@ struct Settings {
 #[derive(Debug, Args)]
 pub(super) struct PlacementConstraints {
     /// Regions in which copies may be stored (comma-separated). `eu-*` matches every region that starts with
-    /// `eu-`.
+    /// `eu-` [default: any].
     #[arg(long, value_delimiter = ',', value_name = "REGION")]
     pub(super) regions: Vec<String>,
-    /// Maximum round-trip time between the writing gateway and a vendor, such as 40ms.
+    /// Maximum round-trip time between the writing gateway and a vendor, such as 40ms [default: no limit].
     #[arg(long, value_name = "TIME", value_parser = units::parse_milliseconds)]
     pub(super) max_latency: Option<u64>,
-    /// Minimum availability of a vendor over the last 7 days, such as 99.9%.
+    /// Minimum availability of a vendor over the last 7 days, such as 99.9% [default: no minimum].
     #[arg(long, value_name = "SHARE", value_parser = share)]
     pub(super) min_availability: Option<f64>,
     /// Maximum number of copies of a chunk on vendors with the same owner. Vendors without an assigned owner
-    /// count as one owner.
+    /// count as one owner [default: no limit].
     #[arg(long, value_name = "N")]
     pub(super) max_copies_per_owner: Option<u32>,
+}
+
+/// Replaces the default in a flag's help. The help of the shared flags shows the defaults of `class set`.
+pub(super) fn with_shown_default(flag: Arg, default: &str) -> Arg {
+    let help = flag.get_help().map(ToString::to_string).unwrap_or_default();
+    let description = help.split(" [default: ").next().unwrap_or_default();
+    flag.help(format!("{description} [default: {default}]"))
 }
 
 /// Parses a fraction or a percentage into a number from 0 to 1.
@@ -141,7 +158,7 @@ pub(super) async fn set(client: &Client, rule: &ClassRule, out: Printer) -> anyh
     let body = api::ClassRule {
         // `class set` requires this flag.
         copies: settings.copies.unwrap_or_default(),
-        least: settings.least,
+        least: settings.write_quorum,
         zones: settings.zones.unwrap_or(0),
         device_class: settings.device_class.clone(),
         max_price: settings.max_price,
@@ -170,10 +187,10 @@ pub(super) async fn update(client: &Client, update: &ClassUpdate, out: Printer) 
     let (settings, constraints) = (&update.settings, &update.settings.bounds);
     let cleared = CONSTRAINTS
         .into_iter()
-        .filter(|(flag, _)| update.clear.iter().any(|given| given == flag));
+        .filter(|(flag, field)| update.clear.iter().any(|given| given == flag || given == field));
     let body = api::ClassUpdate {
         copies: settings.copies,
-        least: settings.least,
+        least: settings.write_quorum,
         zones: settings.zones,
         device_class: settings.device_class.clone(),
         max_price: settings.max_price,
@@ -188,11 +205,11 @@ pub(super) async fn update(client: &Client, update: &ClassUpdate, out: Printer) 
     let name = update.name.clone();
     let class = client.call_raw(&UpdateClass { name, body }).await?;
     let write_quorum = class.typed.least;
-    if let (Some(copies), None) = (settings.copies, settings.least)
+    if let (Some(copies), None) = (settings.copies, settings.write_quorum)
         && write_quorum < majority(copies)
     {
         eprintln!(
-            "Note: writes still succeed with {write_quorum} of {copies} copies. Use `--clear least` to require a majority."
+            "Note: writes still succeed with {write_quorum} of {copies} copies. Use `--clear write-quorum` to require a majority."
         );
     }
     warn_if_unsatisfiable(client, &class.typed).await;
@@ -245,7 +262,7 @@ fn flag_values(class: &Class) -> [(&'static str, Option<String>); 11] {
     let per_owner = class.max_copies_per_owner.flatten();
     [
         ("--copies", Some(class.copies.to_string())),
-        ("--least", Some(class.least.to_string())),
+        ("--write-quorum", Some(class.least.to_string())),
         ("--zones", (class.zones > 0).then(|| class.zones.to_string())),
         ("--device-class", class.device_class.clone()),
         ("--max-price", class.max_price.map(|price| price.to_string())),

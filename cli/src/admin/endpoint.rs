@@ -2,8 +2,8 @@
 //! environment, the file that a standalone store writes to its data directory, and a gateway's defaults.
 
 use super::Options;
-use super::credentials::variable;
-use crate::{text_file, toml_file};
+use super::credentials::{CREDENTIALS_FILE, variable};
+use crate::{BadConfiguration, escape, text_file, toml_file};
 use serde::{Deserialize, Serialize};
 use std::cell::LazyCell;
 use std::io::ErrorKind;
@@ -40,6 +40,33 @@ impl StandaloneEndpoint {
         );
         None
     }
+}
+
+/// Fails if `data` is not the directory of a standalone store. Otherwise a typo would send the command to whichever
+/// store listens on the default port.
+pub(super) fn check_data_directory(data: &Path) -> Result<(), BadConfiguration> {
+    // A directory that the user may not read is accepted, because the keys can come from another source.
+    let is_missing = |name| {
+        let error = std::fs::metadata(data.join(name)).err();
+        error.is_some_and(|error| matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory))
+    };
+    if !is_missing(CREDENTIALS_FILE) || !is_missing(ENDPOINT_FILE) {
+        return Ok(());
+    }
+    let mut remedy = "pass the directory that was given to `ullage standalone --data`".to_owned();
+    let problem = if data.exists() {
+        format!("this is not the data directory of a standalone store: it has no file `{CREDENTIALS_FILE}`")
+    } else {
+        let data = escape::for_shell(&data.to_string_lossy());
+        remedy.push_str(&format!(
+            ", or create a store with `ullage standalone --data {data}`"
+        ));
+        "the directory does not exist".to_owned()
+    };
+    Err(BadConfiguration(format!(
+        "--data {}: {problem}\nWhat to do: {remedy}. For a cluster, omit --data, and use --endpoint and access keys",
+        data.display()
+    )))
 }
 
 /// Returns the endpoint and the region. Skips the AWS variables if `aws_env_is_other_store` is set.

@@ -4,7 +4,7 @@ use super::client::Client;
 use super::names::{self, Names};
 use super::print::{Cell, Column, Printer, Table, ToCell as _};
 use super::units::Unit;
-use super::{parse_object_path, proof, vendors, what_if, why};
+use super::{fat_summary, parse_object_path, proof, vendors, what_if, why};
 use clap::Subcommand;
 use ullage_admin_api::fat::{
     FatObject, GetFatObject, ListFatCopies, ListLeases, ListLostObjects, ListUserObjects, ListedObject,
@@ -22,7 +22,8 @@ const OBJECT_COLUMNS: [Column<ListedObject>; 6] = [
 
 #[derive(Debug, Subcommand)]
 pub(super) enum FatCommand {
-    /// Show where an object is stored: its chunks, copies, pieces and vendor scores.
+    /// Show where an object is stored: its chunks, copies, pieces and vendor scores. For an object with
+    /// several chunks, a summary comes first.
     #[command(disable_version_flag = true)]
     Show {
         /// The object, as BUCKET/KEY.
@@ -31,7 +32,7 @@ pub(super) enum FatCommand {
         #[arg(long)]
         version: Option<String>,
         /// Show the placement at an earlier time: "2026-12-20 14:00", "yesterday 9:30", 2h. A time without a
-        /// zone is in UTC.
+        /// zone is in UTC [default: now].
         #[arg(long, value_name = "TIME")]
         at: Option<String>,
     },
@@ -83,7 +84,11 @@ pub(super) async fn run(client: &Client, command: &FatCommand, out: Printer) -> 
             };
             let object = client.call_raw(&request).await?;
             let names = names::of_vendors(client, out).await;
-            out.table(&object.json, &copies_table(&object.typed, &names))
+            let summary = match out.is_json() {
+                true => String::new(),
+                false => fat_summary::of(client, &object.typed, &names).await,
+            };
+            out.report(&object.json, &summary, &copies_table(&object.typed, &names), "")
         }
         FatCommand::List { user } => {
             let request = ListUserObjects {
@@ -175,7 +180,7 @@ fn copies_table(object: &FatObject, names: &Names) -> Table {
                 copy.lease.cell(),
                 copy.pieces.cell(),
                 copy.score.cell(),
-                copy.state.cell(),
+                Cell::term("state", &copy.state),
                 names.get(&copy.vendor).cell(),
             ]);
         }
@@ -190,10 +195,10 @@ fn history_table(history: &[HistoryEntry]) -> Table {
             ("CHUNK", |entry| entry.chunk.cell()),
             ("TIME", |entry| entry.at.cell()),
             ("AGE s", |entry| Cell::with_unit(entry.ago_s, Unit::Seconds)),
-            ("EVENT", |entry| entry.event.cell()),
+            ("EVENT", |entry| Cell::term("event", &entry.event)),
             ("FROM", |entry| entry.from.cell()),
             ("TO", |entry| entry.to.cell()),
-            ("REASON", |entry| entry.reason.cell()),
+            ("REASON", |entry| Cell::term("reason", &entry.reason)),
         ],
     )
 }

@@ -41,7 +41,8 @@ pub(super) enum MetadCommand {
 pub(super) struct NewMember {
     /// The HOST:PORT that the node advertises.
     address: String,
-    /// A member to remove in the same change. Use this to replace a node that is lost or has lost its disk.
+    /// A member to remove in the same change. Use this to replace a node that is lost or has lost its disk
+    /// [default: none].
     #[arg(long, value_name = "NODE")]
     replaces: Option<String>,
 }
@@ -52,8 +53,8 @@ pub(super) struct RemoveOptions {
     #[arg(required = true, value_name = "NODE", value_parser = MemberSelector::parse)]
     nodes: Vec<MemberSelector>,
     /// Do not fail if a node is not a member or was already removed.
-    #[arg(long)]
-    if_there: bool,
+    #[arg(long, alias = "if-there")]
+    if_exists: bool,
 }
 
 /// Identifies a member on the command line.
@@ -107,13 +108,14 @@ pub(super) enum InviteCommand {
 #[derive(Debug, Args)]
 pub(super) struct Invitation {
     /// How long the token is valid, such as 90m, 24h or 7d.
-    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = ttl)]
-    life: Duration,
-    /// The vendor's owner, for placement and billing. It overrides the owner in the vendor's own settings.
+    #[arg(long, alias = "life", value_name = "TIME", default_value = "24h", value_parser = ttl)]
+    ttl: Duration,
+    /// The vendor's owner, for placement and billing. It overrides the owner in the vendor's own settings
+    /// [default: none].
     #[arg(long, value_name = "NAME")]
     owner: Option<String>,
-    /// Put the vendor on probation until it has passed this many audits [default: 100]. All vendors on probation together
-    /// hold at most one copy of a chunk.
+    /// Put the vendor on probation until it has passed this many audits. All vendors on probation together
+    /// hold at most one copy of a chunk [default: no probation; 100 audits if the flag has no value].
     #[arg(long, value_name = "AUDITS", num_args = 0..=1, default_missing_value = "100")]
     probation: Option<u32>,
 }
@@ -165,7 +167,7 @@ pub(super) async fn metad(client: &Client, command: &MetadCommand, out: Printer)
 async fn remove(client: &Client, options: &RemoveOptions) -> anyhow::Result<Raw<Members>> {
     for selector in &options.nodes {
         if !progress::during("Removing the node", remove_member(client, selector)).await? {
-            if !options.if_there {
+            if !options.if_exists {
                 bail!("{selector} is not a member: see `ullage admin metad list`");
             }
             eprintln!("{selector} is not a member.");
@@ -209,7 +211,7 @@ async fn remove_member(client: &Client, selector: &MemberSelector) -> anyhow::Re
 /// Prints only the token on standard output, so that it can be redirected into a file. Instructions go to standard error.
 pub(super) async fn invite(client: &Client, invitation: &Invitation, out: Printer) -> anyhow::Result<()> {
     let body = NewInvitation {
-        life_ms: Some(u64::try_from(invitation.life.as_millis()).unwrap_or(u64::MAX)),
+        life_ms: Some(u64::try_from(invitation.ttl.as_millis()).unwrap_or(u64::MAX)),
         owner: invitation.owner.clone(),
         probation_audits: invitation.probation,
     };

@@ -17,6 +17,7 @@ mod drain;
 mod encryption;
 mod endpoint;
 mod fat;
+mod fat_summary;
 mod findings;
 mod http;
 mod interrupt;
@@ -32,6 +33,7 @@ mod scrub;
 mod settlement;
 mod status;
 mod targets;
+mod terms;
 mod units;
 mod upgrade;
 mod users;
@@ -72,20 +74,20 @@ pub struct Options {
     /// from --data, then port 9001 on this machine].
     #[arg(long, global = true, display_order = GLOBAL_FLAG_ORDER, env = "ULLAGE_ADMIN_ENDPOINT")]
     endpoint: Option<String>,
-    /// Data directory of a standalone store. The credentials, address and region are read from it.
+    /// Data directory of a standalone store. The credentials, address and region are read from it [default:
+    /// none].
     #[arg(long, global = true, display_order = GLOBAL_FLAG_ORDER, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Access key. If omitted, the first of these is used: AWS_ACCESS_KEY_ID, --data, a gateway's
-    /// ULLAGE_ROOT_ACCESS_KEY or ULLAGE_ROOT_ACCESS_KEY_FILE, the profile AWS_PROFILE in
-    /// AWS_SHARED_CREDENTIALS_FILE.
+    /// Access key [default: the first of AWS_ACCESS_KEY_ID, --data, a gateway's ULLAGE_ROOT_ACCESS_KEY or
+    /// ULLAGE_ROOT_ACCESS_KEY_FILE, and the profile AWS_PROFILE in AWS_SHARED_CREDENTIALS_FILE].
     #[arg(long, requires = "secret_key")]
     access_key: Option<String>,
-    /// Secret key. If omitted, the first of these is used: AWS_SECRET_ACCESS_KEY, --data, a gateway's
-    /// ULLAGE_ROOT_SECRET_KEY or ULLAGE_ROOT_SECRET_KEY_FILE.
+    /// Secret key [default: the first of AWS_SECRET_ACCESS_KEY, --data, a gateway's ULLAGE_ROOT_SECRET_KEY or
+    /// ULLAGE_ROOT_SECRET_KEY_FILE, and the profile AWS_PROFILE in AWS_SHARED_CREDENTIALS_FILE].
     #[arg(long, requires = "access_key")]
     secret_key: Option<String>,
-    /// Region used to sign requests. If omitted, the first of these is used: AWS_REGION, AWS_DEFAULT_REGION,
-    /// a gateway's ULLAGE_REGION, --data, us-east-1.
+    /// Region used to sign requests [default: the first of AWS_REGION, AWS_DEFAULT_REGION, a gateway's
+    /// ULLAGE_REGION, --data, and us-east-1].
     #[arg(long)]
     region: Option<String>,
     /// Print JSON instead of tables.
@@ -220,6 +222,9 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         && let Some(result) = backup.run_offline(out)
     {
         return result;
+    }
+    if let Some(data) = &options.data {
+        endpoint::check_data_directory(data)?;
     }
     let aws_env_is_other_store = options.targets_other_store();
     let given = options.access_key.clone().zip(options.secret_key.clone());

@@ -1,5 +1,6 @@
 //! Prints responses as JSON for programs or as tables for people.
 
+use super::terms;
 use super::units::{self, Unit};
 use crate::escape;
 use serde_json::Value;
@@ -206,6 +207,11 @@ impl Cell {
         Self::with_unit(bytes, Unit::Bytes)
     }
 
+    /// Returns the cell for an enumerated value of the JSON field `field`, in standard terms.
+    pub fn term(field: &str, value: &str) -> Self {
+        terms::value(field, value).cell()
+    }
+
     /// Returns the cell for a measurement, which is rounded down if it is shown with its unit.
     pub fn measured(number: Option<f64>, unit: Unit) -> Self {
         Self {
@@ -248,6 +254,9 @@ impl Cell {
 
     /// Returns the cell for the field at `path`: `4194304 (4.0 MiB)`, or the number alone where the unit does not change it.
     fn fact(path: &str, value: &Value) -> Self {
+        if let Some(text) = value.as_str() {
+            return Self::term(path, text);
+        }
         let exact = value.cell().exact;
         let formatted = units::in_units(path, value)
             .filter(|formatted| formatted.split(' ').next() != Some(exact.as_str()));
@@ -358,7 +367,10 @@ pub fn aligned<T: AsRef<str>>(rows: &[Vec<T>]) -> String {
 
 fn add_field_rows(prefix: &str, value: &Value, rows: &mut Vec<Vec<Cell>>) {
     let Some(fields) = value.as_object() else {
-        rows.push(vec![Cell::plain(prefix), Cell::fact(prefix, value)]);
+        rows.push(vec![
+            Cell::plain(&terms::field(prefix)),
+            Cell::fact(prefix, value),
+        ]);
         return;
     };
     for (name, value) in fields {

@@ -30,7 +30,7 @@ pub(super) enum ReserveCommand {
         reservation: String,
         /// The new duration, counted from now, such as 12h or 7d.
         #[arg(long = "for", value_name = "TIME", value_parser = parse_duration)]
-        life: Duration,
+        duration: Duration,
     },
     /// End a reservation early and free its unused space. Objects that were stored under it are kept.
     Return {
@@ -42,10 +42,10 @@ pub(super) enum ReserveCommand {
         /// A size (2TiB), a share of the free space (25%), `none` for no limit, or `inherit` to remove an
         /// account's or user's own limit. Without --account and --user, this sets the store's default.
         limit: Option<String>,
-        /// Set the limit that the users and roles of this account share.
+        /// Set the limit that the users and roles of this account share [default: the store's default limit].
         #[arg(long, requires = "limit")]
         account: Option<String>,
-        /// Set the limit of this user.
+        /// Set the limit of this user [default: the store's default limit].
         #[arg(long, requires = "limit", conflicts_with = "account")]
         user: Option<String>,
     },
@@ -59,11 +59,11 @@ pub(super) struct NewReservation {
     size: u64,
     /// How long the reservation lasts, such as 12h or 7d.
     #[arg(long = "for", value_name = "TIME", value_parser = parse_duration)]
-    life: Duration,
+    duration: Duration,
     /// Storage class of the objects that will be stored [default: STANDARD].
     #[arg(long)]
     class: Option<String>,
-    /// Maximum vendor price, in addition to the constraints of the class.
+    /// Maximum vendor price, in addition to the constraints of the class [default: only the class's limit].
     #[arg(long, value_name = "MILLIONTHS", value_parser = super::parse_price)]
     max_price: Option<u64>,
     /// The user for whom the space is reserved [default: you].
@@ -86,7 +86,7 @@ pub(super) async fn run(client: &Client, command: &ReserveCommand, out: Printer)
         ReserveCommand::Create(new) => {
             let body = api::NewReservation {
                 bytes: new.size,
-                seconds: new.life.as_secs(),
+                seconds: new.duration.as_secs(),
                 class: new.class.clone(),
                 max_price: new.max_price,
                 user: new.user.clone(),
@@ -97,11 +97,14 @@ pub(super) async fn run(client: &Client, command: &ReserveCommand, out: Printer)
             let reservation = reservation.clone();
             client.call_raw(&GetReservation { reservation }).await?
         }
-        ReserveCommand::Extend { reservation, life } => {
+        ReserveCommand::Extend {
+            reservation,
+            duration,
+        } => {
             let request = ExtendReservation {
                 reservation: reservation.clone(),
                 body: Extension {
-                    seconds: life.as_secs(),
+                    seconds: duration.as_secs(),
                 },
             };
             client.call_raw(&request).await?
@@ -136,7 +139,7 @@ async fn list(client: &Client, out: Printer) -> anyhow::Result<()> {
         &[
             ("RESERVATION", |it| it.reservation.cell()),
             ("OWNER", |it| it.owner.cell()),
-            ("STATE", |it| it.state.cell()),
+            ("STATE", |it| Cell::term("state", &it.state)),
             ("CLASS", |it| it.class.cell()),
             ("SIZE", |it| Cell::bytes(it.bytes)),
             ("USED", |it| Cell::bytes(it.used)),

@@ -14,16 +14,17 @@ use ullage_s3_protocol::time::human::parse_time_span;
 
 #[derive(Debug, Args)]
 pub(super) struct Settlement {
-    /// The first day to include, such as 2026-12-01, 2026-12 or yesterday. Days are in UTC.
+    /// The first day to include, such as 2026-12-01, 2026-12 or yesterday. Days are in UTC [default: the
+    /// oldest entry].
     #[arg(long, value_name = "DAY")]
     from: Option<String>,
-    /// The last day to include. 2026-12 includes the whole month.
+    /// The last day to include. 2026-12 includes the whole month [default: today].
     #[arg(long, value_name = "DAY")]
     to: Option<String>,
-    /// Include only the vendors of this owner.
+    /// Include only the vendors of this owner [default: all owners].
     #[arg(long)]
     owner: Option<String>,
-    /// Sum the ledger entries by vendor, owner or day.
+    /// Sum the ledger entries by vendor, owner or day [default: list each entry].
     #[arg(long, value_enum)]
     by: Option<GroupBy>,
     /// Print CSV for spreadsheets.

@@ -110,7 +110,7 @@ fn activity_tables(repair_status: &RepairOverview) -> [(&'static str, Table); 3]
         &Vec::from_iter(vendors),
         &[
             ("VENDOR", |vendor| vendor.name.cell()),
-            ("PLAN", |vendor| vendor.plan.cell()),
+            ("PLAN", |vendor| Cell::term("plan", &vendor.plan)),
             ("USED", |vendor| Cell::bytes(vendor.used)),
             ("TIME LEFT", |vendor| vendor.time_left.cell()),
             ("PRESSURE", |vendor| vendor.strain.cell()),
@@ -127,7 +127,7 @@ fn activity_tables(repair_status: &RepairOverview) -> [(&'static str, Table); 3]
     let moves = Table::rows(
         &Vec::from_iter(repair_status.moves.iter().filter(|moves| moves.in_flight != 0)),
         &[
-            ("REASON", |moves| moves.reason.cell()),
+            ("REASON", |moves| Cell::term("reason", &moves.reason)),
             ("IN FLIGHT", |moves| moves.in_flight.cell()),
             ("DONE", |moves| moves.copies.cell()),
             ("BYTES", |moves| Cell::bytes(moves.bytes)),

@@ -44,9 +44,10 @@ pub(super) struct NewTarget {
     #[arg(long)]
     account: Option<String>,
     /// File that contains the webhook's bearer token, the NATS token or password, or the S3 secret key.
+    /// Required for S3 [default: none].
     #[arg(long, value_name = "FILE", required_if_eq("kind", "s3"))]
     secret_file: Option<PathBuf>,
-    /// File with the CA certificates to trust for https://, instead of the system's.
+    /// File with the CA certificates to trust for https:// [default: the system's trusted CAs].
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
     /// Maximum number of queued entries [default: 1000000].
@@ -55,22 +56,22 @@ pub(super) struct NewTarget {
     /// Replace the existing target with this name, keeping its queue. All options must be given again.
     #[arg(long)]
     replace: bool,
-    /// NATS: the subject on which events are published.
+    /// NATS: the subject on which events are published. Required for NATS.
     #[arg(long, required_if_eq("kind", "nats"))]
     subject: Option<String>,
     /// NATS: consider an event delivered only after a JetStream stream has stored it.
     #[arg(long)]
     jetstream: bool,
-    /// NATS: the user name. The secret file then contains this user's password.
+    /// NATS: the user name. The secret file then contains this user's password [default: none].
     #[arg(long, requires = "secret_file")]
     user: Option<String>,
-    /// S3: the destination bucket.
+    /// S3: the destination bucket. Required for S3.
     #[arg(long, required_if_eq("kind", "s3"))]
     bucket: Option<String>,
     /// S3: the destination's region [default: us-east-1].
     #[arg(long)]
     region: Option<String>,
-    /// S3: the access key for the destination.
+    /// S3: the access key for the destination. Required for S3.
     #[arg(long, required_if_eq("kind", "s3"))]
     access_key: Option<String>,
 }

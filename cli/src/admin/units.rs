@@ -80,7 +80,6 @@ pub(super) fn percent(ratio: f64) -> String {
 /// Returns a column heading without its unit suffix, for tables whose cells show the unit.
 pub(super) fn heading_without_unit(exact: &str) -> &str {
     match exact.rsplit_once(' ') {
-        Some(("MAX", "ms")) => "MAX LATENCY",
         Some((name, "s" | "ms" | "us")) => name,
         _ => exact,
     }

@@ -91,7 +91,8 @@ pub(super) enum VendorCommand {
     },
     /// Delete the quarantined copies on all vendors: copies from before a restore or recovery that are not in
     /// the metadata. Data that a newer backup might still refer to is then lost.
-    EraseQuarantined {
+    #[command(alias = "erase-quarantined")]
+    DeleteQuarantined {
         /// Confirm the deletion.
         #[arg(long, required = true)]
         yes: bool,
@@ -104,7 +105,8 @@ pub(super) enum VendorCommand {
     ApprovePrice {
         /// The vendor's name or number.
         vendor: String,
-        /// Approve only this price. Required if the vendor has raised its price more than once since the last approval.
+        /// Approve only this price. Required if the vendor has raised its price more than once since the last
+        /// approval [default: the price that the vendor requests].
         #[arg(long, value_name = "MILLIONTHS", value_parser = super::parse_price)]
         price: Option<u64>,
     },
@@ -129,7 +131,8 @@ pub(super) enum VendorCommand {
     Probation {
         /// The vendor's name or number.
         vendor: String,
-        /// Start a probation, which ends when the vendor has passed this many more audits.
+        /// Start a probation, which ends when the vendor has passed this many more audits. Required unless
+        /// --end is given.
         #[arg(long, value_name = "N", required_unless_present = "end")]
         audits: Option<u32>,
         /// End the probation now.
@@ -213,7 +216,7 @@ pub(super) async fn run(client: &Client, command: &VendorCommand, out: Printer) 
             let (vendor, body) = (name_or_number(client, vendor).await?, forced(*force));
             client.call_raw(&RemoveVendor { vendor, body }).await?.json
         }
-        VendorCommand::EraseQuarantined { force, .. } => {
+        VendorCommand::DeleteQuarantined { force, .. } => {
             client.call_raw(&EndQuarantine { forced: *force }).await?.json
         }
         VendorCommand::ApprovePrice { vendor, price } => {
@@ -323,14 +326,18 @@ fn table(vendors: &[Vendor], all: bool) -> Table {
             }),
             ("PLAN", |row| match row.leaving {
                 Some(_) => "stopping".cell(),
-                None => row.plan.cell(),
+                None => Cell::term("plan", &row.plan),
             }),
             ("ADDRESS", |row| row.address.cell()),
             ("REGION", |row| row.region.cell()),
             ("ZONE", |row| row.zone.cell()),
             ("PRICE", |row| price(row).cell()),
             ("DEVICES", |row| {
-                Cell::joined(row.devices.iter().map(|device| device.state.cell()))
+                Cell::joined(
+                    row.devices
+                        .iter()
+                        .map(|device| Cell::term("state", &device.state)),
+                )
             }),
             ("FREE", |row| Cell::bytes(row.room.free)),
             ("RESERVED", |row| Cell::bytes(row.room.reserved)),
@@ -461,7 +468,7 @@ mod tests {
     #[test]
     fn table_omits_removed_vendors_by_default() {
         let mut leaving = vendor(2, "b", "alive", 5 << 20, 0);
-        leaving.leaving = Some("it may end now".to_owned());
+        leaving.leaving = Some("approved by the leader".to_owned());
         let vendors = [vendor(1, "a", "revoked", 0, 0), leaving];
         let text = table(&vendors, false).to_text(Numbers::Exact);
         let rows = text.lines().skip(1);

@@ -1,7 +1,7 @@
 //! `ullage admin fat what-if`: estimates the effect of more data, different class constraints, or the removal
 //! of vendors.
 
-use super::classes::PlacementConstraints;
+use super::classes::{PlacementConstraints, with_shown_default};
 use super::client::Client;
 use super::print::{self, Cell, Printer, Table, ToCell as _};
 use crate::progress;
@@ -10,14 +10,18 @@ use ullage_admin_api::what_if::{EstimatedVendor, GetWhatIf};
 use ullage_model::units::money;
 
 #[derive(Debug, Args)]
+#[command(mut_args(|flag| match flag.get_long() {
+    None | Some("class" | "bytes" | "without" | "rate") => flag,
+    Some(_) => with_shown_default(flag, "the class's setting"),
+}))]
 pub(super) struct WhatIf {
     /// The storage class to evaluate. With --copies, it may be a class that does not exist yet.
     #[arg(long, default_value = "STANDARD")]
     class: String,
-    /// Estimate the placement and cost of this much additional data, such as 10TiB.
+    /// Estimate the placement and cost of this much additional data, such as 10TiB [default: none].
     #[arg(long, value_name = "SIZE")]
     bytes: Option<String>,
-    /// Assume that these vendors are removed: a comma-separated list of names or numbers.
+    /// Assume that these vendors are removed: a comma-separated list of names or numbers [default: none].
     #[arg(long, value_name = "VENDOR", value_delimiter = ',')]
     without: Vec<String>,
     /// Assume that the class has this many copies (replication factor).

@@ -36,7 +36,7 @@ pub(super) struct Options {
         conflicts_with = "file"
     )]
     namespace: Option<String>,
-    /// Secret in which to store a cluster secret [default KEY: cluster-secret].
+    /// Secret in which to store a cluster secret [default: none; default KEY: cluster-secret].
     #[arg(
         long,
         value_name = "NAME[/KEY]",
@@ -44,7 +44,7 @@ pub(super) struct Options {
         conflicts_with = "file"
     )]
     cluster_secret: Option<SecretLocation>,
-    /// Secret in which to store a key-encryption key [default KEY: kek].
+    /// Secret in which to store a key-encryption key [default: none; default KEY: kek].
     #[arg(
         long,
         value_name = "NAME[/KEY]",
@@ -52,7 +52,7 @@ pub(super) struct Options {
         conflicts_with = "file"
     )]
     kek: Option<SecretLocation>,
-    /// Secret in which to store a join key [default KEY: join-key].
+    /// Secret in which to store a join key [default: none; default KEY: join-key].
     #[arg(
         long,
         value_name = "NAME[/KEY]",
@@ -61,11 +61,11 @@ pub(super) struct Options {
     )]
     join_key: Option<SecretLocation>,
     /// Secret in which to store the root user's access key and secret key, under the keys rootUser and
-    /// rootPassword.
+    /// rootPassword [default: none].
     #[arg(long, value_name = "NAME", requires = "kubernetes", conflicts_with = "file")]
     root_keys: Option<String>,
-    /// Empty Secret that is created last, to record that the keys exist. Once it exists, a missing key-encryption key or
-    /// cluster secret is an error instead of being generated again.
+    /// Empty Secret that is created last, to record that the keys exist. Once it exists, a missing
+    /// key-encryption key or cluster secret is an error instead of being generated again [default: none].
     #[arg(
         long,
         value_name = "NAME",
@@ -74,7 +74,7 @@ pub(super) struct Options {
         conflicts_with = "file"
     )]
     marker: Option<String>,
-    /// Label to add to each Secret that is created. May be repeated.
+    /// Label to add to each Secret that is created. May be repeated [default: none].
     #[arg(
         long,
         value_name = "NAME=VALUE",

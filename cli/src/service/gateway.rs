@@ -18,10 +18,10 @@ pub struct Options {
     common: Common,
     #[command(flatten)]
     flags: Flags<GatewayConfig>,
-    /// File with the access key of the root user; reloaded when it changes.
+    /// File with the access key of the root user; reloaded when it changes [default: none].
     #[arg(long, value_name = "FILE", env = "ULLAGE_ROOT_ACCESS_KEY_FILE")]
     root_access_key_file: Option<PathBuf>,
-    /// File with the secret key of the root user; reloaded when it changes.
+    /// File with the secret key of the root user; reloaded when it changes [default: none].
     #[arg(long, value_name = "FILE", env = "ULLAGE_ROOT_SECRET_KEY_FILE")]
     root_secret_key_file: Option<PathBuf>,
 }

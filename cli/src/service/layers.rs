@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use std::path::Path;
 use toml::{Table, Value};
 use ullage_model::text;
-use ullage_settings::{Declared, Flags};
+use ullage_settings::{Declared, Flags, resolve_aliases};
 use ullage_transport::secret_file;
 
 /// Returns the settings that were set by flags and environment variables.
@@ -22,7 +22,7 @@ pub fn overrides_from<C: Declared>(flags: &Flags<C>) -> Result<Table, BadConfigu
 ///
 /// # Errors
 /// `BadConfiguration`, naming the file and the setting.
-pub fn load<C: DeserializeOwned>(file: Option<&Path>, overrides: Table) -> anyhow::Result<C> {
+pub fn load<C: Declared + DeserializeOwned>(file: Option<&Path>, overrides: Table) -> anyhow::Result<C> {
     deserialize(file, merge::<C>(file, overrides)?)
 }
 
@@ -30,8 +30,12 @@ pub fn load<C: DeserializeOwned>(file: Option<&Path>, overrides: Table) -> anyho
 ///
 /// # Errors
 /// `BadConfiguration`, naming the file and the position in it.
-pub fn merge<C: DeserializeOwned>(file: Option<&Path>, overrides: Table) -> Result<Table, BadConfiguration> {
+pub fn merge<C: Declared + DeserializeOwned>(
+    file: Option<&Path>,
+    overrides: Table,
+) -> Result<Table, BadConfiguration> {
     let mut table = file.map(read::<C>).transpose()?.unwrap_or_default();
+    resolve_aliases(&mut table, &C::settings());
     apply_overrides(&mut table, overrides);
     Ok(table)
 }
@@ -182,7 +186,8 @@ pub mod testing {
             ]
             .contains(&name)
         });
-        let checked = flags.map(|flag| {
+        // The hidden flags are the old names of renamed settings.
+        let checked = flags.filter(|flag| !flag.is_hide_set()).map(|flag| {
             let name = flag.get_id().to_string();
             assert!(flag.get_help().is_some(), "{name} has no help");
             let variable = flag.get_env().map(|name| name.to_string_lossy().into_owned());

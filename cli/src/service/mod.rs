@@ -19,7 +19,7 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Common {
     /// TOML file with settings. The keys are the flag names with `_` instead of `-`. Environment variables
-    /// override the file, and flags override both. Unknown settings are rejected.
+    /// override the file, and flags override both. Unknown settings are rejected [default: none].
     #[arg(long, value_name = "FILE", env = "ULLAGE_CONFIG")]
     config: Option<PathBuf>,
     /// Validate the settings and exit without starting the service.

@@ -43,10 +43,10 @@ fn write_header(out: &mut impl Write) -> std::io::Result<()> {
 fn write_row(out: &mut impl Write, copy: &LocalCopy) -> std::io::Result<()> {
     let chunk = format!("{}.{}", copy.copy.chunk.lease.0, copy.copy.chunk.counter);
     let state = match copy {
-        LocalCopy { erased: true, .. } => "erased",
+        LocalCopy { erased: true, .. } => "deleted",
         LocalCopy { complete: false, .. } => "partial",
         LocalCopy { kept: true, .. } => "kept",
-        LocalCopy { .. } => "whole",
+        LocalCopy { .. } => "complete",
     };
     let pieces = copy
         .pieces

@@ -19,7 +19,15 @@ const CHART_SERVICES: [(&str, &str, &[&str]); 3] = [
     ("vendor-agent", "vendor", &["_vendors.tpl"]),
 ];
 /// Settings that no Pod needs, because the chart sets others with the same effect.
-const NOT_FOR_PODS: [&str; 4] = ["config", "join_token_file", "root_access_key", "root_secret_key"];
+const NOT_FOR_PODS: [&str; 6] = [
+    "config",
+    "join_token_file",
+    "root_access_key",
+    "root_secret_key",
+    // The templates set one of these two names of the same setting.
+    "shutdown_patience_s",
+    "shutdown_timeout_s",
+];
 
 #[test]
 fn settings_reference_is_up_to_date() -> anyhow::Result<()> {
@@ -84,7 +92,12 @@ fn row(setting: &Setting, flag_and_variable: &str) -> String {
     let without_default = if setting.is_required { "required" } else { "–" };
     let default = setting.default.as_deref().unwrap_or(without_default);
     let (key, description) = (setting.path(), setting.description().replace('|', "\\|"));
-    format!("| `{key}` | {flag_and_variable} | {default} | {description} |\n")
+    let alias = setting.under_alias().map(|old| {
+        let (key, flag, variable) = (old.path(), old.flag(), old.variable());
+        format!(" The old names `{key}`, `--{flag}` and `{variable}` still work.")
+    });
+    let alias = alias.unwrap_or_default();
+    format!("| `{key}` | {flag_and_variable} | {default} | {description}{alias} |\n")
 }
 
 fn shared_with_standalone() -> String {

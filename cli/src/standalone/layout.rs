@@ -47,7 +47,16 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Opens the directory, creating it if necessary.
+    /// Checks the root keys and the directory, without writing anything.
+    ///
+    /// # Errors
+    /// The root key variables are invalid, or the directory contains unrelated files.
+    pub fn check(settings: &StoreSettings) -> anyhow::Result<()> {
+        root_keys()?;
+        reject_foreign_files(&settings.data)
+    }
+
+    /// Opens the directory, creating it if necessary. Call [`Self::check`] first.
     ///
     /// # Errors
     /// The directory is in use or damaged, or the store has more vendors or devices than the settings
@@ -55,7 +64,6 @@ impl Layout {
     pub fn open(settings: &StoreSettings) -> anyhow::Result<Self> {
         let root = settings.data.clone();
         let keys = root_keys()?;
-        reject_foreign_files(&root)?;
         create_directories(&root)?;
         let lock = lock(&root)?;
         let file = root.join("store.toml");

@@ -15,22 +15,26 @@ use services::Services;
 pub use settings::Options;
 use settings::Settings;
 use tokio::signal::unix::{SignalKind, signal};
+use ullage_gateway::http::Listeners;
 
 /// Runs `ullage standalone`.
 pub fn run(options: &Options) -> anyhow::Result<()> {
     let settings = Settings::resolve(options)?;
+    Layout::check(&settings.store)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    let runtime = runtime.context("cannot start the runtime")?;
+    // The ports are bound first, so that a port that is in use leaves no new store behind.
+    let listeners = runtime.block_on(async { services::bind_listeners(&settings) })?;
     let layout = Layout::open(&settings.store)?;
     if layout.is_new {
         print_kek_notice(&settings);
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.context("cannot start the runtime")?;
-    runtime.block_on(serve(&settings, layout))
+    runtime.block_on(serve(&settings, layout, listeners))
 }
 
-async fn serve(settings: &Settings, layout: Layout) -> anyhow::Result<()> {
+async fn serve(settings: &Settings, layout: Layout, listeners: Listeners) -> anyhow::Result<()> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-    let mut services = Services::start(settings, &layout).await?;
+    let mut services = Services::start(settings, &layout, listeners).await?;
     print_banner(settings, &layout, &services);
     let result = tokio::select! {
         _ = interrupt.recv() => Ok(()),

@@ -10,6 +10,7 @@ use anyhow::{Context, bail};
 use prometheus::Registry;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -57,11 +58,7 @@ impl Services {
     ///
     /// # Errors
     /// A service cannot start. The error identifies it, or its data directory.
-    pub async fn start(settings: &Settings, layout: &Layout) -> anyhow::Result<Self> {
-        let listeners = Listeners {
-            s3: listen("--listen", settings.gateway.listen)?,
-            admin: listen("--admin-listen", settings.gateway.admin_listen)?,
-        };
+    pub async fn start(settings: &Settings, layout: &Layout, listeners: Listeners) -> anyhow::Result<Self> {
         let addresses = (listeners.s3.local_addr()?, listeners.admin.local_addr()?);
         layout.record_endpoint(&StandaloneEndpoint {
             admin_listen: addresses.1.to_string(),
@@ -195,8 +192,23 @@ impl Services {
     }
 }
 
+/// Binds the S3 port and the admin port. Must be called within the runtime.
+pub fn bind_listeners(settings: &Settings) -> anyhow::Result<Listeners> {
+    Ok(Listeners {
+        s3: listen("--listen", settings.gateway.listen)?,
+        admin: listen("--admin-listen", settings.gateway.admin_listen)?,
+    })
+}
+
 fn listen(flag: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
-    bind::tcp(address).with_context(|| format!("{flag} {address}: cannot listen on this address"))
+    match bind::tcp(address) {
+        Err(error) if error.kind() == ErrorKind::AddrInUse => bail!(
+            "{flag} {address}: port {} is already in use\nWhat to do: stop the program that uses it, which may be \
+             another store, or choose a free port with {flag} IP:PORT",
+            address.port()
+        ),
+        bound => bound.with_context(|| format!("{flag} {address}: cannot listen on this address")),
+    }
 }
 
 async fn start_metad(

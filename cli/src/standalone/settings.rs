@@ -38,9 +38,8 @@ settings! {
         /// later.
         #[setting(Count)]
         pub copies: u32 = 2,
-        /// Space that each device may use. If it is not set, a new store divides the free space of the file system equally, and an
-        /// existing store keeps its value.
-        #[setting(Size)]
+        /// Space that each device may use.
+        #[setting(Size, shown_default = "an equal share of 90% of the free space, or as much as the store has")]
         pub device_capacity: Option<u64>,
     }
 }
@@ -49,7 +48,7 @@ settings! {
 #[derive(Debug, clap::Args)]
 pub struct Options {
     /// TOML file with settings named like these flags (`device_capacity = "1GB"`). Environment variables and
-    /// flags override it.
+    /// flags override it [default: none].
     #[arg(long, value_name = "FILE", env = "ULLAGE_CONFIG")]
     config: Option<PathBuf>,
     #[command(flatten)]
@@ -81,7 +80,7 @@ impl Declared for Settings {
     }
 
     fn set<'de, D: Deserializer<'de>>(&mut self, key: &str, value: D) -> Result<(), D::Error> {
-        let is_in = |settings: Vec<Setting>| settings.iter().any(|setting| setting.key == key);
+        let is_in = |settings: Vec<Setting>| settings.iter().any(|setting| setting.field() == key);
         if is_in(shared::<DeviceConfig>()) {
             self.device.set(key, value)
         } else if is_in(shared::<AgentConfig>()) {
@@ -133,7 +132,10 @@ impl Settings {
                 "--devices-per-vendor {devices}: must be between 1 and {DEVICES_MAX}"
             ));
         }
-        if !(1..=vendors.min(COPIES_MAX)).contains(&copies) {
+        if !(1..=COPIES_MAX).contains(&copies) {
+            return bad(format!("--copies {copies}: must be between 1 and {COPIES_MAX}"));
+        }
+        if copies > vendors {
             return bad(format!(
                 "--copies {copies}: each copy of a chunk needs a separate vendor, and --vendors is {vendors}"
             ));
@@ -210,7 +212,12 @@ mod tests {
         let bad = [
             (&["--vendors", "0"][..], "--vendors"),
             (&["--devices-per-vendor", "99"], "--devices-per-vendor"),
-            (&["--copies", "4"], "--copies"),
+            (&["--copies", "4"], "--copies 4: each copy"),
+            (&["--copies", "0"], "--copies 0: must be between"),
+            (
+                &["--copies", "17", "--vendors", "20"],
+                "--copies 17: must be between",
+            ),
             (&["--device-capacity", "1000"], "--device-capacity"),
             (&["--listen", "0.0.0.0:9000"], "--listen"),
             (&["--admin-listen", "10.0.0.1:9001"], "--admin-listen"),

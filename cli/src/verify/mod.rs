@@ -26,7 +26,7 @@ pub struct Options {
     #[arg(value_name = "FILE")]
     with: Option<PathBuf>,
     /// The nonce that you supplied when requesting the proof. A proof with a different nonce, such as an
-    /// older one, is rejected.
+    /// older one, is rejected [default: accept any nonce].
     #[arg(long, value_name = "64 HEX DIGITS")]
     nonce: Option<String>,
     /// Print JSON.

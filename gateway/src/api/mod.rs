@@ -14,3 +14,4 @@ pub(crate) mod oidc;
 mod reservations;
 pub mod s3;
 pub(crate) mod select_slots;
+pub mod wrong_port;

@@ -10,6 +10,7 @@ mod ahead {
     mod slow_reader;
 }
 
+mod aliases;
 mod apply;
 mod backup_to_s3;
 mod bad_input;
@@ -22,6 +23,7 @@ mod cut_off;
 mod doctor;
 mod durability_strace;
 mod file_systems;
+mod first_hour;
 mod full_store;
 mod keygen;
 mod many_chunks;

@@ -48,7 +48,8 @@ pub(super) struct Document {
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Class {
     pub(super) copies: Option<u32>,
-    pub(super) least: Option<u32>,
+    #[serde(alias = "writeQuorum", alias = "least")]
+    pub(super) write_quorum: Option<u32>,
     pub(super) zones: Option<u32>,
     #[serde(alias = "deviceClass")]
     pub(super) device_class: Option<String>,

@@ -7,7 +7,8 @@ mod plan;
 mod yaml;
 
 use super::client::{AdminApiError, Client, GatewayUnreachable};
-use super::print::{Printer, Table, ToCell as _};
+use super::print::{Cell, Printer, Table, ToCell as _};
+use super::terms;
 use crate::progress::{Measure, Progress};
 use clap::Args;
 use document::Document;
@@ -122,8 +123,10 @@ fn table(changes: &[ChangeDescription]) -> Table {
         &[
             ("KIND", |it| it.kind.cell()),
             ("NAME", |it| it.name.cell()),
-            ("CHANGE", |it| it.change.cell()),
-            ("SETTINGS", |it| it.settings.cell()),
+            ("CHANGE", |it| Cell::term("change", it.change)),
+            ("SETTINGS", |it| {
+                Vec::from_iter(it.settings.iter().map(|name| terms::field(name))).cell()
+            }),
             ("POLICY", |it| it.policy.cell()),
         ],
     )

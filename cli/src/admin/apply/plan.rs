@@ -153,10 +153,10 @@ fn plan_class_change(
             "class {name} does not exist yet, so the document must specify its `copies`"
         )));
     };
-    let write_quorum = changed.merge("least", desired.least, existing.map(|it| it.least));
+    let write_quorum = changed.merge("least", desired.write_quorum, existing.map(|it| it.least));
     // If the write quorum is the default majority, keep deriving it from the number of copies.
     let use_default_quorum =
-        desired.least.is_none() && existing.is_none_or(|it| it.least == majority(it.copies));
+        desired.write_quorum.is_none() && existing.is_none_or(|it| it.least == majority(it.copies));
     let body = ClassRule {
         copies,
         least: write_quorum.filter(|_| !use_default_quorum),

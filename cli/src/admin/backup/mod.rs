@@ -46,7 +46,7 @@ pub(super) struct Backup {
     target: Option<String>,
     /// After the backup completes, keep only the newest N backups of this cluster, including this one, in the
     /// directory or under the prefix. In a versioned bucket, the versions of older backups are deleted too,
-    /// unless they are locked.
+    /// unless they are locked [default: keep all].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
     /// For s3:// targets, the size of each part of the upload. One part is held in memory, and a backup can have 10,000 parts.

@@ -5,7 +5,7 @@ use super::document::{Document, Vendor};
 use super::files;
 use super::store::Store;
 use crate::admin::client::Client;
-use crate::admin::print::{Printer, Table, ToCell as _};
+use crate::admin::print::{Cell, Printer, Table, ToCell as _};
 use crate::progress::{Measure, Progress};
 use crate::{escape, text_file};
 use anyhow::{Context as _, bail, ensure};
@@ -182,7 +182,9 @@ impl CheckoutOutcome {
                 ("COPIES", |it| it.copies.cell()),
                 ("SIGNED", |it| it.signed.cell()),
                 ("WAITING", |it| it.waiting.cell()),
-                ("RECHECK", |it| it.asked_again.cell()),
+                ("RECHECK", |it| {
+                    Cell::term("asked_again", it.asked_again.as_deref().unwrap_or_default())
+                }),
             ],
         )
     }

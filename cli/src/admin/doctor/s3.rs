@@ -5,6 +5,7 @@ use crate::admin::client::Client;
 use reqwest::{StatusCode, Url};
 use std::net::IpAddr;
 use std::path::Path;
+use ullage_gateway::api::wrong_port::WRONG_PORT;
 use ullage_s3_client::{Error, Request, ServiceError, StreamingResponse};
 
 /// The gateway's default S3 port.
@@ -79,6 +80,10 @@ impl S3 {
             ),
             Error::Service(ServiceError { status, code, .. }) if code.is_empty() => Fault::new(
                 format!("{operation}: {endpoint} returned {status}, but not an S3 error response"),
+                not_s3,
+            ),
+            Error::Service(ServiceError { code, .. }) if code == WRONG_PORT => Fault::new(
+                format!("{operation}: {endpoint} is the admin port, not the S3 port"),
                 not_s3,
             ),
             Error::Service(ServiceError { code, message, .. }) => {

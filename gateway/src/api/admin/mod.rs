@@ -17,6 +17,7 @@ use crate::api::io::request_body::{RequestBody, document_memory};
 use crate::api::io::response_body::ResponseBody;
 use crate::api::limits::ADMIN_BODY_BYTES_MAX;
 use crate::api::metrics::ServerMetrics;
+use crate::api::wrong_port;
 use crate::cluster::local_fats::LocalFats;
 use crate::memory::Budget;
 use crate::proxies::Peer;
@@ -198,6 +199,10 @@ impl Api for AdminApi {
             Some(response) => Some(response),
             None => self.bucket_metrics_response(&parts).await,
         };
+        let unauthenticated = unauthenticated.or_else(|| {
+            let document = wrong_port::explain_to_aws_client(&parts)?;
+            Some(text(StatusCode::BAD_REQUEST, "application/xml", document))
+        });
         let response = match unauthenticated {
             Some(response) => response,
             None => {

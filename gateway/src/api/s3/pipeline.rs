@@ -18,7 +18,7 @@ use crate::api::io::late::LateBody;
 use crate::api::io::request_body::{ConnectionAction, RequestBody, anonymous_memory, document_memory};
 use crate::api::io::response_body::ResponseBody;
 use crate::api::metrics::{CancellationGuard, ServerMetrics};
-use crate::api::{iam, s3};
+use crate::api::{iam, s3, wrong_port};
 use crate::cluster::session::origin;
 use crate::data::store::Store;
 use crate::memory::Budget;
@@ -341,6 +341,7 @@ impl S3Api {
                     ..Reply::error(&error, "", &ids)
                 }
             } else {
+                let error = wrong_port::explain_to_browser(error, parts, progress.operation());
                 Reply::error(&error, parts.uri.path(), &ids)
             })
         });
