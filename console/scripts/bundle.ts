@@ -1,14 +1,14 @@
-// Makes the console's files from src/, in memory. The same sources and lock file give the same bytes anywhere.
+// Bundles src/ in memory. The output is reproducible: it depends only on the sources and the lock file.
 
 import { readFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
 
-/** The folder console/. */
+/** The console/ directory. */
 export const ROOT = fileURLToPath(new URL("..", import.meta.url));
 
-/** The content of each file of dist/, by name. */
+/** Returns the content of each file of dist/, keyed by file name. */
 export async function bundle({ minify }: { minify: boolean }): Promise<Map<string, Buffer>> {
   const { outputFiles } = await build({
     absWorkingDir: ROOT,
@@ -28,7 +28,7 @@ export async function bundle({ minify }: { minify: boolean }): Promise<Map<strin
   return files;
 }
 
-/** A comment with the licence of each package that is part of the bundle. */
+/** Returns a banner comment with the licence of each bundled package. */
 async function licences(): Promise<string> {
   const { dependencies } = JSON.parse(await readFile(join(ROOT, "package.json"), "utf8"));
   let text = "/*! The Ullage console, Apache-2.0. It includes:\n";

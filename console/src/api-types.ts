@@ -306,7 +306,7 @@ export interface Device {
 }
 
 /** A vendor's space on the devices of one class. */
-export interface DeviceClassRoom {
+export interface DeviceClassSpace {
   /** The total in bytes. */
   capacity: number;
   /** The device class, such as `hdd`. */
@@ -1100,7 +1100,7 @@ export interface RevokedVendor {
 }
 
 /** Storage space by state. */
-export interface Room {
+export interface SpaceByState {
   /** The total in bytes. */
   capacity: number;
   /** Bytes of copies that wait for deletion. */
@@ -1263,7 +1263,7 @@ export interface Status {
   /** The pause and rate limit of repair. */
   repair: MoveControl;
   /** The space of all vendors that have not been removed. */
-  room: Room;
+  room: SpaceByState;
   /** The URL at which the caller can reach this gateway's S3 API. Absent if it is unknown. */
   s3?: string | null;
   /** The number of live sessions. */
@@ -1275,7 +1275,7 @@ export interface Status {
   /** The Raft term. */
   term: number;
   /** The plan and progress of each vendor. */
-  vendors?: VendorUpkeep[];
+  vendors?: VendorPlanStatus[];
   /** The chunks that cannot be moved now, by reason. */
   waiting?: WaitingChunks[];
 }
@@ -1316,7 +1316,7 @@ export interface Target {
 export type TargetKind = "webhook" | "nats" | "s3";
 
 /** The options of a change to a vendor's plan. */
-export interface Terms {
+export interface VendorPlanOptions {
   /** The length of the maintenance or the timeout, in milliseconds. */
   for_ms?: Quantity | null;
   /** Skips the safety checks of a drain or a removal. */
@@ -1358,7 +1358,7 @@ export interface Upgrade {
 }
 
 /** The health of the cluster and the progress of repair and rebalancing. */
-export interface Upkeep {
+export interface RepairOverview {
   /** No problem is known, but a placement scan is running, so the chunk counts are incomplete. */
   checking: boolean;
   /** The chunks by redundancy, or null at format levels that do not count them. */
@@ -1386,7 +1386,7 @@ export interface Upkeep {
   /** Whether a placement scan of all chunks is running. */
   surveying: boolean;
   /** The plan and progress of each vendor. */
-  vendors: VendorUpkeep[];
+  vendors: VendorPlanStatus[];
   /** The chunks that cannot be moved now, by reason. */
   waiting: WaitingChunks[];
 }
@@ -1448,9 +1448,9 @@ export interface Vendor {
   /** A higher price that waits for the operator's approval. */
   requested_price: number | null;
   /** Its space on all devices. */
-  room: Room;
+  room: SpaceByState;
   /** Its space by device class. */
-  rooms: DeviceClassRoom[];
+  rooms: DeviceClassSpace[];
   /** `alive`, `stale`, `dead` or `revoked`. */
   state: string;
   /** Its traffic limits and usage, or null if it has not reported them. */
@@ -1536,7 +1536,7 @@ export interface VendorTrust {
 }
 
 /** The plan for a vendor and its progress. */
-export interface VendorUpkeep {
+export interface VendorPlanStatus {
   /** The recent rate at which copies moved off it. */
   bytes_per_second: number;
   /** Copies that are being moved off it. */
@@ -1578,22 +1578,22 @@ export interface WaitingChunks {
 }
 
 /** The settings to apply to a bucket. Settings that are omitted keep their values. */
-export interface WantedBucket {
+export interface BucketSettingsUpdate {
   /** The new bucket policy document. */
   policy?: unknown;
   /** The new versioning state. */
-  versioning?: WantedVersioning | null;
+  versioning?: VersioningUpdate | null;
 }
 
 /** A versioning state that a bucket can be given. */
-export type WantedVersioning = "enabled" | "suspended";
+export type VersioningUpdate = "enabled" | "suspended";
 
 /** The reasons for the placement of an object. */
-export interface Why {
+export interface PlacementExplanation {
   /** The object's bucket. */
   bucket: string;
   /** The selections for each chunk. */
-  chunks: WhyChunk[];
+  chunks: ChunkExplanation[];
   /** Its storage class. */
   class: string;
   /** The object's key. */
@@ -1605,13 +1605,13 @@ export interface Why {
   /** The object and the rule of its class in one sentence. */
   summary: string;
   /** The vendors that were evaluated for any chunk, those with the most copies first. */
-  vendors: WhyVendor[];
+  vendors: VendorExplanation[];
   /** The version ID. */
   version: string;
 }
 
 /** A vendor that was evaluated in a selection. */
-export interface WhyCandidate {
+export interface CandidateExplanation {
   /** The value behind the verdict. Depending on the verdict, it is a time, a size, a price or a count. */
   figure: number;
   /** The vendor's name. */
@@ -1627,7 +1627,7 @@ export interface WhyCandidate {
 }
 
 /** The selections of vendors for one chunk. */
-export interface WhyChunk {
+export interface ChunkExplanation {
   /** The chunk's ID, as `LEASE.COUNTER`. */
   chunk: string;
   /** The chunk's plaintext size in bytes. */
@@ -1635,23 +1635,23 @@ export interface WhyChunk {
   /** The position of its first byte in the object. */
   offset: number;
   /** The selection for the write, then those for moves. Empty if none was recorded. */
-  selections: WhySelection[];
+  selections: SelectionExplanation[];
   /** The names of the vendors that store a copy now. */
   vendors: string[];
 }
 
 /** One selection of vendors, for a write or a move. */
-export interface WhySelection {
+export interface SelectionExplanation {
   /** The name of the move's destination, or null for the write. */
   moved_to: string | null;
   /** The numbers of further vendors, by verdict. */
   others: Record<string, number>;
   /** The vendors whose evaluation was recorded. */
-  weighed: WhyCandidate[];
+  weighed: CandidateExplanation[];
 }
 
 /** How a vendor was evaluated across all chunks of an object. */
-export interface WhyVendor {
+export interface VendorExplanation {
   /** The number of chunks of which it stores a copy now. */
   copies: number;
   /** The vendor's name. */
@@ -1716,7 +1716,7 @@ export interface Routes {
   };
   /** Creates a bucket if it does not exist, and applies settings to it */
   "PUT /v1/buckets/{bucket}": {
-    body: WantedBucket;
+    body: BucketSettingsUpdate;
     response: BucketDetails;
   };
   /** Replaces both quotas of a bucket */
@@ -1821,7 +1821,7 @@ export interface Routes {
       version?: string;
       offset?: number;
     };
-    response: Why;
+    response: PlacementExplanation;
   };
   /** Creates a token with which one vendor can join the cluster */
   "POST /v1/invitations": {
@@ -2004,7 +2004,7 @@ export interface Routes {
   };
   /** Returns the health of the cluster and the progress of repair and rebalancing */
   "GET /v1/upkeep": {
-    response: Upkeep;
+    response: RepairOverview;
   };
   /** Deletes a user with its access keys and policies */
   "DELETE /v1/users": {
@@ -2048,8 +2048,8 @@ export interface Routes {
   };
   /** Cancels a vendor's drain and ends its maintenance */
   "POST /v1/vendors/{vendor}/cancel": {
-    body?: Terms;
-    response: VendorUpkeep;
+    body?: VendorPlanOptions;
+    response: VendorPlanStatus;
   };
   /** Lists the copies in a vendor's own index */
   "GET /v1/vendors/{vendor}/copies": {
@@ -2060,18 +2060,18 @@ export interface Routes {
   };
   /** Starts moving all copies off a vendor */
   "POST /v1/vendors/{vendor}/drain": {
-    body?: Terms;
-    response: VendorUpkeep;
+    body?: VendorPlanOptions;
+    response: VendorPlanStatus;
   };
   /** Sets how long a vendor may be offline before it is declared lost */
   "POST /v1/vendors/{vendor}/lost-after": {
-    body?: Terms;
-    response: VendorUpkeep;
+    body?: VendorPlanOptions;
+    response: VendorPlanStatus;
   };
   /** Announces that a vendor will be offline for maintenance */
   "POST /v1/vendors/{vendor}/maintenance": {
-    body?: Terms;
-    response: VendorUpkeep;
+    body?: VendorPlanOptions;
+    response: VendorPlanStatus;
   };
   /** Assigns a vendor's owner, or withdraws the assignment */
   "POST /v1/vendors/{vendor}/owner": {
@@ -2085,8 +2085,8 @@ export interface Routes {
   };
   /** Removes a vendor permanently */
   "POST /v1/vendors/{vendor}/remove": {
-    body?: Terms;
-    response: VendorUpkeep;
+    body?: VendorPlanOptions;
+    response: VendorPlanStatus;
   };
   /** Revokes a vendor immediately, without checking its copies */
   "POST /v1/vendors/{vendor}/revoke": {

@@ -1,30 +1,30 @@
-// Loading and changing things from components.
+// Hooks for loading data and running user actions.
 
 import { useCallback, useEffect, useRef, useState } from "preact/hooks";
 
-/** A connection that hangs fails only after minutes, if ever. What is kept up to date counts as outdated after this. */
-const OVERDUE_MS = 20_000;
+/** A hung connection can take minutes to fail, so polled data is reported as stale after this timeout. */
+const STALE_TIMEOUT_MS = 20_000;
 
 export interface Resource<T> {
-  /** The last answer. It stays while the next is on its way, and when that fails. */
+  /** The last successful response. It is retained during a reload and after a failure. */
   data?: T;
-  /** Why the last attempt failed. */
+  /** The error of the last attempt. */
   error?: unknown;
   reload: () => void;
 }
 
 /**
- * Loads now, and from scratch whenever `keys` (plain values) change. With `everyMs`, loads again that long after each
- * answer, but not while the tab is hidden.
+ * Loads on mount, and discards the data and reloads whenever `keys` (JSON values) change. With `intervalMs`, it
+ * polls that long after each response, except while the tab is hidden.
  */
 export function useLoad<T>(
   load: (signal: AbortSignal) => Promise<T>,
   keys: unknown[],
-  { everyMs }: { everyMs?: number } = {},
+  { intervalMs }: { intervalMs?: number } = {},
 ): Resource<T> {
   const key = JSON.stringify(keys);
   const [state, setState] = useState<{ key: string; data?: T; error?: unknown }>({ key });
-  const [round, setRound] = useState(0);
+  const [generation, setGeneration] = useState(0);
   const latest = useRef(load);
   latest.current = load;
 
@@ -36,7 +36,11 @@ export function useLoad<T>(
       if (!signal.aborted) setState((old) => ({ key, data: old.key === key ? old.data : undefined, error }));
     };
     const run = async () => {
-      if (everyMs) timer = setTimeout(() => fail(new Error("The store's answer is overdue.")), OVERDUE_MS);
+      if (intervalMs)
+        timer = setTimeout(
+          () => fail(new Error("The request timed out waiting for the gateway.")),
+          STALE_TIMEOUT_MS,
+        );
       try {
         const data = await latest.current(signal);
         if (!signal.aborted) setState({ key, data });
@@ -44,7 +48,7 @@ export function useLoad<T>(
         fail(error);
       }
       clearTimeout(timer);
-      if (everyMs && !signal.aborted) timer = setTimeout(runWhenVisible, everyMs);
+      if (intervalMs && !signal.aborted) timer = setTimeout(runWhenVisible, intervalMs);
     };
     const runWhenVisible = () => {
       if (document.hidden) document.addEventListener("visibilitychange", run, { once: true, signal });
@@ -55,20 +59,20 @@ export function useLoad<T>(
       controller.abort();
       clearTimeout(timer);
     };
-  }, [key, round, everyMs]);
+  }, [key, generation, intervalMs]);
 
-  const reload = useCallback(() => setRound((old) => old + 1), []);
+  const reload = useCallback(() => setGeneration((old) => old + 1), []);
   return state.key === key ? { data: state.data, error: state.error, reload } : { reload };
 }
 
 export interface Action {
   busy: boolean;
   error: unknown;
-  /** Runs `work` unless other work is running. What it throws becomes `error`. */
+  /** Runs `work` unless an earlier call is still running. A thrown value is stored in `error`. */
   run: (work: () => unknown) => Promise<void>;
 }
 
-/** The state of something that the user sets off. */
+/** Tracks the progress and error of an action that the user starts. */
 export function useAction(): Action {
   const [state, setState] = useState<{ busy: boolean; error?: unknown }>({ busy: false });
   const running = useRef(false);

@@ -1,4 +1,4 @@
-// Where the console starts. The shared styles come first, so that a page's own win over them.
+// The entry point. Shared styles are imported first so that page styles override them.
 
 import "./styles/tokens.css";
 import "./styles/base.css";

@@ -1,8 +1,7 @@
-// State that lives outside any component.
+// State that is shared outside the component tree.
 
 import { useLayoutEffect, useState } from "preact/hooks";
 
-/** A value whose changes can be followed. */
 export class Observable<T> {
   private readonly listeners = new Set<() => void>();
 
@@ -24,12 +23,12 @@ export class Observable<T> {
   }
 }
 
-/** The current value; the component renders again when it changes. */
+/** Returns the current value, and re-renders the component when it changes. */
 export function useObservable<T>(observable: Observable<T>): T {
-  const [, setSeen] = useState(observable.value);
+  const [, setRendered] = useState(observable.value);
   useLayoutEffect(() => {
-    setSeen(observable.value);
-    return observable.subscribe(() => setSeen(observable.value));
+    setRendered(observable.value);
+    return observable.subscribe(() => setRendered(observable.value));
   }, [observable]);
   return observable.value;
 }

@@ -1,4 +1,4 @@
-// Routes live in the URL's fragment: #/buckets/NAME?prefix=…
+// Routes are stored in the URL fragment, as in #/buckets/NAME?prefix=…
 
 import { type Query, queryString } from "./api/http";
 import { Observable, useObservable } from "./observable";
@@ -16,12 +16,12 @@ export function useRoute(): Route {
   return useObservable(route);
 }
 
-/** The target of a link: `href(["buckets", name], { prefix })`. */
+/** Builds a link target, as in `href(["buckets", name], { prefix })`. */
 export function href(path: (string | number)[], query?: Query): string {
   return `#/${path.map(encodeURIComponent).join("/")}${queryString(query)}`;
 }
 
-/** Goes to what `href` gave; with `replace`, without a new entry in the history. */
+/** Navigates to a target from `href`. With `replace`, it adds no history entry. */
 export function navigate(target: string, { replace = false } = {}): void {
   if (replace) location.replace(target);
   else location.assign(target);
@@ -36,7 +36,7 @@ function decode(segment: string): string {
   try {
     return decodeURIComponent(segment);
   } catch {
-    // A typed address may have a bare percent sign.
+    // A manually entered URL can contain an unescaped percent sign.
     return segment;
   }
 }

@@ -79,7 +79,7 @@ test("a user with a hostile name is shown as text, given rights and deleted", as
     await document.fill(unnamed);
     await see(page, "Replace BUCKET");
     await page.locator("dialog textarea:invalid").waitFor();
-    const policy = template("Only upload to one bucket");
+    const policy = template("Upload only to one bucket");
     await fill(page, { "Policy document": policy.replace('"Effect"', '"Effect": "Deny", "Effect"') });
     await refused(page, "Save", "Effect");
     await fill(page, { "Policy document": `\ufeff${policy}\r\n` });
@@ -198,8 +198,8 @@ async function makeCooper(page: Page): Promise<void> {
   await press(page, "Create user");
   await fill(page, { Name: "cooper" });
   await submit(page, "Create");
-  await press(page, "Write inline policy");
-  await fill(page, { Name: "own-keys", Template: { label: "Manage one's own keys" } });
+  await press(page, "Create inline policy");
+  await fill(page, { Name: "own-keys", Template: { label: "Manage own access keys" } });
   await submit(page, "Save");
   await press(page, "Create key");
   await visit(await savedKeys(page), "#/keys", rotateOwnKey);

@@ -32,7 +32,7 @@ test("versioning, object lock and quota are set, and an unfinished upload is abo
       assert.deepEqual(texts(await s3(store, "GET", "/vault?versioning"), "Status"), [status]);
     }
     await press(page, "Edit object lock");
-    await page.getByLabel("Retention of new versions").selectOption("GOVERNANCE");
+    await page.getByLabel("Default retention").selectOption("GOVERNANCE");
     await complete(page, "Enable", { Period: "30", "to confirm": "vault" });
     await see(page, "locked for 30 days");
     await press(page, "Edit object lock");
@@ -49,13 +49,13 @@ test("versioning, object lock and quota are set, and an unfinished upload is abo
       (await s3(store, "GET", "/vault?object-lock")).replace("<Years>2", "<Years>3"),
     );
     await attempt(page, "Save");
-    await see(page, "Somebody has changed object lock");
+    await see(page, "Another user has changed object lock");
     await complete(page, "Cancel");
     await see(page, "locked for 3 years");
 
     await press(page, "Edit quota");
     await attempt(page, "Save", { "Size limit": "plenty" });
-    await see(page, "is not a size");
+    await see(page, "is not a valid size");
     await attempt(page, "Save", { "Size limit": "210" });
     await see(page, "needs a unit");
     await complete(page, "Save", { "Size limit": "210 MB" });
@@ -73,8 +73,8 @@ test("versioning, object lock and quota are set, and an unfinished upload is abo
     await openObject(page, "vault", "deed");
     await see(page, "(governance)");
     await press(page, "Delete this version");
-    await attempt(page, "Delete for good");
-    await see(page, "0 versions deleted, 1 refused");
+    await attempt(page, "Delete permanently");
+    await see(page, "0 versions deleted, 1 failed");
   });
 });
 
@@ -106,8 +106,8 @@ test("lifecycle rules keep what the form has no field for, and what others chang
     await checkLooks(page, "lifecycle");
     await put(older, tagged(tag, 30));
     await complete(page, "Save", {
-      "Keys that begin with": "tmp/",
-      "Delete after": "60",
+      Prefix: "tmp/",
+      "Expire after": "60",
       "to confirm": "aging",
     });
     assert.deepEqual(await rules(), [older, tagged(`<And><Prefix>tmp/</Prefix>${tag}</And>`, 60)]);
@@ -117,21 +117,21 @@ test("lifecycle rules keep what the form has no field for, and what others chang
     );
 
     await press(page, "Add lifecycle rule");
-    await press(page, "Move to another class");
+    await press(page, "Add transition");
     await complete(page, "Save", {
       Name: "cool",
-      "Move after": "10",
-      "To class": "COLD",
-      "Abort unfinished": "7",
+      "Transition after": "10",
+      "Storage class": "COLD",
+      "Abort incomplete": "7",
     });
-    await see(row("cool"), "Move to COLD after 10 days");
-    await see(row("cool"), "Abort unfinished uploads after 7 days");
+    await see(row("cool"), "Transition to COLD after 10 days");
+    await see(row("cool"), "Abort incomplete uploads after 7 days");
     await checkLooks(page, "settings");
 
     await press(row("tagged"), "Edit lifecycle rule");
     await put(tagged(tag, 90));
     await attempt(page, "Save", { "to confirm": "aging" });
-    await see(page, "Somebody has changed this rule");
+    await see(page, "Another user has changed this rule");
     await complete(page, "Cancel");
     await press(row("90 days"), "Remove lifecycle rule");
     await complete(page, "Remove");
@@ -153,9 +153,9 @@ test("CORS rules and the policy take effect", async () => {
     await press(page, "Edit CORS rule");
     await page.getByLabel("PUT").check();
     await checkLooks(page, "cors");
-    await complete(page, "Save", { Origins: " https://a.test/ \r\nhttps://b.test/" });
+    await complete(page, "Save", { "Allowed origins": " https://a.test/ \r\nhttps://b.test/" });
     await press(page, "Add CORS rule");
-    await complete(page, "Save", { Origins: "*", Seconds: "60" });
+    await complete(page, "Save", { "Allowed origins": "*", "Max age": "60" });
     const cors = await s3(store, "GET", "/site?cors");
     assert.deepEqual(
       ["ID", "AllowedOrigin", "MaxAgeSeconds"].map((name) => texts(cors, name)),
@@ -178,7 +178,7 @@ test("CORS rules and the policy take effect", async () => {
       });
     await press(page, "Add policy");
     await attempt(page, "Save", { "Policy document": policy("another") });
-    await see(page, /^Mistake$/);
+    await see(page, /^Error$/);
     await page.getByRole("alert").waitFor();
     await complete(page, "Save", { "Policy document": `\ufeff${policy("site")}\r\n` });
     await see(page, "This policy is public");

@@ -63,7 +63,7 @@ test(`a folder of ${FOLDER_KEYS} keys takes one request for each view`, async (t
       () => press(page.locator(".bucket-bar"), "Next page"),
       numbered("", 100, 100),
     );
-    await view("finding the last key", () => page.getByLabel("Name begins with").fill(last.join()), last);
+    await view("finding the last key", () => page.getByLabel("Search by prefix").fill(last.join()), last);
     assert.equal(listings, 3);
 
     await follow(page, "crowd");

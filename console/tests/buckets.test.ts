@@ -29,8 +29,8 @@ test("a bucket is created, listed with its usage, emptied and deleted", async ()
     await attempt(page, "Create", { Name: "My Photos" });
     await see(page.getByRole("alert"), "lowercase");
     await attempt(page, "Create", { Name: "backups" });
-    await see(page, "There is a bucket “backups” already");
-    await page.getByLabel("Keep versions").check();
+    await see(page, "The bucket “backups” already exists");
+    await page.getByLabel("Enable versioning").check();
     await complete(page, "Create", { Name: " photos " });
     await see(page, "This bucket is empty");
     await press(page, "Create folder");
@@ -50,11 +50,11 @@ test("a bucket is created, listed with its usage, emptied and deleted", async ()
     await follow(page, "Settings");
     await press(page, "Delete bucket");
     await attempt(page, "Delete", { "to confirm": "photos" });
-    await see(page, "Empty it first");
+    await see(page, "The bucket is not empty");
     await complete(page, "Cancel");
     await press(page, "Empty bucket");
-    await page.getByLabel("Delete all versions too").check();
-    await complete(page, "Delete for good", { "to confirm": "delete" });
+    await page.getByLabel("Delete all versions").check();
+    await complete(page, "Delete permanently", { "to confirm": "delete" });
     await press(page, "Delete bucket");
     await complete(page, "Delete", { "to confirm": "photos" });
     assert.equal((await tryS3(store, "HEAD", "/photos")).status, 404);
@@ -79,14 +79,14 @@ test("a user who may see one folder opens it by name, and is told what is not al
       await complete(page, "Open", { "Bucket or folder": " s3://homes/ann" });
       await page.getByLabel("Select letter").check();
       await press(page, "Delete");
-      await see(page, "It is not known whether this can be undone");
+      await see(page, "This may be permanent");
       await attempt(page, "Delete");
-      await see(page, "0 objects deleted, 1 refused");
+      await see(page, "0 objects deleted, 1 failed");
       await complete(page, "Done");
       await follow(page, "homes");
-      await see(page, "Not allowed");
+      await see(page, "Access denied");
       await follow(page, "Settings");
-      await see(page, /You may not see these settings: ([^,]+, ){5}Versioning/);
+      await see(page, /You do not have permission to view these settings: ([^,]+, ){5}Versioning/);
       assert.deepEqual(await page.locator("main h2").allTextContents(), ["Empty or delete"]);
       await checkLooks(page, "settings-refused");
     },
@@ -110,17 +110,17 @@ test("a folder is paged and searched, and its deletion can be stopped and finish
     await lists(page, numbered("", 100, 100));
     await press(page.locator(".bucket-bar"), "Previous page");
     await lists(page, numbered("", 100));
-    await page.getByLabel("Name begins with").fill("00030");
+    await page.getByLabel("Search by prefix").fill("00030");
     await lists(page, numbered("", 10, 300));
     await page.goBack();
 
     await page.getByLabel("Select app/").check();
     await press(page, "Delete");
     await see(page, "310 objects, 3 KiB. This cannot be undone.");
-    assert.ok(await page.getByRole("button", { name: "Delete for good" }).isDisabled());
+    assert.ok(await page.getByRole("button", { name: "Delete permanently" }).isDisabled());
     await checkLooks(page, "delete");
     line.fault = ({ query }) => query.has("delete") && "hold";
-    await attempt(page, "Delete for good", { "to confirm": "delete" });
+    await attempt(page, "Delete permanently", { "to confirm": "delete" });
     await eventually(() => assert.equal(line.held.length, 1));
     await press(page, "Stop");
     line.release();
@@ -130,7 +130,7 @@ test("a folder is paged and searched, and its deletion can be stopped and finish
 
     await page.getByLabel("Select app/").check();
     await press(page, "Delete");
-    await complete(page, "Delete for good", { "to confirm": "delete" });
+    await complete(page, "Delete permanently", { "to confirm": "delete" });
     await lists(page, ["apple/", "app.txt"]);
     await page.locator("main:focus").waitFor();
     assert.deepEqual(await keysOf(store, "logs"), ["app.txt", "apple/kept"]);
@@ -189,9 +189,9 @@ test("any key is shown as text, opened, restored and deleted", async () => {
     await see(page, "9 items");
     await page.getByLabel("Select all").check();
     await press(page, "Delete");
-    await page.getByLabel("Delete all versions too").check();
+    await page.getByLabel("Delete all versions").check();
     await see(page, "25 versions");
-    await complete(page, "Delete for good", { "to confirm": "delete" });
+    await complete(page, "Delete permanently", { "to confirm": "delete" });
     assert.deepEqual(await keysOf(store, "names", "versions"), []);
   });
 });

@@ -2,11 +2,11 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { FatChunk, Finding, Status, VendorUpkeep } from "../src/api-types";
-import { episodesOf, RECENT_S, recentArrows } from "../src/cluster/map/history";
+import type { FatChunk, Finding, Status, VendorPlanStatus } from "../src/api-types";
+import { groupEvents, RECENT_S, recentArrows } from "../src/cluster/map/history";
 import { CELLS_MAX, placementOf } from "../src/cluster/map/placement";
 import { commandOf, verdictOf } from "../src/cluster/overview/findings";
-import { NO_RATES, withAnswer } from "../src/cluster/overview/rates";
+import { addSample, NO_RATES } from "../src/cluster/overview/rates";
 import { timeLeftMs } from "../src/cluster/progress";
 import type { Vendor } from "../src/cluster/types";
 import { conditionOf } from "../src/cluster/vendor";
@@ -39,33 +39,33 @@ test("one unreadable chunk among 10,000 shows in the strip", () => {
       ],
     }),
   );
-  const { cells, counts, holdings } = placementOf(chunks, 2, new Set([1, 3]));
+  const { cells, counts, byVendor } = placementOf(chunks, 2, new Set([1, 3]));
   assert.deepEqual([cells.length, cells.indexOf("unreadable")], [CELLS_MAX, CELLS_MAX / 2]);
-  assert.deepEqual([counts.short, counts.unreadable], [9999, 1]);
+  assert.deepEqual([counts.degraded, counts.unreadable], [9999, 1]);
   assert.deepEqual(
-    [1, 2, 3].map((id) => holdings.get(id)?.unreadable),
+    [1, 2, 3].map((id) => byVendor.get(id)?.unreadable),
     [1, 10_000, undefined],
   );
 });
 
 test("like events are one line, and their arrow goes when they are old", () => {
   const event = { chunk: "1.1", ago_s: 10, event: "copied", from: "oak", to: "elm", reason: "drain" };
-  const episodes = episodesOf(
+  const eventGroups = groupEvents(
     ["00:01", "00:02", "01:00"].map((time) => ({ ...event, at: `2026-01-01T00:${time}Z` })),
   );
   assert.deepEqual(
-    episodes.map((it) => it.chunks),
+    eventGroups.map((it) => it.chunks),
     [1, 2],
   );
   const vendors = [OAK, { ...OAK, vendor: 2, name: "elm" }];
-  assert.deepEqual(recentArrows(episodes, 0, vendors), [{ from: 1, to: 2 }]);
-  assert.deepEqual(recentArrows(episodes, RECENT_S, vendors), []);
+  assert.deepEqual(recentArrows(eventGroups, 0, vendors), [{ from: 1, to: 2 }]);
+  assert.deepEqual(recentArrows(eventGroups, RECENT_S, vendors), []);
 });
 
 test("rates add up gateways, and make nothing of a restart or a pause", () => {
   let rates = NO_RATES;
   const answer = (gateway: string, at: number, uptime_ms: number, requests: number) => {
-    rates = withAnswer(
+    rates = addSample(
       rates,
       { gateway, uptime_ms, requests, errors: 0, received_bytes: 0, sent_bytes: 0 },
       at,
@@ -81,7 +81,7 @@ test("rates add up gateways, and make nothing of a restart or a pause", () => {
 });
 
 test("the time left counts a drain's bytes once, and is not told while chunks wait", () => {
-  const sender: VendorUpkeep = { ...UPKEEP, bytes_per_second: 50, in_flight: 1 };
+  const sender: VendorPlanStatus = { ...UPKEEP, bytes_per_second: 50, in_flight: 1 };
   const status: Status = {
     ...STATUS,
     chunks: { ...CHUNKS, moving: 30 },
@@ -106,17 +106,25 @@ test("the verdict is healthy only if no finding needs an operator", () => {
   const verdict = (changes: Partial<Status>, finding: Partial<Finding> = {}) =>
     verdictOf({ ...STATUS, findings: [{ ...ADVICE, ...finding }], ...changes }).title;
   assert.equal(verdict({}), "Healthy");
-  assert.equal(verdict({ healthy: undefined }), "State unknown");
+  assert.equal(verdict({ healthy: undefined }), "Status unknown");
   assert.equal(verdict({ healthy: false, checking: true }), "Checking copies");
   assert.equal(verdict({}, { code: "of_a_later_release", severity: "warning" }), "Needs attention");
   assert.equal(verdict({ healthy: false }, { code: "vendor_offline", severity: "warning" }), "At risk");
-  assert.equal(verdict({ healthy: false }, { code: "data_unreadable" }), "Data cannot be read");
+  assert.equal(verdict({ healthy: false }, { code: "data_unreadable" }), "Data unavailable");
 });
 
 test("no command that contains a vendor's text is offered for pasting", () => {
   assert.equal(commandOf(ADVICE), "ullage admin backup DIRECTORY --keep 14");
   assert.equal(commandOf({ ...ADVICE, next_step: "Run `ullage admin vendor remove $(id)`." }), undefined);
   assert.equal(commandOf({ ...ADVICE, subject: { kind: "vendor", name: "oak" } }), undefined);
+});
+
+test("deleting quarantined copies is not offered for pasting", () => {
+  for (const name of ["delete-quarantined", "erase-quarantined"])
+    assert.equal(
+      commandOf({ ...ADVICE, next_step: `Run \`ullage admin vendor ${name} --yes\`.` }),
+      undefined,
+    );
 });
 
 test("the command to join takes addresses as people write them, and refuses what cannot work", () => {
@@ -134,8 +142,8 @@ test("the command to join takes addresses as people write them, and refuses what
   assert.doesNotMatch(command({}), /--listen|--zone|capacity/);
   assert.match(command({ address: " https://oak.example/ " }), /--advertise=oak\.example:9320 /);
   assert.match(command({ address: "fd00::5" }), /--advertise='\[fd00::5\]:9320'.*--listen='\[::\]:9320'/s);
-  assert.throws(() => command({ address: "oak:70000" }), /not an address/);
-  assert.throws(() => command({ device: "~/disk" }), /full path/);
+  assert.throws(() => command({ address: "oak:70000" }), /not a valid address/);
+  assert.throws(() => command({ device: "~/disk" }), /absolute path/);
   assert.throws(() => command({ device: "/a,b" }), /comma/);
-  assert.throws(() => command({ capacity: "much" }), /not a size/);
+  assert.throws(() => command({ capacity: "much" }), /not a valid size/);
 });

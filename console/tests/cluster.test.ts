@@ -66,10 +66,10 @@ test("the overview shows health, room, nodes and the traffic of the load", () =>
     await heading(page, "Healthy").waitFor();
     await eventually(async () => {
       const { room } = await eventually(() => admin(cluster, "GET", "status"));
-      assert.ok((await card(page, "Room").innerText()).includes(`free of ${formatBytes(room.capacity)}`));
+      assert.ok((await card(page, "Capacity").innerText()).includes(`free of ${formatBytes(room.capacity)}`));
     });
     await eventually(async () =>
-      assert.equal(await card(page, "Metadata nodes").getByText("Answering").count(), 3),
+      assert.equal(await card(page, "Metadata nodes").getByText("Online").count(), 3),
     );
     for (const name of ["Requests", "Received", "Sent"])
       await page
@@ -93,7 +93,7 @@ test("an object lights up the vendors that the FAT names, and all names stay tex
     await page.getByRole("button", { name: "مخزن, [U+202E]酒: Healthy" }).waitFor();
     await activate(page.getByRole("button", { name: MARKUP }));
     await card(page, MARKUP).getByText("Round trip").waitFor();
-    await card(page, "Why the copies are there")
+    await card(page, "Placement decisions")
       .getByText(/selected/)
       .first()
       .waitFor();
@@ -108,11 +108,11 @@ test("an object lights up the vendors that the FAT names, and all names stay tex
 
     await page.getByRole("slider", { name: "Chunk" }).press("End");
     await page.getByText("Chunk 12 of 12: 1 MiB at offset 11 MiB").waitFor();
-    await card(page, "Why this chunk is there").getByText("The write").first().waitFor();
+    await card(page, "Placement of this chunk").getByText("Initial write").first().waitFor();
     await activate(page.getByRole("link", { name: "Table" }));
     await eventually(async () => {
       const holders = (await chunks()).at(-1)?.copies.map((it) => `#/vendors/${it.vendor}`);
-      const rows = page.getByRole("row", { name: "Holds this chunk" });
+      const rows = page.getByRole("row", { name: "Stores this chunk" });
       assert.deepEqual((await targets(rows.getByRole("link"))).sort(), holders?.sort());
     });
     await activate(page.getByRole("link", { name: "Paths" }));
@@ -122,16 +122,16 @@ test("an object lights up the vendors that the FAT names, and all names stay tex
       .waitFor();
 
     await go(page, "#/map?bucket=cellar&key=missing");
-    await page.getByRole("alert").getByText('There is no object "missing"').waitFor();
+    await page.getByRole("alert").getByText('Object "missing" does not exist').waitFor();
   }));
 
 test("a user who is not root learns how his own objects are kept, and nothing of others", async () => {
   const user = await eventually(() => createUser(cluster, `guest-${Date.now()}`, "readwrite"));
   await eventually(() => s3(user, "PUT", "/cellar/own", { body: randomBytes(100_000) }));
   await visit(user, "#/map?bucket=cellar&key=own", async (page) => {
-    await page.getByText("In 1 chunk at vendors").waitFor();
+    await page.getByText("1 chunk on vendors").waitFor();
     await go(page, `#/map?${OBJECT}`);
-    await page.getByText("Not found among the objects that you stored").waitFor();
+    await page.getByText("Not found among the objects that you uploaded").waitFor();
   });
 });
 
@@ -162,13 +162,13 @@ test("the map stays small with answers multiplied to 300 vendors and 10,000 chun
     await page.route(/v1\/vendors\?/, (route) => route.fulfill({ json: many }));
     await page.route(/v1\/fat\/object\?/, (route) => route.fulfill({ json: { ...object, chunks: long } }));
     await go(page, `#/map?${OBJECT}`);
-    await page.getByText("10,000 chunks at 200 vendors").waitFor();
-    await page.getByText("100 short of a copy").waitFor();
+    await page.getByText("10,000 chunks on 200 vendors").waitFor();
+    await page.getByText("100 under-replicated").waitFor();
     assert.equal(await page.locator(".tile").count(), 300);
     assert.ok((await page.locator("main *").count()) < 3000);
     await tile(page, { vendor: 1 }).press("ArrowRight");
     await page.keyboard.press("Enter");
-    await card(page, "store-3").getByText("Holds 100 chunks").waitFor();
+    await card(page, "store-3").getByText("Stores 100 chunks").waitFor();
     await page.getByLabel("Filter vendors").fill(" DEAD ");
     await eventually(async () =>
       assert.deepEqual(await page.locator(".tile strong").allInnerTexts(), ["store-77"]),
@@ -202,9 +202,9 @@ test("the command of an invitation, pasted into a shell, makes a vendor join", (
       Name: " 1 ",
       Address: host.listen,
       Zone: zone,
-      "Folder for copies": `${cluster.folder}/new disk`,
-      "Room to offer": "1 GiB",
-      "Folder for its key and index": `${cluster.folder}/new data/`,
+      "Storage directory": `${cluster.folder}/new disk`,
+      Capacity: "1 GiB",
+      "Data directory": `${cluster.folder}/new data/`,
     };
     for (const [label, value] of Object.entries(form))
       await page.getByLabel(label, { exact: true }).fill(value);
@@ -223,7 +223,7 @@ test("the command of an invitation, pasted into a shell, makes a vendor join", (
     await go(page, "#/map?without=1");
     const query = Object.fromEntries(new URL((await answer).url()).searchParams);
     const supposed = await eventually(() => admin(cluster, "GET", "fat/what-if", { query }));
-    assert.equal(supposed.vendors.find((it) => it.refused === "it leaves")?.vendor, 1);
+    assert.equal(supposed.vendors.find((it) => it.refused === "assumed to be removed")?.vendor, 1);
   }));
 
 test("a what-if foretells a drain; drain and maintenance can be ended", async () => {
@@ -231,18 +231,18 @@ test("a what-if foretells a drain; drain and maintenance can be ended", async ()
   const plan = async () => (await vendors()).find((it) => it.vendor === vendor.vendor)?.plan;
   await visit(cluster, `#/map?${OBJECT}`, async (page) => {
     await activate(tile(page, vendor));
-    await activate(button(page, "What if it leaves?"));
-    await page.getByText(/would be made at \d other vendor/).waitFor();
-    await page.locator(".tile", { hasText: "Would take" }).first().waitFor();
+    await activate(button(page, "Simulate removal"));
+    await page.getByText(/would be created on \d other vendor/).waitFor();
+    await page.locator(".tile", { hasText: "Would receive" }).first().waitFor();
     assert.equal(await plan(), "stay");
 
     await go(page, `#/vendors/${vendor.vendor}`);
     await activate(button(page, "Maintenance"));
     await page.getByLabel("Duration").fill("30");
-    await activate(button(page, "Announce"));
-    await page.getByText("Give the duration a unit").waitFor();
+    await activate(button(page, "Start maintenance"));
+    await page.getByText("Enter the duration with a unit").waitFor();
     await page.getByLabel("Duration").fill("30 min");
-    await submit(page, "Announce");
+    await submit(page, "Start maintenance");
     await page.getByText("Maintenance lasts until").waitFor();
     assert.equal(await plan(), "maintenance");
     await checkLooks(page, "vendor");
@@ -273,7 +273,7 @@ test("a vendor dies while one watches; once it is removed, its copies are seen t
     const victim = await fullest();
     await cluster.kill(victim.name);
     await heading(page, "At risk").waitFor();
-    await map.getByText(/\d+ short of a copy/).waitFor();
+    await map.getByText(/\d+ under-replicated/).waitFor();
     await tile(map, victim).filter({ hasText: "unreadable here" }).waitFor();
 
     const link = page.locator(`[data-code=vendor_offline] a[href="#/vendors/${victim.vendor}"]`);
@@ -281,13 +281,13 @@ test("a vendor dies while one watches; once it is removed, its copies are seen t
     assert.equal(await page.locator("main :is(img, script)").count(), 0);
     await activate(link);
     await activate(button(page, "Remove"));
-    assert.ok(await button(page, "Remove for good").isDisabled());
+    assert.ok(await button(page, "Remove permanently").isDisabled());
     await page.getByLabel("to confirm").fill(/^\w+$/.test(victim.name) ? victim.name : "remove");
-    await submit(page, "Remove for good");
-    await page.getByText("It was removed.").waitFor();
+    await submit(page, "Remove permanently");
+    await page.getByText("This vendor was removed.").waitFor();
     await go(page, "#/overview");
 
-    await map.getByText(`${CHUNKS} with all copies`).waitFor();
+    await map.getByText(`${CHUNKS} fully replicated`).waitFor();
     await card(map, "History")
       .getByText(/Copied from .*\(repair\)/)
       .first()
@@ -325,7 +325,7 @@ test("the overview names an offline metadata node, reports a lost quorum, and ke
     assert.equal(await page.locator("main :is(img, script)").count(), 0);
     await page.unroute("**/v1/status");
     await cluster.kill("gateway");
-    await heading(page, "No answer").waitFor();
+    await heading(page, "No response").waitFor();
   }));
 
 test("a standalone store invites nobody, and offers to force a removal only after refusing it", async (t) => {
@@ -336,16 +336,16 @@ test("a standalone store invites nobody, and offers to force a removal only afte
   await eventually(() => s3(store, "PUT", "/cellar/note", { body: "short" }));
   await eventually(() => s3(store, "PUT", "/cellar/photo", { body: randomBytes(100_000) }));
   await visit(store, "#/map?bucket=cellar&key=note", async (page) => {
-    await page.getByText("No vendor has a part of it").waitFor();
+    await page.getByText("It has no chunks on vendors").waitFor();
     await go(page, "#/vendors");
     await activate(button(page, "Invite vendor"));
     await page.getByText("This is a standalone store").waitFor();
     await go(page, "#/map?bucket=cellar&key=photo&view=table");
-    await activate(page.getByRole("row", { name: "Holds 1 chunk" }).getByRole("link").first());
+    await activate(page.getByRole("row", { name: "Stores 1 chunk" }).getByRole("link").first());
     await activate(button(page, "Remove"));
     await page.getByLabel("to confirm").fill(await page.locator("h1").innerText());
     assert.equal(await page.getByLabel("Force the removal").count(), 0);
-    await activate(button(page, "Remove for good"));
+    await activate(button(page, "Remove permanently"));
     await page.getByRole("alert").getByText("force its removal").waitFor();
     assert.equal(await page.getByLabel("Force the removal").isChecked(), false);
   });
@@ -357,8 +357,8 @@ function checkLit(page: Page): Promise<void> {
     const all = await chunks();
     assert.equal(all.length, CHUNKS);
     for (const vendor of await vendors()) {
-      const [words = ""] = await tile(page, vendor).and(page.locator(".lit")).allTextContents();
-      assert.equal(Number(/Holds (\d+) chunk/.exec(words)?.[1] ?? 0), held(all, vendor), vendor.name);
+      const [words = ""] = await tile(page, vendor).and(page.locator(".highlighted")).allTextContents();
+      assert.equal(Number(/Stores (\d+) chunk/.exec(words)?.[1] ?? 0), held(all, vendor), vendor.name);
     }
   });
 }

@@ -64,8 +64,8 @@ test("text is recognized in the encodings that people save it in", () => {
     [undefined, Buffer.alloc(100)],
   ];
   for (const [text, bytes, type = ""] of cases) {
-    const encoding = guessEncoding({ bytes, cut: false }, type);
-    assert.equal(encoding && decode({ bytes, cut: false }, encoding), text, encoding);
+    const encoding = guessEncoding({ bytes, truncated: false }, type);
+    assert.equal(encoding && decode({ bytes, truncated: false }, encoding), text, encoding);
   }
 });
 
@@ -156,15 +156,15 @@ test("a version is shown, downloaded, shared, deleted, and restored after its ob
     await complete(page, "Close");
 
     await press(versions.first(), "Delete this version");
-    await complete(page, "Delete for good");
+    await complete(page, "Delete permanently");
     await previews(page, "second");
     await press(page, "Delete");
-    await see(page, "you can restore what you delete");
+    await see(page, "you can restore deleted objects");
     await complete(page, "Delete");
     await lists(page, ["plan.txt.bak"]);
     await page.getByLabel("Show deleted").click();
     await follow(page, "plan.txt");
-    await see(page, "There is no such object");
+    await see(page, "Object not found");
     await press(versions.last(), "Restore");
     await complete(page, "Restore");
     await see(page, "team: blue");
@@ -175,8 +175,8 @@ test("a version is shown, downloaded, shared, deleted, and restored after its ob
     );
 
     await press(page, "Delete");
-    await page.getByLabel("Delete all versions too").check();
-    await complete(page, "Delete for good", { "to confirm": "delete" });
+    await page.getByLabel("Delete all versions").check();
+    await complete(page, "Delete permanently", { "to confirm": "delete" });
     assert.deepEqual(await keysOf(store, "drafts", "versions"), ["2026/plan.txt.bak"]);
   });
 });

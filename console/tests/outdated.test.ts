@@ -8,7 +8,7 @@ import { fill, press, refused, see, submit } from "./harness/steps";
 const store = await startStore();
 after(store.stop);
 
-const CHANGED = "Somebody has changed";
+const CHANGED = "Another user has changed";
 
 test("an old form takes neither copies from a class nor a limit from a bucket", async () => {
   const setCopies = (copies: number) =>
@@ -68,12 +68,12 @@ test("the overview keeps no verdict while the gateway neither answers nor refuse
     async (page) => {
       await page.clock.install();
       await signIn(page, store);
-      await see(page, "for all copies together");
+      await see(page, "raw capacity");
       const held: (() => Promise<void>)[] = [];
       await page.route("**/v1/status", (route) => void held.push(() => route.continue()));
       await eventually(() => assert.equal(held.length, 1));
       await page.clock.fastForward("00:30");
-      const verdict = page.getByRole("heading", { name: "No answer" });
+      const verdict = page.getByRole("heading", { name: "No response" });
       await verdict.waitFor();
       await page.route("**/v1/status", (route) => route.continue());
       await held[0]?.();

@@ -19,14 +19,14 @@ test("a class is saved after a forecast, and an edit keeps what it does not touc
     await fill(page, {
       Name: "STANDARD",
       Copies: "3",
-      "A write needs": "1",
+      "Write quorum": "1",
       Regions: " eu-*, uk ,",
-      "Highest price": "0",
-      "Highest latency (ms)": "40",
-      "Lowest availability (%)": "99.9",
+      "Maximum price": "0",
+      "Maximum latency (ms)": "40",
+      "Minimum availability (%)": "99.9",
       "Chunk size": "1.5 mib",
     });
-    await refused(page, "Review", "There is a class STANDARD already");
+    await refused(page, "Review", "The class STANDARD already exists");
     await checkLooks(page, "class-form");
     await fill(page, { Name: "GLACIER" });
     await submit(page, "Review");
@@ -53,7 +53,7 @@ test("a class is saved after a forecast, and an edit keeps what it does not touc
 
     const row = page.getByRole("row", { name: "GLACIER" });
     await press(page, "Edit GLACIER");
-    await fill(page, { "Most copies per owner": "1" });
+    await fill(page, { "Maximum copies per owner": "1" });
     await submit(page, "Review");
     await submit(page, "Save");
     const limited = { ...made, max_copies_per_owner: 1 };
@@ -70,9 +70,9 @@ test("a class is saved after a forecast, and an edit keeps what it does not touc
     await row.locator("td[data-title=Copies]", { hasText: "2" }).waitFor();
 
     await press(page, "Edit GLACIER");
-    await fill(page, { "Most copies per owner": "" });
+    await fill(page, { "Maximum copies per owner": "" });
     await submit(page, "Review");
-    await see(page, "still counts the bounds that you removed");
+    await see(page, "still includes the constraints that you removed");
     await submit(page, "Save");
     assert.deepEqual(await storedClass("GLACIER"), { ...made, copies: 2 });
   }));
@@ -82,9 +82,9 @@ test("root reserves room for a user, who sees it used, extends it, returns it an
   const hers = () => admin(anna, "GET", "reservations");
   await admin(store, "POST", "reservations", { body: { bytes: "8MiB", seconds: "1d" } });
   await visit(store, "#/reservations", async (page) => {
-    await press(page, "Reserve room");
+    await press(page, "Reserve space");
     await fill(page, { Size: "1 PiB", Owner: { label: "anna" } });
-    await refused(page, "Reserve", /room/i);
+    await refused(page, "Reserve", /have space for/);
     await fill(page, { Size: "64 MiB" });
     await submit(page, "Reserve");
     await see(page, "0 B of 64 MiB");
@@ -110,7 +110,7 @@ test("root reserves room for a user, who sees it used, extends it, returns it an
     await see(page, "Returned");
 
     await page.goBack();
-    await press(page, "Reserve room");
+    await press(page, "Reserve space");
     await fill(page, { Size: "16M", Duration: " 12 h " });
     await submit(page, "Reserve");
     assert.deepEqual((await hers()).map(({ state, bytes }) => `${state} ${bytes >> 20}`).sort(), [

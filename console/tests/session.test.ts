@@ -120,7 +120,7 @@ test("a sign-in in another tab does not break this one", () =>
 test("a plain user sees only its own sections, until its key is deleted", async () => {
   const user = await createUser(store, "plain", "readonly");
   await visit(user, "#/classes", async (page) => {
-    await see(page, "Only the store's root sees this page");
+    await see(page, "Only the root user can view this page");
     await go(page, "#/access");
     await see(page, "iam:ListUsers");
     await go(page, "#/100%");
@@ -133,7 +133,7 @@ test("a plain user sees only its own sections, until its key is deleted", async 
       assert.deepEqual(await links.allInnerTexts(), ["Buckets", "Reservations", "My keys"]),
     );
     await follow(page, "My keys");
-    await see(page, "Not allowed");
+    await see(page, "Access denied");
     await checkLooks(page, "own-keys");
 
     await follow(page, "Reservations");

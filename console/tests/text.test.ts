@@ -57,12 +57,12 @@ test("mistakes and risks in a policy are named", () => {
   check({ Effect: "allow" }, /Effect must be/);
   check({ Conditions: {} }, /“Conditions” is not one of/);
   check({ Principal: undefined }, /either Principal or/);
-  check({ Action: [null] }, /not an action/);
-  check({ Action: "s3:ListBucket" }, /about a bucket/);
-  check({ Resource: "arn:aws:s3:::b" }, /about objects/);
+  check({ Action: [null] }, /not a valid action/);
+  check({ Action: "s3:ListBucket" }, /applies to a bucket/);
+  check({ Resource: "arn:aws:s3:::b" }, /applies to objects/);
   check({ Resource: "arn:aws:s3:::c/*" }, /outside this bucket/);
-  check({ Principal: "*" }, /Anybody may read/);
-  check({ Principal: { AWS: ["*"] }, Action: "s3:*" }, /Anybody may make changes/);
+  check({ Principal: "*" }, /Anyone can read/);
+  check({ Principal: { AWS: ["*"] }, Action: "s3:*" }, /Anyone can make changes/);
   for (const text of ["{", "null", "[]", "{}", '{"Statement":[null]}'])
     assert.equal(checkPolicy(text)[0]?.tone, "bad");
 });

@@ -35,7 +35,7 @@ async function halfway(page: Page, line: Line, fault: "cut" | "hold", path = lar
   const first = page.waitForEvent("requestfinished", (request) => request.url().endsWith("partNumber=1"));
   await Promise.all([first, choose(page, [path])]);
   if (fault === "hold") await eventually(() => assert.equal(line.held.length, 1));
-  else await see(page, "The upload resumes by itself");
+  else await see(page, "The upload will resume automatically");
 }
 
 test("files and folders are uploaded by button and by dropping, over plain HTTP", async () => {
@@ -132,7 +132,7 @@ test("an upload resumes after a lost connection, on another page too", async () 
     await halfway(page, line, "cut");
     line.fault = () => "cut";
     await follow(page, "Settings");
-    await see(page.locator("main"), "The store does not answer");
+    await see(page.locator("main"), "Cannot connect to the gateway");
     await screenshot(page, "upload-lost");
     line.release();
     await see(page, "1 file uploaded");
@@ -205,7 +205,7 @@ test("cancelling after a completion without an answer tells whether the object w
         return "lose the answer";
       };
       await choose(page, [large]);
-      await see(page, "The upload resumes by itself");
+      await see(page, "The upload will resume automatically");
       await press(page, "Cancel large");
       await see(page, told);
       assert.deepEqual(await keysOf(store, "late"), keys);

@@ -1,11 +1,11 @@
-// Accounts, for the store's root.
+// Account management. Only the root user has access.
 
 import { useState } from "preact/hooks";
 import { admin } from "../api/client";
 import type { Account, NewAccount, NewRootKey } from "../api-types";
 import { useLoad } from "../hooks";
 import { Badge, Button, type Column, Confirm, FormDialog, Name, TextField } from "../ui";
-import { drawKeys, type KeyPair } from "./admin";
+import { generateKeys, type KeyPair } from "./admin";
 import { ListPage } from "./ListPage";
 import { SecretDialog } from "./SecretDialog";
 
@@ -20,11 +20,11 @@ const COLUMNS: Column<Account>[] = [
         <strong>
           <Name value={name} />
         </strong>{" "}
-        {account === FIRST_ACCOUNT && <Badge tone="info">Yours</Badge>}
+        {account === FIRST_ACCOUNT && <Badge tone="info">Your account</Badge>}
       </>
     ),
   },
-  { title: "Number", cell: ({ account }) => <code class="nowrap">{account}</code> },
+  { title: "Account ID", cell: ({ account }) => <code class="nowrap">{account}</code> },
   { title: "Email", cell: ({ email }) => <Name value={email ?? "–"} /> },
 ];
 
@@ -38,9 +38,9 @@ export function AccountsPage() {
     path: "accounts" | "accounts/key",
     fields: WithoutKeys<NewAccount> | WithoutKeys<NewRootKey>,
   ) => {
-    const drawn = drawKeys();
-    await admin(method, path, { body: { ...fields, ...drawn } }).finally(accounts.reload);
-    setKeys(drawn);
+    const generated = generateKeys();
+    await admin(method, path, { body: { ...fields, ...generated } }).finally(accounts.reload);
+    setKeys(generated);
   };
   const actions = (row: Account) =>
     row.account !== FIRST_ACCOUNT && (
@@ -59,7 +59,7 @@ export function AccountsPage() {
         list="accounts"
         resource={accounts}
         columns={[...COLUMNS, { title: "Actions", kind: "actions", cell: actions }]}
-        words={({ account, name, email }) => [account, name, email].join(" ")}
+        searchText={({ account, name, email }) => [account, name, email].join(" ")}
         onCreate={() => setOpen({ dialog: "create" })}
       />
       {open?.dialog === "create" && (
@@ -76,7 +76,9 @@ export function AccountsPage() {
           onSubmit={() => sendWithKeys("PUT", "accounts/key", { account: open.account })}
           onClose={close}
         >
-          <p>All keys of the account's root stop working. Its users keep theirs.</p>
+          <p>
+            All access keys of the account's root user stop working. The keys of other users are not affected.
+          </p>
         </Confirm>
       )}
       {open?.dialog === "delete" && (
@@ -87,13 +89,13 @@ export function AccountsPage() {
             </>
           }
           action="Delete"
-          typed="delete"
+          confirmText="delete"
           onClose={close}
           onSubmit={() =>
             admin("DELETE", "accounts", { query: { account: open.account } }).finally(accounts.reload)
           }
         >
-          <p>Its users, groups, roles and policies are deleted with it. It must have no buckets.</p>
+          <p>This also deletes the account's users, groups, roles and policies. Delete its buckets first.</p>
         </Confirm>
       )}
       {keys && !open && <SecretDialog keys={keys} onClose={() => setKeys(undefined)} />}
@@ -120,7 +122,7 @@ function CreateAccount({
       <TextField label="Name" required value={name} onChange={setName} />
       <TextField
         label="Email"
-        hint="Optional. Access control lists can name the account by it."
+        hint="Optional. ACL grants can identify the account by this address."
         inputMode="email"
         value={email}
         onChange={setEmail}

@@ -1,4 +1,4 @@
-// The policy that the store's root gives a user, as `ullage admin user policy` does.
+// The base access policy that the root user assigns to a user. It is the same as `ullage admin user policy`.
 
 import { useState } from "preact/hooks";
 import { requireUnchanged } from "../api/unchanged";
@@ -7,25 +7,26 @@ import { PolicyEditor } from "../policy/PolicyEditor";
 import { Button, Card, CopyBlock, FormDialog, Loaded, SelectField, toast } from "../ui";
 import { BASE_ACCESS, type BaseAccess, getBaseAccess, setBaseAccess } from "./admin";
 
-const ABOUT = "What the user may do in S3, before groups and other policies add or deny anything.";
+const DESCRIPTION =
+  "The user's default S3 permissions. Groups and other policies can allow more or deny some of them.";
 
 export function BaseAccessCard({ user }: { user: string }) {
   const access = useLoad(() => getBaseAccess(user), [user]);
   const [draft, setDraft] = useState<BaseAccess>();
-  const [began, setBegan] = useState<BaseAccess>();
+  const [original, setOriginal] = useState<BaseAccess>();
   const edit = () => {
-    setBegan(access.data);
+    setOriginal(access.data);
     setDraft(access.data);
   };
   const save = async (changed: BaseAccess) => {
-    requireUnchanged("the base access", began, await getBaseAccess(user));
+    requireUnchanged("the base access", original, await getBaseAccess(user));
     await setBaseAccess(user, changed);
     toast("Base access saved.");
   };
   return (
     <Card
       title="Base access"
-      description={ABOUT}
+      description={DESCRIPTION}
       actions={
         access.data && (
           <Button small onClick={edit}>
@@ -65,7 +66,7 @@ export function BaseAccessFields({
     <>
       <SelectField
         label="Base access"
-        hint={ABOUT}
+        hint={DESCRIPTION}
         value={value.kind}
         options={Object.entries(BASE_ACCESS) as [BaseAccess["kind"], string][]}
         onChange={(kind) => onChange({ ...value, kind })}

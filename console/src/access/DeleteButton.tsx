@@ -1,4 +1,4 @@
-// Deletes what a page shows, after a second look, and goes back to its list.
+// Deletes the current page's resource after confirmation, then returns to its list.
 
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
@@ -7,7 +7,7 @@ import { Button, Confirm, Name, toast } from "../ui";
 import { listHref } from "./links";
 
 export function DeleteButton(props: {
-  what: string;
+  resourceType: string;
   name: string;
   list: string;
   onDelete: () => Promise<void>;
@@ -26,7 +26,7 @@ export function DeleteButton(props: {
   return (
     <>
       <Button icon="trash" onClick={() => setOpen(true)}>
-        Delete {props.what}
+        Delete {props.resourceType}
       </Button>
       {open && (
         <Confirm

@@ -1,11 +1,9 @@
-// One group: members and policies.
-
 import { iam } from "../api/client";
 import { text } from "../api/xml";
 import { useLoad } from "../hooks";
 import { Loaded, PageHeader } from "../ui";
 import { DeleteButton } from "./DeleteButton";
-import { HeldPoliciesCard } from "./HeldPoliciesCard";
+import { IdentityPoliciesCard } from "./IdentityPoliciesCard";
 import { deleteGroup } from "./iam";
 import { listHref } from "./links";
 import { MembershipCard } from "./MembershipCard";
@@ -23,9 +21,9 @@ export function GroupPage({ name }: { name: string }) {
         description={arn.data && <code>{arn.data}</code>}
       >
         {arn.data && (
-          <DeleteButton what="group" name={name} list="groups" onDelete={() => deleteGroup(name)}>
-            Its members stay users, without what the group allows or denies them. Its inline policies are
-            deleted.
+          <DeleteButton resourceType="group" name={name} list="groups" onDelete={() => deleteGroup(name)}>
+            The group's inline policies are deleted. Its members are not deleted, but the group's policies no
+            longer apply to them.
           </DeleteButton>
         )}
       </PageHeader>
@@ -33,7 +31,7 @@ export function GroupPage({ name }: { name: string }) {
         {() => (
           <>
             <MembershipCard kind="Group" name={name} />
-            <HeldPoliciesCard kind="Group" name={name} />
+            <IdentityPoliciesCard kind="Group" name={name} />
           </>
         )}
       </Loaded>

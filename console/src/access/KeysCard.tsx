@@ -1,5 +1,3 @@
-// Access keys: making, deactivating and deleting them.
-
 import { useState } from "preact/hooks";
 import { admin, iam } from "../api/client";
 import { useSession } from "../api/session";
@@ -22,49 +20,49 @@ import { type KeyPair, listStoreUsers } from "./admin";
 import { type AccessKey, listKeys } from "./iam";
 import { SecretDialog } from "./SecretDialog";
 
-/** IAM's quota for a user. */
-const MOST_KEYS = 2;
-const NO_KEYS = <p class="muted">No keys: this user cannot sign in or make requests.</p>;
+/** The IAM quota per user. */
+const KEYS_MAX = 2;
+const NO_KEYS = <p class="muted">No access keys. This user cannot sign in or make requests.</p>;
 const COLUMNS: Column<AccessKey>[] = [
   { title: "Access key", cell: ({ id }) => <KeyId id={id} /> },
   {
-    title: "State",
+    title: "Status",
     cell: ({ active }) => (active ? <Badge tone="good">Active</Badge> : <Badge>Inactive</Badge>),
   },
-  // Keys that the admin API made have no date, which IAM tells as 1970.
-  { title: "Created", cell: ({ created }) => (Date.parse(created) ? formatDate(created) : "With the user") },
+  // Keys created through the admin API have no creation date, so IAM reports 1970.
+  { title: "Created", cell: ({ created }) => (Date.parse(created) ? formatDate(created) : "Unknown") },
 ];
 
-interface Ending {
+interface Revocation {
   id: string;
   verb: "Delete" | "Deactivate";
 }
 
-/** The keys of a user of the caller's account; without `user`, the caller's own. */
+/** The keys of a user in the same account, or of the signed-in user if `user` is omitted. */
 export function KeysCard({ user }: { user?: string }) {
   const keys = useLoad(() => listKeys(user), [user]);
-  const [made, setMade] = useState<KeyPair>();
-  const [ending, setEnding] = useState<Ending>();
+  const [newKeys, setNewKeys] = useState<KeyPair>();
+  const [revoking, setRevoking] = useState<Revocation>();
   const { busy, error, run } = useAction();
   const call = (action: string, id?: string, status?: string) =>
     iam(action, { UserName: user, AccessKeyId: id, Status: status }).finally(keys.reload);
   const create = async () => {
     const key = await call("CreateAccessKey");
-    setMade({
+    setNewKeys({
       access_key: text(key, "AccessKey/AccessKeyId"),
       secret_key: text(key, "AccessKey/SecretAccessKey"),
     });
   };
-  const end = ({ id, verb }: Ending) =>
+  const revoke = ({ id, verb }: Revocation) =>
     verb === "Delete" ? call("DeleteAccessKey", id) : call("UpdateAccessKey", id, "Inactive");
   const toggle = ({ id, active }: AccessKey) =>
-    active ? setEnding({ id, verb: "Deactivate" }) : run(() => call("UpdateAccessKey", id, "Active"));
+    active ? setRevoking({ id, verb: "Deactivate" }) : run(() => call("UpdateAccessKey", id, "Active"));
   const actions = (key: AccessKey) => (
     <>
       <Button small onClick={() => toggle(key)}>
         {key.active ? "Deactivate" : "Activate"}
       </Button>
-      <Button small label={`Delete ${key.id}`} onClick={() => setEnding({ id: key.id, verb: "Delete" })}>
+      <Button small label={`Delete ${key.id}`} onClick={() => setRevoking({ id: key.id, verb: "Delete" })}>
         Delete
       </Button>
     </>
@@ -72,10 +70,10 @@ export function KeysCard({ user }: { user?: string }) {
   return (
     <Card
       title="Access keys"
-      description="Up to two. To rotate a key, create a second one, move the clients to it, then delete the first."
+      description="A user can have two keys. To rotate a key, create a second one, update your clients, then delete the first."
       actions={
         keys.data && (
-          <Button small busy={busy} disabled={keys.data.length >= MOST_KEYS} onClick={() => run(create)}>
+          <Button small busy={busy} disabled={keys.data.length >= KEYS_MAX} onClick={() => run(create)}>
             Create key
           </Button>
         )
@@ -93,19 +91,25 @@ export function KeysCard({ user }: { user?: string }) {
           />
         )}
       </Loaded>
-      {made && <SecretDialog keys={made} onClose={() => setMade(undefined)} />}
-      {ending && <EndKey {...ending} onSubmit={() => end(ending)} onClose={() => setEnding(undefined)} />}
+      {newKeys && <SecretDialog keys={newKeys} onClose={() => setNewKeys(undefined)} />}
+      {revoking && (
+        <RevokeKeyDialog
+          {...revoking}
+          onSubmit={() => revoke(revoking)}
+          onClose={() => setRevoking(undefined)}
+        />
+      )}
     </Card>
   );
 }
 
-/** The keys of a user whom the store's root cannot reach by IAM. They can only be deleted. */
+/** The keys of a user that the root user cannot manage through IAM. They can only be deleted. */
 export function StoreKeysCard({ user }: { user: string }) {
   const keys = useLoad(
     async () => (await listStoreUsers()).find(({ name }) => name === user)?.keys ?? [],
     [user],
   );
-  const [ending, setEnding] = useState<string>();
+  const [revoking, setRevoking] = useState<string>();
   return (
     <Card title="Access keys">
       <Loaded resource={keys}>
@@ -121,7 +125,7 @@ export function StoreKeysCard({ user }: { user: string }) {
                 title: "Actions",
                 kind: "actions",
                 cell: (id) => (
-                  <Button small label={`Delete ${id}`} onClick={() => setEnding(id)}>
+                  <Button small label={`Delete ${id}`} onClick={() => setRevoking(id)}>
                     Delete
                   </Button>
                 ),
@@ -130,12 +134,12 @@ export function StoreKeysCard({ user }: { user: string }) {
           />
         )}
       </Loaded>
-      {ending && (
-        <EndKey
-          id={ending}
+      {revoking && (
+        <RevokeKeyDialog
+          id={revoking}
           verb="Delete"
-          onSubmit={() => admin("DELETE", `keys/${encodeURIComponent(ending)}`).finally(keys.reload)}
-          onClose={() => setEnding(undefined)}
+          onSubmit={() => admin("DELETE", `keys/${encodeURIComponent(revoking)}`).finally(keys.reload)}
+          onClose={() => setRevoking(undefined)}
         />
       )}
     </Card>
@@ -152,13 +156,17 @@ function KeyId({ id }: { id: string }) {
   );
 }
 
-function EndKey({ id, verb, ...dialog }: Ending & { onSubmit: () => unknown; onClose: () => void }) {
+function RevokeKeyDialog({
+  id,
+  verb,
+  ...dialog
+}: Revocation & { onSubmit: () => unknown; onClose: () => void }) {
   const session = useSession();
   return (
     <Confirm title={`${verb} this key?`} action={verb} {...dialog}>
       <p>
         Clients and shared links that use <code>{id}</code> stop working{" "}
-        {verb === "Delete" ? "for good" : "until it is activated again"}.
+        {verb === "Delete" ? "permanently" : "until it is activated again"}.
       </p>
       {id === session.access_key && (
         <Notice tone="warn">

@@ -1,4 +1,4 @@
-// What the lists of users, groups, policies and accounts have in common.
+// The shared layout of the user, group, policy and account lists.
 
 import { useState } from "preact/hooks";
 import { useSession } from "../api/session";
@@ -7,17 +7,26 @@ import { Button, Card, type Column, Empty, Loaded, PageHeader, SearchField, Tabl
 import { listHref } from "./links";
 
 const LISTS = {
-  users: { title: "Users", one: "user", about: "Give each person and program a user with keys of its own." },
-  groups: { title: "Groups", one: "group", about: "A group gives its policies to all of its members." },
+  users: {
+    title: "Users",
+    singular: "user",
+    description: "Create a separate user and access key for each person or application.",
+  },
+  groups: {
+    title: "Groups",
+    singular: "group",
+    description: "A group's policies apply to all of its members.",
+  },
   policies: {
     title: "Policies",
-    one: "policy",
-    about: "Write a policy once, and attach it to users and groups.",
+    singular: "policy",
+    description: "Managed policies can be attached to any number of users and groups.",
   },
   accounts: {
     title: "Accounts",
-    one: "account",
-    about: "An account owns its buckets and manages its own users. All accounts share the store's room.",
+    singular: "account",
+    description:
+      "An account owns its buckets and manages its own users. All accounts share the same storage capacity.",
   },
 };
 
@@ -25,32 +34,32 @@ interface Props<T> {
   list: keyof typeof LISTS;
   resource: Resource<T[]>;
   columns: Column<T>[];
-  /** The text that the filter searches; no two rows have the same. */
-  words: (row: T) => string;
+  /** Returns the text that the filter searches. It is also the row key, so it must be unique. */
+  searchText: (row: T) => string;
   onCreate: () => void;
 }
 
-export function ListPage<T>({ list, resource, columns, words, onCreate }: Props<T>) {
+export function ListPage<T>({ list, resource, columns, searchText, onCreate }: Props<T>) {
   const { root } = useSession();
   const [filter, setFilter] = useState("");
-  const { title, one, about } = LISTS[list];
+  const { title, singular, description } = LISTS[list];
   const tabs = Object.entries(LISTS)
     .filter(([name]) => root || name !== "accounts")
     .map(([name, tab]) => ({ label: tab.title, href: listHref(name), current: name === list }));
-  const matches = (row: T) => words(row).toLowerCase().includes(filter.trim().toLowerCase());
+  const matches = (row: T) => searchText(row).toLowerCase().includes(filter.trim().toLowerCase());
   return (
     <>
-      <PageHeader title="Access" description="Who may use the store, and for what.">
+      <PageHeader title="Access" description="Manage users and their permissions.">
         {resource.data && (
           <Button kind="primary" icon="plus" onClick={onCreate}>
-            Create {one}
+            Create {singular}
           </Button>
         )}
       </PageHeader>
       <Tabs label="Access" tabs={tabs} />
       <Card
         title={title}
-        description={about}
+        description={description}
         actions={
           !!resource.data?.length && (
             <SearchField label={`Filter ${list}`} value={filter} onChange={setFilter} />
@@ -64,10 +73,10 @@ export function ListPage<T>({ list, resource, columns, words, onCreate }: Props<
               label={title}
               columns={columns}
               rows={rows.filter(matches)}
-              rowKey={words}
+              rowKey={searchText}
               empty={
                 rows.length ? (
-                  <Empty icon="search" title={`No ${one} matches the filter`} />
+                  <Empty icon="search" title={`No ${singular} matches the filter`} />
                 ) : (
                   <Empty icon="user" title={`No ${list} yet`} />
                 )

@@ -1,25 +1,27 @@
-// A user's groups, or a group's members.
+// Shows a user's groups or a group's members.
 
 import { useState } from "preact/hooks";
 import { iam } from "../api/client";
 import { useLoad } from "../hooks";
 import { Button, Card, Confirm, Loaded, Name, Table, visibleName } from "../ui";
-import { ChooseDialog } from "./ChooseDialog";
-import { listGroups, listUsers, named } from "./iam";
-import { HolderLink } from "./links";
+import { listGroups, listUsers, nameParameter } from "./iam";
+import { IdentityLink } from "./links";
+import { SelectDialog } from "./SelectDialog";
 
-const SIDES = {
-  User: { title: "Groups", other: "Group", list: listGroups, add: "Add to group", none: "In no group." },
+const VIEWS = {
+  User: { title: "Groups", other: "Group", list: listGroups, add: "Add to group", none: "No groups." },
   Group: { title: "Members", other: "User", list: listUsers, add: "Add member", none: "No members." },
 } as const;
 
-export function MembershipCard(holder: { kind: "User" | "Group"; name: string }) {
-  const { title, other, list, add, none } = SIDES[holder.kind];
-  const names = useLoad(() => list(holder.name), [holder.name]);
+export function MembershipCard(identity: { kind: "User" | "Group"; name: string }) {
+  const { title, other, list, add, none } = VIEWS[identity.kind];
+  const names = useLoad(() => list(identity.name), [identity.name]);
   const [adding, setAdding] = useState(false);
   const [removing, setRemoving] = useState<string>();
   const change = (action: string, name: string) =>
-    iam(action, { ...named(holder), ...named({ kind: other, name }) }).finally(names.reload);
+    iam(action, { ...nameParameter(identity), ...nameParameter({ kind: other, name }) }).finally(
+      names.reload,
+    );
   return (
     <Card
       title={title}
@@ -39,7 +41,7 @@ export function MembershipCard(holder: { kind: "User" | "Group"; name: string })
             rowKey={(name) => name}
             empty={<p class="muted">{none}</p>}
             columns={[
-              { title: "Name", cell: (name) => <HolderLink kind={other} name={name} /> },
+              { title: "Name", cell: (name) => <IdentityLink kind={other} name={name} /> },
               {
                 title: "Actions",
                 kind: "actions",
@@ -54,7 +56,7 @@ export function MembershipCard(holder: { kind: "User" | "Group"; name: string })
         )}
       </Loaded>
       {adding && (
-        <ChooseDialog
+        <SelectDialog
           title={add}
           label={other}
           action="Add"
@@ -78,7 +80,7 @@ export function MembershipCard(holder: { kind: "User" | "Group"; name: string })
           onSubmit={() => change("RemoveUserFromGroup", removing)}
           onClose={() => setRemoving(undefined)}
         >
-          <p>The user leaves the group, and the group's policies no longer apply to it.</p>
+          <p>The user is removed from the group and is no longer subject to its policies.</p>
         </Confirm>
       )}
     </Card>

@@ -1,4 +1,4 @@
-// The managed policies of the caller's account.
+// Lists the managed policies of the signed-in user's account.
 
 import { useState } from "preact/hooks";
 import { iam } from "../api/client";
@@ -12,7 +12,7 @@ import { NEW_POLICY, PolicyDialog, type PolicyDraft } from "./PolicyDialog";
 
 const COLUMNS: Column<ManagedPolicy>[] = [
   { title: "Name", cell: ({ name, arn }) => <a href={policyHref(arn)}>{name}</a> },
-  { title: "Kind", cell: ({ builtIn }) => (builtIn ? "Built in" : "Custom") },
+  { title: "Type", cell: ({ builtIn }) => (builtIn ? "Built in" : "Custom") },
   { title: "Used by", kind: "number", cell: ({ uses }) => formatCount(uses) },
 ];
 
@@ -27,7 +27,7 @@ export function PoliciesPage() {
         list="policies"
         resource={policies}
         columns={COLUMNS}
-        words={({ name, builtIn }) => `${name} ${builtIn ? "built in" : "custom"}`}
+        searchText={({ name, builtIn }) => `${name} ${builtIn ? "built in" : "custom"}`}
         onCreate={() => setCreating(true)}
       />
       {creating && <PolicyDialog draft={NEW_POLICY} onSave={create} onClose={() => setCreating(false)} />}

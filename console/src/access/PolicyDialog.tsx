@@ -1,4 +1,4 @@
-// Writing or changing a policy of IAM.
+// Creates or edits an IAM policy.
 
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
@@ -6,7 +6,7 @@ import { indentPolicy, PolicyEditor } from "../policy/PolicyEditor";
 import { FormDialog, TextField, toast } from "../ui";
 import { NAME_HINT } from "./iam";
 
-/** A new policy has no name yet. */
+/** `name` is empty for a new policy. */
 export interface PolicyDraft {
   name: string;
   document: string;

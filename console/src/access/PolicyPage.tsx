@@ -1,4 +1,4 @@
-// One managed policy: its document, its versions, and who has it.
+// Shows a managed policy's document, its versions and the identities that use it.
 
 import { useState } from "preact/hooks";
 import { iam } from "../api/client";
@@ -23,17 +23,17 @@ import { DeleteButton } from "./DeleteButton";
 import {
   deletePolicy,
   getPolicy,
-  listHolders,
+  listPolicyIdentities,
   listVersions,
   type PolicyVersion,
   versionDocument,
 } from "./iam";
-import { HolderLink, listHref } from "./links";
+import { IdentityLink, listHref } from "./links";
 import { PolicyDialog } from "./PolicyDialog";
 
-/** IAM's quotas for a policy; characters are counted without white space. */
-const MOST_VERSIONS = 5;
-const MOST_CHARACTERS = 6144;
+/** IAM quotas per policy. The character count excludes whitespace. */
+const VERSIONS_MAX = 5;
+const CHARACTERS_MAX = 6144;
 
 export function PolicyPage({ arn }: { arn: string }) {
   const policy = useLoad(() => load(arn), [arn]);
@@ -52,8 +52,13 @@ export function PolicyPage({ arn }: { arn: string }) {
       >
         {policy.data?.builtIn === false && (
           <>
-            <DeleteButton what="policy" name={name} list="policies" onDelete={() => deletePolicy(arn)}>
-              The policy is deleted with all its versions.
+            <DeleteButton
+              resourceType="policy"
+              name={name}
+              list="policies"
+              onDelete={() => deletePolicy(arn)}
+            >
+              The policy and all its versions are permanently deleted.
             </DeleteButton>
             <Button kind="primary" icon="edit" onClick={() => setEditing(policy.data?.document)}>
               Edit policy
@@ -64,10 +69,13 @@ export function PolicyPage({ arn }: { arn: string }) {
       <Loaded resource={policy}>
         {({ document, description, versions, builtIn, oldest }) => (
           <>
-            <Card title="Document" description={builtIn ? "Built in: it cannot be changed." : description}>
+            <Card
+              title="Document"
+              description={builtIn ? "Built-in policies cannot be edited." : description}
+            >
               <CopyBlock text={indentPolicy(document)} label="Copy policy" />
             </Card>
-            <HoldersCard arn={arn} />
+            <IdentitiesCard arn={arn} />
             {versions.length > 1 && <VersionsCard arn={arn} versions={versions} onChange={policy.reload} />}
             {editing && (
               <PolicyDialog
@@ -77,7 +85,7 @@ export function PolicyPage({ arn }: { arn: string }) {
               >
                 {oldest && (
                   <Notice>
-                    A policy keeps {MOST_VERSIONS} versions. Saving deletes {oldest.id}.
+                    A policy can have up to {VERSIONS_MAX} versions. Saving deletes {oldest.id}.
                   </Notice>
                 )}
               </PolicyDialog>
@@ -89,20 +97,20 @@ export function PolicyPage({ arn }: { arn: string }) {
   );
 }
 
-function HoldersCard({ arn }: { arn: string }) {
-  const holders = useLoad(() => listHolders(arn), [arn]);
+function IdentitiesCard({ arn }: { arn: string }) {
+  const identities = useLoad(() => listPolicyIdentities(arn), [arn]);
   return (
     <Card title="Used by">
-      <Loaded resource={holders}>
+      <Loaded resource={identities}>
         {(rows) => (
           <Table
             label="Used by"
             rows={rows}
             rowKey={({ kind, name }) => kind + name}
-            empty={<p class="muted">Nobody. Attach it on the page of a user or group.</p>}
+            empty={<p class="muted">Not in use. Attach it from a user's or group's page.</p>}
             columns={[
-              { title: "Name", cell: (holder) => <HolderLink {...holder} /> },
-              { title: "Kind", cell: ({ kind }) => kind },
+              { title: "Name", cell: (identity) => <IdentityLink {...identity} /> },
+              { title: "Type", cell: ({ kind }) => kind },
             ]}
           />
         )}
@@ -120,9 +128,9 @@ function VersionsCard({
   versions: PolicyVersion[];
   onChange: () => void;
 }) {
-  const [shown, setShown] = useState<{ id: string; document: string }>();
+  const [viewed, setViewed] = useState<{ id: string; document: string }>();
   const show = (id: string) =>
-    versionDocument(arn, id).then((document) => setShown({ id, document }), toastError);
+    versionDocument(arn, id).then((document) => setViewed({ id, document }), toastError);
   return (
     <Card title="Versions">
       <Table
@@ -151,17 +159,17 @@ function VersionsCard({
           },
         ]}
       />
-      {shown && (
+      {viewed && (
         <FormDialog
           wide
-          title={`Version ${shown.id}`}
+          title={`Version ${viewed.id}`}
           action="Restore"
-          onClose={() => setShown(undefined)}
+          onClose={() => setViewed(undefined)}
           onSubmit={() =>
-            iam("SetDefaultPolicyVersion", { PolicyArn: arn, VersionId: shown.id }).finally(onChange)
+            iam("SetDefaultPolicyVersion", { PolicyArn: arn, VersionId: viewed.id }).finally(onChange)
           }
         >
-          <CopyBlock text={indentPolicy(shown.document)} label="Copy policy" />
+          <CopyBlock text={indentPolicy(viewed.document)} label="Copy policy" />
         </FormDialog>
       )}
     </Card>
@@ -171,11 +179,11 @@ function VersionsCard({
 async function load(arn: string) {
   const [policy, versions] = await Promise.all([getPolicy(arn), listVersions(arn)]);
   const document = await versionDocument(arn, versions.find(({ current }) => current)?.id);
-  const oldest = versions.length >= MOST_VERSIONS ? versions.findLast(({ current }) => !current) : undefined;
+  const oldest = versions.length >= VERSIONS_MAX ? versions.findLast(({ current }) => !current) : undefined;
   return { ...policy, versions, document, oldest };
 }
 
-/** `oldest` makes way only once the store has found no fault with the document. */
+/** Deletes `oldest` only after the server has validated the document and reported that the version limit is reached. */
 async function addVersion(arn: string, document: string, oldest?: PolicyVersion): Promise<void> {
   try {
     await iam("CreatePolicyVersion", { PolicyArn: arn, PolicyDocument: document, SetAsDefault: true });
@@ -183,7 +191,7 @@ async function addVersion(arn: string, document: string, oldest?: PolicyVersion)
     const isFull =
       error instanceof ApiError &&
       error.code === "LimitExceeded" &&
-      document.replace(/\s/g, "").length <= MOST_CHARACTERS;
+      document.replace(/\s/g, "").length <= CHARACTERS_MAX;
     if (!oldest || !isFull) throw error;
     await iam("DeletePolicyVersion", { PolicyArn: arn, VersionId: oldest.id });
     await addVersion(arn, document);

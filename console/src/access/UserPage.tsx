@@ -1,15 +1,13 @@
-// One user: keys, rights and groups.
-
 import { iam } from "../api/client";
 import { ApiError } from "../api/http";
 import { useSession } from "../api/session";
 import { text } from "../api/xml";
 import { useLoad } from "../hooks";
 import { Loaded, Name, Notice, PageHeader } from "../ui";
-import { isAccountRoot, isOfOtherAccount } from "./admin";
+import { isAccountRoot, isInOtherAccount } from "./admin";
 import { BaseAccessCard } from "./BaseAccess";
 import { DeleteButton } from "./DeleteButton";
-import { HeldPoliciesCard } from "./HeldPoliciesCard";
+import { IdentityPoliciesCard } from "./IdentityPoliciesCard";
 import { deleteUser } from "./iam";
 import { KeysCard, StoreKeysCard } from "./KeysCard";
 import { listHref, policyHref } from "./links";
@@ -34,19 +32,19 @@ export function UserPage({ name }: { name: string }) {
       >
         {arn && (
           <DeleteButton
-            what="user"
+            resourceType="user"
             name={name}
             list="users"
             onDelete={() => deleteUser(name, session.access_key)}
           >
-            The user's keys stop working, and its inline policies are deleted. Buckets and objects stay.
+            The user's access keys and inline policies are deleted. Buckets and objects are not affected.
           </DeleteButton>
         )}
       </PageHeader>
       <Loaded resource={user}>
-        {({ boundary, beyondIam }) => (
+        {({ boundary, iamUnavailable }) => (
           <>
-            {beyondIam && <Notice>{beyondIam}</Notice>}
+            {iamUnavailable && <Notice>{iamUnavailable}</Notice>}
             {boundary && (
               <Notice>
                 A <a href={policyHref(boundary)}>permissions boundary</a> limits what this user's policies
@@ -55,7 +53,7 @@ export function UserPage({ name }: { name: string }) {
             )}
             {arn ? <KeysCard user={name} /> : <StoreKeysCard user={name} />}
             {session.root && !isAccountRoot(name) && <BaseAccessCard user={name} />}
-            {arn && <HeldPoliciesCard kind="User" name={name} />}
+            {arn && <IdentityPoliciesCard kind="User" name={name} />}
             {arn && <MembershipCard kind="User" name={name} />}
           </>
         )}
@@ -64,21 +62,22 @@ export function UserPage({ name }: { name: string }) {
   );
 }
 
-/** What IAM knows of a user, or why only the admin API can tell. */
-async function describe(name: string): Promise<{ arn?: string; boundary?: string; beyondIam?: string }> {
-  if (isOfOtherAccount(name))
+/** Returns the user's IAM details, or a notice that explains why IAM cannot manage this user. */
+async function describe(name: string): Promise<{ arn?: string; boundary?: string; iamUnavailable?: string }> {
+  if (isInOtherAccount(name))
     return {
-      beyondIam: "This user belongs to another account. Sign in with that account's keys to manage the rest.",
+      iamUnavailable:
+        "This user belongs to another account. Sign in with that account's keys to manage the user's other settings.",
     };
   try {
-    const found = await iam("GetUser", { UserName: name });
+    const response = await iam("GetUser", { UserName: name });
     return {
-      arn: text(found, "User/Arn"),
-      boundary: text(found, "User/PermissionsBoundary/PermissionsBoundaryArn"),
+      arn: text(response, "User/Arn"),
+      boundary: text(response, "User/PermissionsBoundary/PermissionsBoundaryArn"),
     };
   } catch (error) {
-    // An upgrade is not finalized yet.
-    if (error instanceof ApiError && error.status === 501) return { beyondIam: error.message };
+    // IAM returns 501 until the cluster upgrade is finalized.
+    if (error instanceof ApiError && error.status === 501) return { iamUnavailable: error.message };
     throw error;
   }
 }

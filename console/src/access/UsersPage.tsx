@@ -1,4 +1,4 @@
-// The list of users: of the whole store for its root, of their own account for others.
+// The root user sees the users of all accounts. Other users see only those of their own account.
 
 import { useState } from "preact/hooks";
 import { useSession } from "../api/session";
@@ -14,22 +14,22 @@ import {
   type StoreUser,
 } from "./admin";
 import { BaseAccessFields } from "./BaseAccess";
-import { HoldersPage } from "./HoldersPage";
+import { IdentitiesPage } from "./IdentitiesPage";
 import { ListPage } from "./ListPage";
-import { HolderLink } from "./links";
+import { IdentityLink } from "./links";
 import { SecretDialog } from "./SecretDialog";
 
 const COLUMNS: Column<StoreUser>[] = [
-  { title: "Name", cell: ({ name }) => <HolderLink kind="User" name={name} /> },
+  { title: "Name", cell: ({ name }) => <IdentityLink kind="User" name={name} /> },
   {
     title: "Base access",
-    cell: ({ name, policy }) => (isAccountRoot(name) ? "Everything in its account" : BASE_ACCESS[policy]),
+    cell: ({ name, policy }) => (isAccountRoot(name) ? "Full access to its account" : BASE_ACCESS[policy]),
   },
   { title: "Access keys", cell: ({ keys }) => (keys.length ? <code>{keys.join(", ")}</code> : "None") },
 ];
 
 export function UsersPage() {
-  return useSession().root ? <StoreUsersPage /> : <HoldersPage kind="User" />;
+  return useSession().root ? <StoreUsersPage /> : <IdentitiesPage kind="User" />;
 }
 
 function StoreUsersPage() {
@@ -42,7 +42,7 @@ function StoreUsersPage() {
         list="users"
         resource={users}
         columns={COLUMNS}
-        words={(user) => [user.name, ...user.keys].join("\n")}
+        searchText={(user) => [user.name, ...user.keys].join("\n")}
         onCreate={() => setDraft({ name: "", access: { kind: "readonly", document: "" } })}
       />
       {draft && (

@@ -1,4 +1,4 @@
-// Users and keys by the admin API, which shows the store's root those of all accounts.
+// Manages users and keys through the admin API, which gives the root user access to all accounts.
 
 import { admin, request } from "../api/client";
 import type { UrlOf } from "../api/routes";
@@ -11,14 +11,14 @@ export const BASE_ACCESS = {
   document: "Custom policy",
 };
 
-/** What the admin API lets a user do in S3, beside what IAM grants. */
+/** The S3 permissions assigned through the admin API, in addition to those of IAM policies. */
 export interface BaseAccess {
   kind: keyof typeof BASE_ACCESS;
   document: string;
 }
 
 export interface StoreUser {
-  /** NUMBER/NAME in other accounts than the first. */
+  /** Has the form ACCOUNT_ID/NAME for users outside the first account. */
   name: string;
   policy: BaseAccess["kind"];
   keys: string[];
@@ -26,7 +26,7 @@ export interface StoreUser {
 
 export type KeyPair = Pick<NewUser, "access_key" | "secret_key">;
 
-export const isOfOtherAccount = (name: string) => /^\d{12}\//.test(name);
+export const isInOtherAccount = (name: string) => /^\d{12}\//.test(name);
 export const isAccountRoot = (name: string) => /^\d{12}\/root$/.test(name);
 
 export async function listStoreUsers(): Promise<StoreUser[]> {
@@ -37,7 +37,7 @@ export async function listStoreUsers(): Promise<StoreUser[]> {
   for (const key of keys) byId.get(key.user)?.keys.push(key.access_key);
   return [...byId.values()].sort(
     (a, b) =>
-      Number(isOfOtherAccount(a.name)) - Number(isOfOtherAccount(b.name)) || a.name.localeCompare(b.name),
+      Number(isInOtherAccount(a.name)) - Number(isInOtherAccount(b.name)) || a.name.localeCompare(b.name),
   );
 }
 
@@ -58,7 +58,7 @@ export async function setBaseAccess(user: string, access: BaseAccess): Promise<v
 }
 
 export async function createStoreUser(name: string, access: BaseAccess): Promise<KeyPair> {
-  const keys = drawKeys();
+  const keys = generateKeys();
   await request("api/v1/users" satisfies UrlOf<"POST /v1/users">, {
     method: "POST",
     body: withPolicy<NewUser>({ name, ...keys }, access),
@@ -66,8 +66,11 @@ export async function createStoreUser(name: string, access: BaseAccess): Promise
   return keys;
 }
 
-/** Random keys, as long as Amazon's: 80 and 160 bits. */
-export function drawKeys(): KeyPair {
+/**
+ * Generates an 80-bit access key and a 160-bit secret key, which have the same lengths in characters as those of
+ * AWS.
+ */
+export function generateKeys(): KeyPair {
   const hex = (bytes: number) =>
     Array.from(crypto.getRandomValues(new Uint8Array(bytes)), (byte) =>
       byte.toString(16).padStart(2, "0"),
@@ -75,7 +78,10 @@ export function drawKeys(): KeyPair {
   return { access_key: hex(10).toUpperCase(), secret_key: hex(20) };
 }
 
-/** A document travels as it was typed: parsed and written again, a field that stands twice would be lost unseen. */
+/**
+ * Builds the request body with the policy text verbatim. Parsing and re-serializing it would silently drop a
+ * duplicate field.
+ */
 function withPolicy<Body extends { policy: unknown }>(
   fields: Omit<Body, "policy">,
   { kind, document }: BaseAccess,

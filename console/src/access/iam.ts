@@ -1,17 +1,17 @@
-// What the pages ask of IAM, where that takes more than one call or some reading.
+// IAM operations that need several calls, pagination or response parsing.
 
 import { iam } from "../api/client";
 import type { Query } from "../api/http";
 import { child, children, text, textOf, type Xml } from "../api/xml";
 
-/** Who has policies; `kind` as it stands in the names of IAM's actions. */
-export interface Holder {
+/** A user, group or role. `kind` is spelled as in IAM action names. */
+export interface Identity {
   kind: "User" | "Group" | "Role";
   name: string;
 }
 
-/** A managed policy, or without `arn` one that is written inline. */
-export interface HeldPolicy {
+/** An attached managed policy, or an inline policy if `arn` is absent. */
+export interface IdentityPolicy {
   name: string;
   arn?: string;
 }
@@ -36,31 +36,31 @@ export interface PolicyVersion {
   created: string;
 }
 
-/** The inline policy as which IAM shows what the admin API gave a user. IAM cannot write it. */
+/** IAM shows a user's base access as a read-only inline policy with this name. */
 export const BASE_POLICY = "ullage-user-policy";
 export const NAME_HINT = "Letters, digits and _+=,.@-";
 
-export function named({ kind, name }: Holder): Query {
+export function nameParameter({ kind, name }: Identity): Query {
   return { [`${kind}Name`]: name };
 }
 
-/** The account's users, or the members of a group. */
+/** Lists the members of `group`, or all users of the account. */
 export async function listUsers(group?: string): Promise<string[]> {
-  return (await all(group ? "GetGroup" : "ListUsers", { GroupName: group }, "Users/member/UserName")).map(
+  return (await listAll(group ? "GetGroup" : "ListUsers", { GroupName: group }, "Users/member/UserName")).map(
     textOf,
   );
 }
 
-/** The account's groups, or those of a user. */
+/** Lists the groups of `user`, or all groups of the account. */
 export async function listGroups(user?: string): Promise<string[]> {
   return (
-    await all(user ? "ListGroupsForUser" : "ListGroups", { UserName: user }, "Groups/member/GroupName")
+    await listAll(user ? "ListGroupsForUser" : "ListGroups", { UserName: user }, "Groups/member/GroupName")
   ).map(textOf);
 }
 
-/** A user's keys, or the caller's own. */
+/** Lists the keys of `user`, or those of the signed-in user. */
 export async function listKeys(user?: string): Promise<AccessKey[]> {
-  return (await all("ListAccessKeys", { UserName: user }, "AccessKeyMetadata/member")).map((key) => ({
+  return (await listAll("ListAccessKeys", { UserName: user }, "AccessKeyMetadata/member")).map((key) => ({
     id: text(key, "AccessKeyId"),
     active: text(key, "Status") === "Active",
     created: text(key, "CreateDate"),
@@ -68,16 +68,16 @@ export async function listKeys(user?: string): Promise<AccessKey[]> {
 }
 
 export async function listPolicies(): Promise<ManagedPolicy[]> {
-  return (await all("ListPolicies", {}, "Policies/member")).map(managedPolicy);
+  return (await listAll("ListPolicies", {}, "Policies/member")).map(managedPolicy);
 }
 
 export async function getPolicy(arn: string): Promise<ManagedPolicy> {
   return managedPolicy(child(await iam("GetPolicy", { PolicyArn: arn }), "Policy"));
 }
 
-/** The newest first. */
+/** Returns the newest version first. */
 export async function listVersions(arn: string): Promise<PolicyVersion[]> {
-  return (await all("ListPolicyVersions", { PolicyArn: arn }, "Versions/member")).map((version) => ({
+  return (await listAll("ListPolicyVersions", { PolicyArn: arn }, "Versions/member")).map((version) => ({
     id: text(version, "VersionId"),
     current: text(version, "IsDefaultVersion") === "true",
     created: text(version, "CreateDate"),
@@ -90,25 +90,28 @@ export async function versionDocument(arn: string, version?: string): Promise<st
   );
 }
 
-export async function inlineDocument(holder: Holder, name: string): Promise<string> {
+export async function inlineDocument(identity: Identity, name: string): Promise<string> {
   return decodeURIComponent(
-    text(await iam(`Get${holder.kind}Policy`, { ...named(holder), PolicyName: name }), "PolicyDocument"),
+    text(
+      await iam(`Get${identity.kind}Policy`, { ...nameParameter(identity), PolicyName: name }),
+      "PolicyDocument",
+    ),
   );
 }
 
-export async function listHolders(arn: string): Promise<Holder[]> {
-  const found = await pages("ListEntitiesForPolicy", { PolicyArn: arn });
+export async function listPolicyIdentities(arn: string): Promise<Identity[]> {
+  const responses = await fetchPages("ListEntitiesForPolicy", { PolicyArn: arn });
   return (["Group", "User", "Role"] as const).flatMap((kind) =>
-    found
+    responses
       .flatMap((page) => children(page, `Policy${kind}s/member/${kind}Name`))
       .map((name) => ({ kind, name: textOf(name) })),
   );
 }
 
-export async function listHeldPolicies(holder: Holder): Promise<HeldPolicy[]> {
+export async function listIdentityPolicies(identity: Identity): Promise<IdentityPolicy[]> {
   const [attached, inline] = await Promise.all([
-    all(`ListAttached${holder.kind}Policies`, named(holder), "AttachedPolicies/member"),
-    all(`List${holder.kind}Policies`, named(holder), "PolicyNames/member"),
+    listAll(`ListAttached${identity.kind}Policies`, nameParameter(identity), "AttachedPolicies/member"),
+    listAll(`List${identity.kind}Policies`, nameParameter(identity), "PolicyNames/member"),
   ]);
   return [
     ...attached.map((policy) => ({ name: text(policy, "PolicyName"), arn: text(policy, "PolicyArn") })),
@@ -116,18 +119,21 @@ export async function listHeldPolicies(holder: Holder): Promise<HeldPolicy[]> {
   ];
 }
 
-export async function removePolicy(holder: Holder, { name, arn }: HeldPolicy): Promise<void> {
-  if (arn) await iam(`Detach${holder.kind}Policy`, { ...named(holder), PolicyArn: arn });
-  else await iam(`Delete${holder.kind}Policy`, { ...named(holder), PolicyName: name });
+export async function removePolicy(identity: Identity, { name, arn }: IdentityPolicy): Promise<void> {
+  if (arn) await iam(`Detach${identity.kind}Policy`, { ...nameParameter(identity), PolicyArn: arn });
+  else await iam(`Delete${identity.kind}Policy`, { ...nameParameter(identity), PolicyName: name });
 }
 
-/** IAM deletes only a user who has nothing left. The keys go first, since taking a policy away may lift a Deny. */
+/**
+ * IAM deletes only users without keys, groups and policies. Keys are deleted first, because removing a policy may
+ * lift a Deny.
+ */
 export async function deleteUser(name: string, ownKey: string): Promise<void> {
-  const user: Holder = { kind: "User", name };
+  const user: Identity = { kind: "User", name };
   const [keys, groups, policies] = await Promise.all([
     listKeys(name),
     listGroups(name),
-    listHeldPolicies(user),
+    listIdentityPolicies(user),
   ]);
   if (keys.some((key) => key.id === ownKey))
     throw new Error("You are signed in as this user. Ask another administrator to delete it.");
@@ -138,28 +144,28 @@ export async function deleteUser(name: string, ownKey: string): Promise<void> {
 }
 
 export async function deleteGroup(name: string): Promise<void> {
-  const group: Holder = { kind: "Group", name };
-  const [users, policies] = await Promise.all([listUsers(name), listHeldPolicies(group)]);
+  const group: Identity = { kind: "Group", name };
+  const [users, policies] = await Promise.all([listUsers(name), listIdentityPolicies(group)]);
   for (const user of users) await iam("RemoveUserFromGroup", { UserName: user, GroupName: name });
   for (const policy of policies) await removePolicy(group, policy);
   await iam("DeleteGroup", { GroupName: name });
 }
 
-/** Leaves a policy that is in use as it is, with all its versions. */
+/** Throws before deleting any version if the policy is in use. */
 export async function deletePolicy(arn: string): Promise<void> {
   if ((await getPolicy(arn)).uses)
-    throw new Error("This policy is in use. Remove it from all who have it first.");
+    throw new Error("This policy is in use. Detach it from all users, groups and roles first.");
   for (const version of await listVersions(arn)) {
     if (!version.current) await iam("DeletePolicyVersion", { PolicyArn: arn, VersionId: version.id });
   }
   await iam("DeletePolicy", { PolicyArn: arn });
 }
 
-/** Refuses a name that is in use, in any case, where the store would replace what has it. */
-export async function requireNewInline(holder: Holder, name: string): Promise<void> {
-  const held = await listHeldPolicies(holder);
-  if (held.some((policy) => !policy.arn && policy.name.toLowerCase() === name.toLowerCase())) {
-    throw new Error(`There is an inline policy “${name}” already. Edit it, or choose another name.`);
+/** Throws if an inline policy has this name, ignoring case. The server would overwrite it. */
+export async function requireNewInline(identity: Identity, name: string): Promise<void> {
+  const existing = await listIdentityPolicies(identity);
+  if (existing.some((policy) => !policy.arn && policy.name.toLowerCase() === name.toLowerCase())) {
+    throw new Error(`The inline policy “${name}” already exists. Edit it, or choose another name.`);
   }
 }
 
@@ -174,18 +180,18 @@ function managedPolicy(policy: Xml | undefined): ManagedPolicy {
   };
 }
 
-async function all(action: string, parameters: Query, path: string): Promise<Xml[]> {
-  return (await pages(action, parameters)).flatMap((page) => children(page, path));
+async function listAll(action: string, parameters: Query, path: string): Promise<Xml[]> {
+  return (await fetchPages(action, parameters)).flatMap((page) => children(page, path));
 }
 
-/** Every page of a listing. IAM's quotas bound their number. */
-async function pages(action: string, parameters: Query): Promise<(Xml | undefined)[]> {
-  const found = [];
+/** Fetches all pages of a listing. IAM quotas limit their number. */
+async function fetchPages(action: string, parameters: Query): Promise<(Xml | undefined)[]> {
+  const responses = [];
   let marker: string | undefined;
   do {
     const page = await iam(action, { ...parameters, Marker: marker });
-    found.push(page);
+    responses.push(page);
     marker = text(page, "Marker");
   } while (marker);
-  return found;
+  return responses;
 }

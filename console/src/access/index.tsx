@@ -1,9 +1,9 @@
-// The routes below #/access.
+// The routes under #/access.
 
 import { useRoute } from "../router";
 import { AccountsPage } from "./AccountsPage";
 import { GroupPage } from "./GroupPage";
-import { HoldersPage } from "./HoldersPage";
+import { IdentitiesPage } from "./IdentitiesPage";
 import { PoliciesPage } from "./PoliciesPage";
 import { PolicyPage } from "./PolicyPage";
 import { UserPage } from "./UserPage";
@@ -15,7 +15,7 @@ export function AccessPage() {
   if (path[1] === "user" && name) return <UserPage key={name} name={name} />;
   if (path[1] === "group" && name) return <GroupPage key={name} name={name} />;
   if (path[1] === "policy" && arn) return <PolicyPage key={arn} arn={arn} />;
-  if (path[1] === "groups") return <HoldersPage kind="Group" />;
+  if (path[1] === "groups") return <IdentitiesPage kind="Group" />;
   if (path[1] === "policies") return <PoliciesPage />;
   if (path[1] === "accounts") return <AccountsPage />;
   return <UsersPage />;

@@ -1,14 +1,14 @@
-// Where users, groups and policies have their pages. Names are parameters, since they may be anything.
+// Links to user, group and policy pages. Names go in query parameters because they can contain any character.
 
 import { href } from "../router";
 import { Name } from "../ui";
-import type { Holder } from "./iam";
+import type { Identity } from "./iam";
 
 export const listHref = (list: string) => href(["access", list]);
-export const holderHref = ({ kind, name }: Holder) => href(["access", kind.toLowerCase()], { name });
+export const identityHref = ({ kind, name }: Identity) => href(["access", kind.toLowerCase()], { name });
 export const policyHref = (arn: string) => href(["access", "policy"], { arn });
 
-export function HolderLink(holder: Holder) {
-  const name = <Name value={holder.name} />;
-  return holder.kind === "Role" ? name : <a href={holderHref(holder)}>{name}</a>;
+export function IdentityLink(identity: Identity) {
+  const name = <Name value={identity.name} />;
+  return identity.kind === "Role" ? name : <a href={identityHref(identity)}>{name}</a>;
 }

@@ -1,4 +1,4 @@
-// Calls of the admin API, S3 and IAM as the signed-in user. All throw ApiError.
+// Calls the admin API, S3 and IAM as the signed-in user. All functions throw ApiError on failure.
 
 import { errorOf, parseJson, type Query, queryString, send } from "./http";
 import type { KnownPath, OptionsOf, ResponseOf, UrlOf } from "./routes";
@@ -7,10 +7,10 @@ import { child, parseXml, type Xml } from "./xml";
 
 type Method = "GET" | "HEAD" | "POST" | "PUT" | "DELETE";
 
-/** Before each repetition of a read that was answered 503, as while metadata nodes elect a leader. */
-const BUSY_PAUSES_MS = [250, 750, 2000];
+/** Backoff delays for reads that return 503, for example during a leader election. */
+const RETRY_DELAYS_MS = [250, 750, 2000];
 
-/** The admin API: `admin("GET", "status")`. `path` follows /v1/, `body` is sent as JSON. */
+/** Calls the admin API, as in `admin("GET", "status")`. `path` is relative to /v1/, and `body` is sent as JSON. */
 export function admin<M extends Method, P extends string>(
   method: M,
   path: KnownPath<M, P>,
@@ -25,17 +25,20 @@ export async function admin(
   return parseJson((await response.text()) || "null");
 }
 
-/** The URL of an S3 request: `s3Url({ bucket, key, versionId })`. */
+/** Returns the URL of an S3 request, as in `s3Url({ bucket, key, versionId })`. */
 export function s3Url(query: Query): string {
   return `api/s3${queryString(query)}`;
 }
 
-/** S3: `s3("PUT", { bucket, versioning: "" }, { body })`. */
+/** Calls S3, as in `s3("PUT", { bucket, versioning: "" }, { body })`. */
 export function s3(method: Method, query: Query, init: RequestInit = {}): Promise<Response> {
   return request(s3Url(query), { ...init, method });
 }
 
-/** The root element of an S3 answer. Copies and completions may fail after their 200: that throws too. */
+/**
+ * Returns the root element of an S3 response. Also throws if a copy or a multipart completion fails after status
+ * 200.
+ */
 export async function s3Xml(method: Method, query: Query, init?: RequestInit): Promise<Xml> {
   const body = (await (await s3(method, query, init)).text()).trimStart();
   const root = parseXml(body);
@@ -43,7 +46,7 @@ export async function s3Xml(method: Method, query: Query, init?: RequestInit): P
   return root;
 }
 
-/** The result element of an IAM action, if it has one. */
+/** Calls an IAM action and returns its result element, if any. */
 export async function iam(
   action: string,
   parameters: Query = {},
@@ -58,7 +61,7 @@ export async function iam(
   return child(parseXml(await response.text()), `${action}Result`);
 }
 
-/** A presigned GET that lasts `seconds` (1 to 604800). */
+/** Returns a presigned GET URL that is valid for `seconds` (1 to 604800). */
 export async function presign(link: {
   bucket: string;
   key: string;
@@ -69,9 +72,9 @@ export async function presign(link: {
   return (await (await request("api/link", { method: "POST", ...json(link) })).json()).url;
 }
 
-/** Sends a request with the token. If the session has ended, waits for the next sign-in and sends it again. */
+/** Sends a request with the session token. If the session has expired, waits for the next sign-in and retries. */
 export async function request(url: string, init: RequestInit): Promise<Response> {
-  const pauses = init.method === "GET" || init.method === "HEAD" ? [...BUSY_PAUSES_MS] : [];
+  const delays = init.method === "GET" || init.method === "HEAD" ? [...RETRY_DELAYS_MS] : [];
   for (;;) {
     const token = await activeToken(init.signal);
     const headers = new Headers(init.headers);
@@ -85,12 +88,12 @@ export async function request(url: string, init: RequestInit): Promise<Response>
     }
     // The gateway has already waited for an election before it reports that there is no leader.
     const isFinal = url === ("api/v1/status" satisfies UrlOf<"GET /v1/status">) && error.findings.length > 0;
-    if (error.status === 503 && pauses.length && !isFinal) {
-      await new Promise((resolve) => setTimeout(resolve, pauses.shift()));
+    if (error.status === 503 && delays.length && !isFinal) {
+      await new Promise((resolve) => setTimeout(resolve, delays.shift()));
       continue;
     }
     if (error.code !== "InvalidToken") throw error;
-    // A sign-in in another tab replaces the cookie, and with it the token.
+    // Signing in from another tab replaces the cookie, which invalidates this tab's token.
     await checkSession();
     if (sessionState.value.session?.token === token) throw error;
   }

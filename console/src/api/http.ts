@@ -1,12 +1,12 @@
-// URLs, errors and the parsing of answers. Knows nothing of sessions.
+// Session-independent helpers for URLs, errors and response parsing.
 
 import type { ErrorBody, Finding } from "../api-types";
 import { child, parseXml, text } from "./xml";
 
-/** Parameters of a URL; undefined ones are left out. */
+/** Query parameters. Undefined values are omitted. */
 export type Query = Record<string, string | number | boolean | undefined>;
 
-/** A refusal or failure. `status` is 0 if no answer came. */
+/** A failed request. `status` is 0 if there was no response. */
 export class ApiError extends Error {
   constructor(
     readonly status: number,
@@ -19,7 +19,7 @@ export class ApiError extends Error {
   }
 }
 
-/** "?a=1&b=2", or "" without parameters. */
+/** Returns a string such as "?a=1&b=2", or "" if there are no parameters. */
 export function queryString(query: Query = {}): string {
   const pairs = Object.entries(query).flatMap(([name, value]) =>
     value === undefined ? [] : `${encodeURIComponent(name)}=${encodeURIComponent(value)}`,
@@ -27,17 +27,21 @@ export function queryString(query: Query = {}): string {
   return pairs.length ? `?${pairs.join("&")}` : "";
 }
 
-/** `fetch`, with a lost connection as an ApiError. */
+/** Calls `fetch` and converts network failures to ApiError. */
 export async function send(url: string, init: RequestInit = {}): Promise<Response> {
   try {
     return await fetch(url, { cache: "no-store", ...init });
   } catch (error) {
     if (init.signal?.aborted) throw error;
-    throw new ApiError(0, "Unreachable", "The store does not answer. Check the connection and the gateway.");
+    throw new ApiError(
+      0,
+      "Unreachable",
+      "Cannot connect to the gateway. Check your network connection and that the gateway is running.",
+    );
   }
 }
 
-/** The error that a body tells of: the admin API's JSON, the XML of S3 and IAM, or a proxy's page. */
+/** Parses an error body, which can be admin API JSON, S3 or IAM XML, or a proxy's error page. */
 export function errorOf(status: number, body: string): ApiError {
   try {
     const xml = body.startsWith("{") ? undefined : parseXml(body);
@@ -47,12 +51,12 @@ export function errorOf(status: number, body: string): ApiError {
       : (JSON.parse(body) as ErrorBody);
     if (code) return new ApiError(status, code, message || code, findings);
   } catch {
-    // Not the store's own words: the status is all that is known.
+    // The body did not come from the gateway, so only the status can be reported.
   }
   return new ApiError(status, `Http${status}`, `The request failed with HTTP status ${status}.`);
 }
 
-/** `JSON.parse`, but integers that a number cannot hold exactly become strings. */
+/** Parses JSON, returning integers beyond the safe range as strings. */
 export function parseJson<T>(json: string): T {
   return JSON.parse(
     json.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, (token) =>

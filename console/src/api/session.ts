@@ -1,4 +1,5 @@
-// The session: signing in and out, renewal, and its end. Its token lives in memory only; the secret is not kept at all.
+// Handles sign-in, sign-out, and session renewal and expiry. The token is held only in memory, and the secret key
+// is never stored.
 
 import { Observable, useObservable } from "../observable";
 import { errorOf, send } from "./http";
@@ -6,7 +7,7 @@ import { errorOf, send } from "./http";
 export interface Session {
   user: string;
   access_key: string;
-  /** Whether this is the store's root. */
+  /** True only for the root user of the whole store, not for an account's root user. */
   root: boolean;
   token: string;
   expires_in_seconds: number;
@@ -15,7 +16,7 @@ export interface Session {
   version: string;
 }
 
-/** An ended session is remembered, so that pages and uploads can go on after the next sign-in. */
+/** An ended session is retained so that pages and uploads can resume after the next sign-in. */
 export type SessionState =
   | { phase: "starting" | "signed-out"; session?: undefined; error?: unknown }
   | { phase: "active" | "ended"; session: Session; error?: undefined };
@@ -24,38 +25,41 @@ export const TOKEN_HEADER = "x-ullage-token";
 export const sessionState = new Observable<SessionState>({ phase: "starting" });
 
 const SESSION_URL = "api/session";
-const RENEW_EVERY_MS = 60_000;
+const RENEW_INTERVAL_MS = 60_000;
 
 let renewedAt = 0;
 let renewal: Promise<void> | undefined;
 let expiry: ReturnType<typeof setTimeout> | undefined;
 
-/** The session, for components inside the layout. */
+/** Returns the current session. Call it only from components inside the layout. */
 export function useSession(): Session {
   const { session } = useObservable(sessionState);
-  if (!session) throw new Error("Nobody is signed in.");
+  if (!session) throw new Error("You are not signed in.");
   return session;
 }
 
-/** Finds the session that the browser may have, and from then on renews it upon input. */
+/** Restores the browser's existing session, if any, and renews it on user input. */
 export function watchSession(): void {
   checkSession().catch((error) => sessionState.set({ phase: "signed-out", error }));
   for (const input of ["pointerdown", "keydown", "wheel"]) {
     addEventListener(input, keepAlive, { capture: true, passive: true });
   }
-  // Another tab may have signed in or out. Should the store not answer, the page's own requests will say so.
+  // Another tab may have signed in or out. Errors are ignored because the page's own requests report them.
   addEventListener("focus", () => checkSession().catch(() => {}));
 }
 
 export async function signIn(keys: { access_key: string; secret_key: string }): Promise<void> {
   const headers = { "content-type": "application/json" };
-  adopt(await read(await send(SESSION_URL, { method: "POST", headers, body: JSON.stringify(keys) })));
+  activate(
+    await parseSession(await send(SESSION_URL, { method: "POST", headers, body: JSON.stringify(keys) })),
+  );
   renewedAt = Date.now();
 }
 
-/** Ends the session and loads the page anew, so that nothing of it stays in memory. */
+/** Ends the session and reloads the page to clear its data from memory. */
 export async function signOut(): Promise<void> {
-  // The answer to a renewal would bring the cookie back, and this very click may have begun one.
+  // Wait for a pending renewal, whose response would restore the cookie. The sign-out click itself may have started
+  // one.
   renewedAt = Date.now();
   await renewal;
   await checkSession();
@@ -68,63 +72,63 @@ export async function signOut(): Promise<void> {
     if (!response.ok && response.status !== 401) throw errorOf(response.status, await response.text());
     sessionEnded(session.token);
   }
-  startOver();
+  reloadAtHome();
 }
 
-/** Renews the session, at most once a minute. Input does so by itself; work that runs unattended calls this. */
+/** Renews the session at most once a minute. User input triggers this automatically; background work must call it. */
 export function keepAlive(): void {
   const { phase, session } = sessionState.value;
-  if (phase !== "active" || Date.now() - renewedAt < RENEW_EVERY_MS) return;
+  if (phase !== "active" || Date.now() - renewedAt < RENEW_INTERVAL_MS) return;
   renewedAt = Date.now();
-  // A renewal that fails is repeated in a minute, long before the session ends.
+  // A failed renewal is retried after a minute, long before the session expires.
   renewal = checkSession({ method: "PUT", headers: { [TOKEN_HEADER]: session.token } }).catch(() => {});
 }
 
-/** The token for TOKEN_HEADER. While there is no session, waits until the user has signed in again. */
+/** Returns the token for TOKEN_HEADER. If there is no active session, waits until the user signs in again. */
 export function activeToken(signal?: AbortSignal | null): Promise<string> {
   return new Promise((resolve, reject) => {
-    const look = () => {
+    const check = () => {
       const { phase, session } = sessionState.value;
       if (signal?.aborted) reject(signal.reason);
       else if (phase === "active") resolve(session.token);
       else return;
       unsubscribe();
-      signal?.removeEventListener("abort", look);
+      signal?.removeEventListener("abort", check);
     };
-    const unsubscribe = sessionState.subscribe(look);
-    signal?.addEventListener("abort", look);
-    look();
+    const unsubscribe = sessionState.subscribe(check);
+    signal?.addEventListener("abort", check);
+    check();
   });
 }
 
-/** Notes that a request with `token` was answered 401, and so asks the user to sign in again. */
+/** Records that a request with `token` returned 401, which shows the sign-in page. */
 export function sessionEnded(token: string): void {
   const { phase, session } = sessionState.value;
   if (phase === "active" && session.token === token) sessionState.set({ phase: "ended", session });
 }
 
-/** Asks the store for the session that the cookie stands for now. */
+/** Fetches the session for the current cookie and updates `sessionState`. */
 export async function checkSession(init?: RequestInit): Promise<void> {
-  const before = sessionState.value;
+  const previous = sessionState.value;
   const response = await send(SESSION_URL, init);
-  const session = response.status === 401 ? undefined : await read(response);
-  if (sessionState.value !== before) return;
-  if (session) adopt(session);
-  else if (before.session) sessionEnded(before.session.token);
+  const session = response.status === 401 ? undefined : await parseSession(response);
+  if (sessionState.value !== previous) return;
+  if (session) activate(session);
+  else if (previous.session) sessionEnded(previous.session.token);
   else sessionState.set({ phase: "signed-out" });
 }
 
-async function read(response: Response): Promise<Session> {
+async function parseSession(response: Response): Promise<Session> {
   if (!response.ok) throw errorOf(response.status, await response.text());
   return response.json();
 }
 
-function adopt(session: Session): void {
-  const before = sessionState.value.session;
-  if (before && before.access_key !== session.access_key) {
-    // What one user began must not be seen or finished by another.
-    sessionEnded(before.token);
-    startOver();
+function activate(session: Session): void {
+  const previous = sessionState.value.session;
+  if (previous && previous.access_key !== session.access_key) {
+    // A different user must not see or resume the previous user's work.
+    sessionEnded(previous.token);
+    reloadAtHome();
     return;
   }
   sessionState.set({ phase: "active", session });
@@ -135,7 +139,7 @@ function adopt(session: Session): void {
   );
 }
 
-function startOver(): void {
+function reloadAtHome(): void {
   history.replaceState(null, "", location.pathname);
   location.reload();
 }

@@ -1,7 +1,12 @@
-// The store replaces a setting as a whole, so a form that began with an old one would undo what others did since.
+// The server replaces a setting as a whole, so saving a stale form would overwrite concurrent changes.
 
-/** Throws unless `stored`, read just now, is what the form began with. `what` is like "the policy". */
-export function requireUnchanged<T>(what: string, began: T, stored: T): void {
-  if (JSON.stringify(began) !== JSON.stringify(stored))
-    throw new Error(`Somebody has changed ${what} meanwhile. Cancel, and look at it again.`);
+/**
+ * Throws if the freshly read `stored` differs from the form's `original` value. `label` is a phrase such as "the
+ * policy".
+ */
+export function requireUnchanged<T>(label: string, original: T, stored: T): void {
+  if (JSON.stringify(original) !== JSON.stringify(stored))
+    throw new Error(
+      `Another user has changed ${label} since you opened this form. Cancel and review the current values.`,
+    );
 }

@@ -1,4 +1,5 @@
-// The sign-in page or the console. When a session ends the console is only hidden, so that its work can go on later.
+// Shows the sign-in page or the console. When a session expires, the console is hidden but stays mounted so that
+// its work can resume.
 
 import "./app.css";
 import { sessionState } from "../api/session";

@@ -1,4 +1,4 @@
-// The frame around every page: navigation, who is signed in, uploads and toasts.
+// The shared page layout: navigation, the signed-in user, uploads and toasts.
 
 import { useErrorBoundary, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { signOut, useSession } from "../api/session";
@@ -19,7 +19,7 @@ export function Layout() {
     if (!main.current?.contains(document.activeElement)) main.current?.focus();
     scrollTo(0, 0);
   }, [href(path)]);
-  // After a new sign-in the focus comes back from that page.
+  // Restore the focus after the user signs in again.
   useLayoutEffect(() => {
     if (document.activeElement === document.body) main.current?.focus({ preventScroll: true });
   }, [token]);
@@ -27,10 +27,10 @@ export function Layout() {
     <div class="layout">
       <Sidebar sections={listed} current={current} onSkip={() => main.current?.focus()} />
       <main ref={main} tabIndex={-1} class="page">
-        {current && (root || current.others !== "refused") ? (
+        {current && (root || current.nonRootAccess !== "denied") ? (
           <Content key={current.path} section={current} />
         ) : (
-          <NoPage section={current} />
+          <UnavailablePage section={current} />
         )}
       </main>
       <UploadTray />
@@ -97,22 +97,22 @@ function Sidebar({
   );
 }
 
-/** A page that fails takes neither the navigation nor running uploads with it. */
+/** An error boundary that keeps the navigation and running uploads alive if a page throws. */
 function Content({ section }: { section: Section }) {
   const [error, retry] = useErrorBoundary((thrown) => reportError(thrown));
   if (!error) return <section.page />;
   return (
     <>
-      <PageHeader title="This page could not be shown" />
+      <PageHeader title="This page failed to load" />
       <ErrorNotice error={error} retry={retry} />
     </>
   );
 }
 
-function NoPage({ section }: { section?: Section }) {
+function UnavailablePage({ section }: { section?: Section }) {
   const home = (
     <a class="button" href={href([])}>
-      Go to the start page
+      Go to the home page
     </a>
   );
   return (
@@ -120,11 +120,11 @@ function NoPage({ section }: { section?: Section }) {
       <PageHeader title={section?.title ?? "Page not found"} />
       <Card>
         {section ? (
-          <Empty icon="lock" title="Not allowed" action={home}>
-            Only the store's root sees this page.
+          <Empty icon="lock" title="Access denied" action={home}>
+            Only the root user can view this page.
           </Empty>
         ) : (
-          <Empty icon="search" title="There is no page at this address" action={home} />
+          <Empty icon="search" title="This URL does not match any page" action={home} />
         )}
       </Card>
     </>

@@ -1,5 +1,3 @@
-// The sign-in page.
-
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type Session, signIn } from "../api/session";
 import { useAction } from "../hooks";
@@ -14,7 +12,7 @@ export function SignIn({ ended, startError }: { ended?: Session; startError: unk
   useLayoutEffect(() => form.current?.querySelector<HTMLElement>("input:invalid")?.focus(), []);
   const submit = (event: Event) => {
     event.preventDefault();
-    // The gateway drops pasted blanks: only it knows whether they are part of the secret.
+    // Do not trim here. Only the gateway can determine whether pasted whitespace is part of the secret key.
     run(() => signIn({ access_key: accessKey, secret_key: secretKey }));
   };
   return (
@@ -25,7 +23,9 @@ export function SignIn({ ended, startError }: { ended?: Session; startError: unk
           <ThemeSwitch />
         </div>
         <h1>Sign in to Ullage</h1>
-        {ended && <Notice>Your session has ended. Sign in with the same key to go on where you were.</Notice>}
+        {ended && (
+          <Notice>Your session has ended. Sign in with the same key to continue where you left off.</Notice>
+        )}
         {!isSecureContext && (
           <Notice tone="warn">
             This connection is not encrypted. Sign in only on a network that you trust.
@@ -53,8 +53,8 @@ export function SignIn({ ended, startError }: { ended?: Session; startError: unk
           Sign in
         </Button>
         <p class="hint">
-          Use the same keys as in an S3 client. A standalone store keeps its root keys in the file{" "}
-          <code>credentials</code> of its data directory.
+          Use your S3 access key and secret key. A standalone store saves its root keys in the{" "}
+          <code>credentials</code> file in its data directory.
         </p>
       </form>
     </main>

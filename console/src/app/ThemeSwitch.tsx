@@ -1,4 +1,4 @@
-// Light or dark: as the system has it, until the user chooses the other.
+// The theme follows the system setting until the user overrides it.
 
 import { Observable, useObservable } from "../observable";
 import { Button } from "../ui";
@@ -8,7 +8,7 @@ const systemDark = matchMedia("(prefers-color-scheme: dark)");
 const systemTheme = () => (systemDark.matches ? "dark" : "light");
 const theme = new Observable<string>(systemTheme());
 
-/** Sets the theme now, and whenever it changes. */
+/** Applies the current theme and all later changes. */
 export function applyTheme(): void {
   const follow = () => theme.set(withStorage((storage) => storage.getItem(STORAGE_KEY)) ?? systemTheme());
   theme.subscribe(() => document.documentElement.setAttribute("data-theme", theme.value));
@@ -31,7 +31,7 @@ function withStorage<T>(access: (storage: Storage) => T): T | undefined {
   try {
     return access(localStorage);
   } catch {
-    // Where storage is switched off, the choice lasts as long as the page.
+    // If local storage is disabled, the choice lasts only until the page is reloaded.
     return undefined;
   }
 }

@@ -1,4 +1,4 @@
-// The list of buckets, making one, and opening one that is not listed.
+// The bucket list, with dialogs to create a bucket and to open an unlisted one.
 
 import { useState } from "preact/hooks";
 import { useSession } from "../api/session";
@@ -31,13 +31,14 @@ import {
 } from "./s3/buckets";
 import { hasStatus } from "./s3/errors";
 import { VersioningBadge } from "./settings/Protection";
-import { QuotaUse } from "./settings/Quota";
+import { QuotaUsage } from "./settings/Quota";
 
-const NAME_RULE = "3 to 63 lowercase letters, digits, hyphens and dots, with a letter or digit at both ends.";
+const NAME_RULE =
+  "3 to 63 lowercase letters, digits, hyphens and dots, starting and ending with a letter or digit.";
 const USAGE_COLUMNS: Column<Bucket>[] = [
   { title: "Objects", kind: "number", cell: ({ usage }) => usage && formatCount(usage.objects) },
   { title: "Size", kind: "number", cell: ({ usage }) => usage && formatBytes(usedBytes(usage)) },
-  { title: "Quota", cell: ({ usage }) => usage && <QuotaUse usage={usage} /> },
+  { title: "Quota", cell: ({ usage }) => usage && <QuotaUsage usage={usage} /> },
   {
     title: "Versioning",
     cell: ({ usage }) => usage && <VersioningBadge versioning={usage.versioning as Versioning} />,
@@ -64,7 +65,10 @@ export function BucketList() {
   ];
   return (
     <>
-      <PageHeader title="Buckets" description="Where objects are kept. Open one to browse, upload and share.">
+      <PageHeader
+        title="Buckets"
+        description="Buckets are containers for objects. Open one to browse, upload and share objects."
+      >
         {!root && <Button onClick={() => setDialog("open")}>Open by name</Button>}
         <Button kind="primary" icon="plus" onClick={() => setDialog("create")}>
           Create bucket
@@ -72,10 +76,10 @@ export function BucketList() {
       </PageHeader>
       <Card>
         {hasStatus(buckets.error, 403) || buckets.data?.length === 0 ? (
-          <Empty icon="bucket" title={root ? "No buckets yet" : "No buckets that you may list"}>
+          <Empty icon="bucket" title={root ? "No buckets yet" : "No buckets to list"}>
             {root
-              ? "A bucket holds objects. Create one, then drop files into it."
-              : "If you were given a bucket or a folder in one, open it by its name."}
+              ? "Create a bucket to start uploading files."
+              : "If you have access to a specific bucket or folder, open it by name."}
           </Empty>
         ) : (
           <Loaded resource={buckets}>
@@ -89,7 +93,7 @@ export function BucketList() {
                   columns={columns}
                   rows={all.filter(({ name }) => name.includes(filter.trim().toLowerCase()))}
                   rowKey={({ name }) => name}
-                  empty={<Empty icon="search" title="No bucket has that in its name" />}
+                  empty={<Empty icon="search" title="No bucket matches the filter" />}
                 />
               </>
             )}
@@ -105,15 +109,16 @@ export function BucketList() {
 function CreateBucket({ onClose }: { onClose: () => void }) {
   const { region } = useSession();
   const [name, setName] = useState("");
-  const [versioning, keepVersions] = useState(false);
+  const [versioning, setEnableVersioning] = useState(false);
   const [lock, setLock] = useState(false);
   const create = async () => {
     const bucket = name.trim();
-    if (!/^[a-z\d][a-z\d.-]{1,61}[a-z\d]$/.test(bucket)) throw new Error(`A bucket's name has ${NAME_RULE}`);
+    if (!/^[a-z\d][a-z\d.-]{1,61}[a-z\d]$/.test(bucket))
+      throw new Error(`A bucket name must have ${NAME_RULE}`);
     await createBucket(bucket, { region, lock });
     if (versioning && !lock) {
       await setVersioning(bucket, "Enabled").catch((error) =>
-        toastError(`The bucket was created, but keeps no versions: ${messageOf(error)}`),
+        toastError(`The bucket was created, but versioning could not be enabled: ${messageOf(error)}`),
       );
     }
     navigate(folderHref(bucket));
@@ -122,15 +127,15 @@ function CreateBucket({ onClose }: { onClose: () => void }) {
     <FormDialog title="Create a bucket" action="Create" onSubmit={create} onClose={onClose}>
       <TextField label="Name" hint={NAME_RULE} required value={name} onChange={setName} />
       <Checkbox
-        label="Keep versions"
-        hint="What is replaced or deleted can be restored, and still takes room."
+        label="Enable versioning"
+        hint="Overwritten and deleted objects can be restored. Old versions continue to use space."
         value={versioning || lock}
         disabled={lock}
-        onChange={keepVersions}
+        onChange={setEnableVersioning}
       />
       <Checkbox
         label="Object lock"
-        hint="Versions can be protected from deletion. This cannot be switched off later."
+        hint="Lets you protect object versions from deletion. It cannot be disabled later."
         value={lock}
         onChange={setLock}
       />
@@ -151,7 +156,7 @@ function OpenBucket({ onClose }: { onClose: () => void }) {
     <FormDialog title="Open a bucket" action="Open" onSubmit={open} onClose={onClose}>
       <TextField
         label="Bucket or folder"
-        hint="Like photos, or photos/2026/ if you may see only that folder."
+        hint="For example, photos, or photos/2026/ if you have access to only that folder."
         required
         value={path}
         onChange={setPath}

@@ -1,4 +1,5 @@
-// Deleting objects, versions and folders: first what would go and whether it can come back, then the progress.
+// Deletes objects, versions and folders. The dialog first shows what will be deleted and whether it can be
+// restored, then reports progress.
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import { keepAlive } from "../api/session";
@@ -8,18 +9,18 @@ import { Button, Checkbox, Confirm, Dialog, ErrorNotice, Loaded, Notice, toast, 
 import { KeyPart } from "./Navigation";
 import { VersionId } from "./object/VersionId";
 import { getVersioning, type Versioning } from "./s3/buckets";
-import { batches, deleteBatch, type Refusal, type Selection, type Target } from "./s3/deletion";
-import { unless } from "./s3/errors";
+import { batches, type DeleteFailure, deleteBatch, type Selection, type Target } from "./s3/deletion";
+import { ignoreStatus } from "./s3/errors";
 
-/** Counting stops about here, so that a huge folder does not keep the user waiting. */
-const COUNTED_MAX = 5000;
+/** Counting stops at roughly this number so that a huge folder does not delay the dialog. */
+const COUNT_MAX = 5000;
 const NAMES_MAX = 8;
 
 interface Props {
   bucket: string;
-  /** A folder with the key "" is the whole bucket. */
+  /** A folder with the key "" selects the whole bucket. */
   targets: Target[];
-  /** Called when the deleting has ended; `complete` unless something is left. */
+  /** Called when the deletion ends. `complete` is false if anything remains. */
   onChanged: (complete: boolean) => void;
   onClose: () => void;
 }
@@ -34,30 +35,30 @@ export function DeleteDialog({ bucket, targets, onChanged, onClose }: Props) {
   const oneVersion = targets.some((it) => it.versionId);
   const [allVersions, setAllVersions] = useState(false);
   const [started, setStarted] = useState(false);
-  // Deleting what is deleted already would only add another marker.
-  const left = allVersions || oneVersion ? targets : targets.filter((it) => it.kind !== "marker");
-  const selection = { bucket, targets: left, allVersions };
-  const found = useLoad((signal) => count(selection, signal), [allVersions]);
+  // Skip objects that are already deleted, because deleting them would only add another delete marker.
+  const deletable = allVersions || oneVersion ? targets : targets.filter((it) => it.kind !== "marker");
+  const selection = { bucket, targets: deletable, allVersions };
+  const totals = useLoad((signal) => count(selection, signal), [allVersions]);
   const versioning = useLoad(
-    async (signal) => (await unless([403], getVersioning(bucket, signal))) ?? ("unknown" as const),
+    async (signal) => (await ignoreStatus([403], getVersioning(bucket, signal))) ?? ("unknown" as const),
     [],
   );
   const unit = allVersions || oneVersion ? "version" : "object";
-  const forGood = unit === "version" || versioning.data === "off" || versioning.data === "suspended";
-  const risky = forGood || versioning.data === "unknown";
+  const permanent = unit === "version" || versioning.data === "off" || versioning.data === "suspended";
+  const risky = permanent || versioning.data === "unknown";
   const confirmed = useRef(false);
-  if (started && found.data)
-    return <Deleting {...{ selection, unit, onChanged, onClose }} expected={found.data} />;
+  if (started && totals.data)
+    return <ProgressDialog {...{ selection, unit, onChanged, onClose }} expected={totals.data} />;
   return (
     <Confirm
       title={`Delete from ${bucket}`}
-      action={forGood ? "Delete for good" : "Delete"}
-      typed={
+      action={permanent ? "Delete permanently" : "Delete"}
+      confirmText={
         versioning.data && risky && (allVersions || targets.some((it) => it.kind === "folder"))
           ? "delete"
           : undefined
       }
-      disabled={!found.data?.count || !versioning.data}
+      disabled={!totals.data?.count || !versioning.data}
       onSubmit={() => {
         confirmed.current = true;
       }}
@@ -79,21 +80,23 @@ export function DeleteDialog({ bucket, targets, onChanged, onClose }: Props) {
         )}
       </ul>
       <ErrorNotice error={versioning.error} retry={versioning.reload} />
-      <Loaded resource={found}>
+      <Loaded resource={totals}>
         {({ count, bytes, more }) => (
           <Notice tone={risky ? "warn" : "info"}>
             <strong>
               {more && "More than "}
               {plural(count, unit)}, {formatBytes(bytes)}.
             </strong>{" "}
-            {count ? versioning.data && consequence(selection, versioning.data) : "All is deleted already."}
+            {count
+              ? versioning.data && consequence(selection, versioning.data)
+              : "There is nothing to delete."}
           </Notice>
         )}
       </Loaded>
       {!oneVersion && versioning.data && versioning.data !== "off" && (
         <Checkbox
-          label="Delete all versions too"
-          hint="This frees their room."
+          label="Delete all versions"
+          hint="This frees the space that they use."
           value={allVersions}
           onChange={setAllVersions}
         />
@@ -104,59 +107,60 @@ export function DeleteDialog({ bucket, targets, onChanged, onClose }: Props) {
 
 function consequence({ targets, allVersions }: Selection, versioning: Versioning | "unknown"): string {
   if (targets.some((it) => it.versionId))
-    return "This cannot be undone. If it is the newest version, the one before it takes its place.";
+    return "This cannot be undone. If this is the current version, the previous version becomes current.";
   return {
     off: "This cannot be undone.",
-    enabled: "The bucket keeps versions: you can restore what you delete, under “Show deleted”.",
-    suspended: "Versioning is suspended: only what was stored while it was enabled can be restored.",
-    unknown: "It is not known whether this can be undone: you may not see if the bucket keeps versions.",
+    enabled: "Versioning is enabled, so you can restore deleted objects under “Show deleted”.",
+    suspended:
+      "Versioning is suspended: only versions that were created while it was enabled can be restored.",
+    unknown: "This may be permanent: you do not have permission to check whether versioning is enabled.",
   }[allVersions ? "off" : versioning];
 }
 
 async function count(selection: Selection, signal: AbortSignal): Promise<Count> {
   const sum = { count: 0, bytes: 0, more: false };
   for await (const batch of batches(selection, signal)) {
-    if (sum.count >= COUNTED_MAX) return { ...sum, more: true };
+    if (sum.count >= COUNT_MAX) return { ...sum, more: true };
     sum.count += batch.length;
     for (const { bytes } of batch) sum.bytes += bytes;
   }
   return sum;
 }
 
-interface Tally {
+interface DeletionProgress {
   deleted: number;
-  refused: number;
-  /** The first few. */
-  refusals: Refusal[];
+  failed: number;
+  /** The first NAMES_MAX failures. */
+  failures: DeleteFailure[];
   error?: unknown;
   end?: "finished" | "stopped";
 }
 
-function Deleting({
+function ProgressDialog({
   selection,
   unit,
   expected,
   onChanged,
   onClose,
 }: Pick<Props, "onChanged" | "onClose"> & { selection: Selection; unit: string; expected: Count }) {
-  const [tally, setTally] = useState<Tally>({ deleted: 0, refused: 0, refusals: [] });
+  const [result, setResult] = useState<DeletionProgress>({ deleted: 0, failed: 0, failures: [] });
   const [stop] = useState(() => new AbortController());
   const [stopping, setStopping] = useState(false);
-  // What was confirmed is deleted once, whatever is rendered later.
+  // Run the confirmed deletion exactly once, regardless of later renders.
   useEffect(() => {
-    let shown = true;
-    deleteAll(selection, stop.signal, setTally).then((last) => {
-      const complete = last.end === "finished" && !last.refused;
+    let mounted = true;
+    deleteAll(selection, stop.signal, setResult).then((last) => {
+      const complete = last.end === "finished" && !last.failed;
       if (complete) toast(`${plural(last.deleted, unit)} deleted.`);
-      else if (!shown)
-        toastError(`Deleting stopped after ${plural(last.deleted, unit)}, as its page was left.`);
-      if (!shown) return;
-      setTally(last);
+      else if (!mounted)
+        toastError(`Deletion stopped after ${plural(last.deleted, unit)} because you left the page.`);
+      if (!mounted) return;
+      setResult(last);
       onChanged(complete);
       if (complete) onClose();
     });
     return () => {
-      shown = false;
+      mounted = false;
       stop.abort();
     };
   }, []);
@@ -165,24 +169,20 @@ function Deleting({
     stop.abort();
   };
   return (
-    <Dialog
-      title={tally.end ? "Not everything was deleted" : "Deleting…"}
-      locked={!tally.end}
-      onClose={onClose}
-    >
-      {!tally.end && (
+    <Dialog title={result.end ? "Deletion incomplete" : "Deleting…"} locked={!result.end} onClose={onClose}>
+      {!result.end && (
         <progress
           class="bucket-progress"
           aria-label="Deleted"
-          {...(!expected.more && { value: tally.deleted + tally.refused, max: expected.count })}
+          {...(!expected.more && { value: result.deleted + result.failed, max: expected.count })}
         />
       )}
       <p role="status">
-        {plural(tally.deleted, unit)} deleted{tally.refused > 0 && `, ${formatCount(tally.refused)} refused`}.
+        {plural(result.deleted, unit)} deleted{result.failed > 0 && `, ${formatCount(result.failed)} failed`}.
       </p>
-      {tally.refused > 0 && (
+      {result.failed > 0 && (
         <ul class="bucket-names">
-          {tally.refusals.map(({ key, message }, index) => (
+          {result.failures.map(({ key, message }, index) => (
             <li key={index}>
               <KeyPart value={key} />
               <p class="hint">{message}</p>
@@ -190,9 +190,9 @@ function Deleting({
           ))}
         </ul>
       )}
-      <ErrorNotice error={tally.error} />
+      <ErrorNotice error={result.error} />
       <footer>
-        {tally.end ? (
+        {result.end ? (
           <Button onClick={onClose}>Done</Button>
         ) : (
           <Button busy={stopping} onClick={halt}>
@@ -204,27 +204,27 @@ function Deleting({
   );
 }
 
-/** A batch that is on its way is waited for when `signal` aborts, so that the count is right. */
+/** If `signal` aborts, the batch in flight still completes so that the count is accurate. */
 async function deleteAll(
   selection: Selection,
   signal: AbortSignal,
-  report: (tally: Tally) => void,
-): Promise<Tally> {
-  let tally: Tally = { deleted: 0, refused: 0, refusals: [] };
+  report: (result: DeletionProgress) => void,
+): Promise<DeletionProgress> {
+  let result: DeletionProgress = { deleted: 0, failed: 0, failures: [] };
   try {
     for await (const batch of batches(selection, signal)) {
       signal.throwIfAborted();
       keepAlive();
-      const refusals = await deleteBatch(selection.bucket, batch);
-      tally = {
-        deleted: tally.deleted + batch.length - refusals.length,
-        refused: tally.refused + refusals.length,
-        refusals: [...tally.refusals, ...refusals].slice(0, NAMES_MAX),
+      const failures = await deleteBatch(selection.bucket, batch);
+      result = {
+        deleted: result.deleted + batch.length - failures.length,
+        failed: result.failed + failures.length,
+        failures: [...result.failures, ...failures].slice(0, NAMES_MAX),
       };
-      report(tally);
+      report(result);
     }
-    return { ...tally, end: "finished" };
+    return { ...result, end: "finished" };
   } catch (error) {
-    return { ...tally, end: "stopped", error: error === signal.reason ? undefined : error };
+    return { ...result, end: "stopped", error: error === signal.reason ? undefined : error };
   }
 }

@@ -1,4 +1,4 @@
-// Finding one's way in a bucket: its heading, the path of folders, and pages of a listing.
+// Bucket navigation: the header, folder breadcrumbs and pagination.
 
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
@@ -42,7 +42,7 @@ export function Breadcrumbs({
 }) {
   const names = folder.split("/").slice(0, -1);
   const nav = useRef<HTMLElement>(null);
-  // The link that led here is gone, and the keyboard would start over at the top of the page.
+  // The clicked link no longer exists, so keyboard focus would otherwise return to the top of the page.
   useLayoutEffect(() => {
     if (document.activeElement === document.body) nav.current?.focus({ preventScroll: true });
     scrollTo(0, 0);
@@ -63,49 +63,58 @@ export function Breadcrumbs({
   );
 }
 
-/** A key or a part of one. Quotes show where it is empty, or begins or ends with a space. */
+/** Shows a key or a key segment, in quotes if it is empty or has leading or trailing whitespace. */
 export function KeyPart({ value }: { value: string }) {
   return <Name value={/^$|^\s|\s$/.test(value) ? `“${value}”` : value} />;
 }
 
 export interface Paging {
-  /** Where the pages after the first began, up to the one that is shown. */
-  trail: Query[];
-  setTrail: (trail: Query[]) => void;
+  /** The start position of each page from the second up to the current one. */
+  cursors: Query[];
+  setCursors: (cursors: Query[]) => void;
   from?: Query;
 }
 
-/** S3 lists only forwards, so the way back is remembered; with `inHistory`, also for the browser's Back and Reload. */
+/**
+ * S3 paginates only forwards, so earlier positions are saved. With `inHistory`, they also survive the browser's
+ * Back and Reload.
+ */
 export function usePaging({ inHistory = false } = {}): Paging {
-  const [trail, show] = useState<Query[]>(() => (inHistory && history.state?.trail) || []);
-  const setTrail = (trail: Query[]) => {
-    if (inHistory) history.replaceState({ trail }, "");
-    show(trail);
+  const [cursors, setState] = useState<Query[]>(() => (inHistory && history.state?.cursors) || []);
+  const setCursors = (cursors: Query[]) => {
+    if (inHistory) history.replaceState({ cursors }, "");
+    setState(cursors);
   };
-  return { trail, setTrail, from: trail.at(-1) };
+  return { cursors, setCursors, from: cursors.at(-1) };
 }
 
-export function Pager({ paging: { trail, setTrail }, page }: { paging: Paging; page?: { next?: Query } }) {
+export function Pager({
+  paging: { cursors, setCursors },
+  page,
+}: {
+  paging: Paging;
+  page?: { next?: Query };
+}) {
   const next = page?.next;
-  if (!trail.length && !next) return null;
+  if (!cursors.length && !next) return null;
   return (
     <div class="row bucket-pager">
       <span class="muted" aria-live="polite">
-        Page {formatCount(trail.length + 1)}
+        Page {formatCount(cursors.length + 1)}
       </span>
       <Button
         small
         icon="left"
         label="Previous page"
-        disabled={!trail.length}
-        onClick={() => setTrail(trail.slice(0, -1))}
+        disabled={!cursors.length}
+        onClick={() => setCursors(cursors.slice(0, -1))}
       />
       <Button
         small
         icon="right"
         label="Next page"
         aria-disabled={!next}
-        onClick={() => next && setTrail([...trail, next])}
+        onClick={() => next && setCursors([...cursors, next])}
       />
     </div>
   );

@@ -1,4 +1,4 @@
-// The pages below #/buckets.
+// The routes under #/buckets.
 
 import "./buckets.css";
 import { useRoute } from "../router";

@@ -1,13 +1,14 @@
-// Keys as folders and names, and the addresses of their pages. Keys are never normalized: `a//../b` is just that.
+// Splits keys into folders and names, and builds links to their pages. Keys are never normalized, so `a//../b` is
+// used literally.
 
 import { href } from "../router";
 
-/** Up to and with the last slash. */
+/** Returns the key up to and including the last slash. */
 export function folderOf(key: string): string {
   return key.slice(0, key.lastIndexOf("/") + 1);
 }
 
-/** What follows the last slash; the whole key if nothing does. */
+/** Returns the part after the last slash, or the whole key if that part is empty. */
 export function nameOf(key: string): string {
   return key.slice(folderOf(key).length) || key;
 }

@@ -1,4 +1,5 @@
-// Making or changing a class. Since a change moves or erases stored copies, it is saved only after a forecast.
+// Creates or edits a storage class. A change can move or delete stored copies, so the user reviews a forecast
+// before saving.
 
 import { useState } from "preact/hooks";
 import { admin } from "../api/client";
@@ -9,49 +10,49 @@ import { Button, Dialog, ErrorNotice, FormDialog, Notice, TextField, toast } fro
 import { type Forecast, forecast } from "./forecast";
 import { type Draft, draftOf, PRICE_HINT, ruleOf } from "./rule";
 
-/** COPIES_MAX and PIECES_MAX of model/src/limits.rs. */
-const MOST_COPIES = 16;
-const MOST_PIECES = 16;
+/** These must match the limits in model/src/limits.rs. */
+const COPIES_MAX = 16;
+const PIECES_MAX = 16;
 
 export function ClassDialog({
-  known,
+  existing,
   reload,
   onClose,
 }: {
-  known?: Class;
+  existing?: Class;
   reload: () => void;
   onClose: () => void;
 }) {
-  const [draft, setDraft] = useState(() => draftOf(known));
-  const [outlook, setOutlook] = useState<Forecast>();
+  const [draft, setDraft] = useState(() => draftOf(existing));
+  const [preview, setPreview] = useState<Forecast>();
   const { busy, error, run } = useAction();
   const name = draft.name.trim();
   const review = (event: Event) => {
     event.preventDefault();
     run(async () => {
-      if (!known) await requireNew(name);
-      setOutlook(await forecast(name, ruleOf(draft), known));
+      if (!existing) await requireNew(name);
+      setPreview(await forecast(name, ruleOf(draft), existing));
     });
   };
   const save = async ({ rule }: Forecast) => {
-    requireUnchanged("this class", draftOf(known), draftOf(await storedClass(name)));
+    requireUnchanged("this class", draftOf(existing), draftOf(await storedClass(name)));
     await admin("PUT", `classes/${name}`, { body: rule });
     toast(`Class ${name} saved.`);
     onClose();
   };
-  if (outlook) {
+  if (preview) {
     return (
       <FormDialog
         title={`Save ${name}?`}
         action="Save"
-        danger={outlook.warnings.length > 0}
-        onSubmit={() => save(outlook).finally(reload)}
-        onClose={() => setOutlook(undefined)}
+        danger={preview.warnings.length > 0}
+        onSubmit={() => save(preview).finally(reload)}
+        onClose={() => setPreview(undefined)}
       >
-        {outlook.summary.map((line) => (
+        {preview.summary.map((line) => (
           <p key={line}>{line}</p>
         ))}
-        {outlook.warnings.map((line) => (
+        {preview.warnings.map((line) => (
           <Notice key={line} tone="warn">
             {line}
           </Notice>
@@ -60,9 +61,9 @@ export function ClassDialog({
     );
   }
   return (
-    <Dialog wide title={known ? `Edit ${name}` : "Create class"} onClose={onClose}>
+    <Dialog wide title={existing ? `Edit ${name}` : "Create class"} onClose={onClose}>
       <form class="stack" onSubmit={review}>
-        <RuleFields draft={draft} isNew={!known} onChange={setDraft} />
+        <RuleFields draft={draft} isNew={!existing} onChange={setDraft} />
         <ErrorNotice error={error} />
         <footer>
           <Button onClick={onClose}>Cancel</Button>
@@ -95,7 +96,7 @@ function RuleFields({
       {isNew && (
         <TextField
           label="Name"
-          hint="The AWS CLI accepts only Amazon's names, like STANDARD_IA or GLACIER. A class cannot be deleted."
+          hint="The AWS CLI accepts only Amazon's class names, such as STANDARD_IA or GLACIER. A class cannot be deleted."
           required
           {...text("name")}
         />
@@ -103,50 +104,55 @@ function RuleFields({
       <div class="grid">
         <TextField
           label="Copies"
-          hint="Each at a vendor of its own."
+          hint="The replication factor. Each copy is on a different vendor."
           required
-          {...number("copies", 1, MOST_COPIES)}
+          {...number("copies", 1, COPIES_MAX)}
         />
         <TextField
-          label="A write needs"
-          hint="Copies, while vendors are away."
-          placeholder="More than half"
+          label="Write quorum"
+          hint="The minimum copies that a write must store while vendors are offline."
+          placeholder="Majority"
           {...number("least", 1, draft.copies)}
         />
         <TextField
           label="Zones"
-          hint="Copies spread over at least so many."
+          hint="The minimum number of zones to spread copies across."
           placeholder="Any"
           {...number("zones", 0, draft.copies)}
         />
       </div>
-      <h3>Which vendors</h3>
+      <h3>Placement constraints</h3>
       <div class="grid">
-        <TextField label="Regions" hint="Like eu-west, uk-*" placeholder="Any" {...text("regions")} />
-        <TextField label="Device class" hint="Like ssd or hdd" placeholder="Any" {...text("device_class")} />
-        <TextField label="Highest price" hint={PRICE_HINT} placeholder="Any" {...number("max_price", 0)} />
-        <TextField label="Highest latency (ms)" placeholder="Any" {...number("max_latency_ms", 1)} />
+        <TextField label="Regions" hint="For example, eu-west, uk-*" placeholder="Any" {...text("regions")} />
         <TextField
-          label="Lowest availability (%)"
+          label="Device class"
+          hint="For example, ssd or hdd"
+          placeholder="Any"
+          {...text("device_class")}
+        />
+        <TextField label="Maximum price" hint={PRICE_HINT} placeholder="Any" {...number("max_price", 0)} />
+        <TextField label="Maximum latency (ms)" placeholder="Any" {...number("max_latency_ms", 1)} />
+        <TextField
+          label="Minimum availability (%)"
           placeholder="Any"
           step="any"
           {...number("min_availability", 0, 100)}
         />
         <TextField
-          label="Most copies per owner"
+          label="Maximum copies per owner"
           hint="Vendors without an assigned owner count as one owner."
           placeholder="Any"
-          {...number("max_copies_per_owner", 1, MOST_COPIES)}
+          {...number("max_copies_per_owner", 1, COPIES_MAX)}
         />
       </div>
-      <h3>How new objects are cut</h3>
+      <h3>Chunk layout for new objects</h3>
       <div class="grid">
         <TextField label="Chunk size" hint="1 to 16 MiB." required {...text("chunk_bytes")} />
         <TextField
           label="Pieces"
-          hint="A vendor spreads them over its devices."
+          hint="A vendor splits each chunk into this many pieces across its devices."
           required
-          {...number("pieces", 1, MOST_PIECES)}
+          {...number("pieces", 1, PIECES_MAX)}
         />
       </div>
     </>
@@ -154,13 +160,13 @@ function RuleFields({
 }
 
 async function storedClass(name: string): Promise<Class | undefined> {
-  return (await admin("GET", "classes")).find((known) => known.name === name);
+  return (await admin("GET", "classes")).find((existing) => existing.name === name);
 }
 
-/** The admin API would replace a class of that name. */
+/** Throws if the name is invalid or in use. The admin API would overwrite an existing class. */
 async function requireNew(name: string): Promise<void> {
-  if (!/^[\w-]+$/.test(name)) throw new Error("The name of a class has only letters, digits, _ and -.");
+  if (!/^[\w-]+$/.test(name)) throw new Error("A class name can contain only letters, digits, _ and -.");
   if (await storedClass(name)) {
-    throw new Error(`There is a class ${name} already. Edit it, or choose another name.`);
+    throw new Error(`The class ${name} already exists. Edit it, or choose another name.`);
   }
 }

@@ -1,5 +1,3 @@
-// The storage classes.
-
 import { useState } from "preact/hooks";
 import { admin } from "../api/client";
 import type { Class } from "../api-types";
@@ -7,7 +5,7 @@ import { formatBytes, plural } from "../format";
 import { useLoad } from "../hooks";
 import { Badge, Button, Card, type Column, Loaded, Name, PageHeader, Table } from "../ui";
 import { ClassDialog } from "./ClassDialog";
-import { vendorsInWords } from "./rule";
+import { describeConstraints } from "./rule";
 
 const COLUMNS: Column<Class>[] = [
   {
@@ -22,19 +20,19 @@ const COLUMNS: Column<Class>[] = [
     ),
   },
   { title: "Copies", cell: ({ copies, zones }) => (zones > 1 ? `${copies} in ${zones} zones` : copies) },
-  { title: "A write needs", cell: ({ least, copies }) => plural(least ?? copies, "copy", "copies") },
-  { title: "Vendors", cell: (row) => <Name value={vendorsInWords(row)} /> },
+  { title: "Write quorum", cell: ({ least, copies }) => plural(least ?? copies, "copy", "copies") },
+  { title: "Placement constraints", cell: (row) => <Name value={describeConstraints(row)} /> },
   {
-    title: "Chunks",
+    title: "Chunk size",
     cell: ({ chunk_bytes, pieces }) => formatBytes(chunk_bytes) + (pieces > 1 ? ` in ${pieces} pieces` : ""),
   },
 ];
 
 export function ClassesPage() {
   const classes = useLoad(() => admin("GET", "classes"), []);
-  const [editing, setEditing] = useState<{ known?: Class }>();
-  const actions = (known: Class) => (
-    <Button small label={`Edit ${known.name}`} onClick={() => setEditing({ known })}>
+  const [editing, setEditing] = useState<{ existing?: Class }>();
+  const actions = (existing: Class) => (
+    <Button small label={`Edit ${existing.name}`} onClick={() => setEditing({ existing })}>
       Edit
     </Button>
   );
@@ -42,7 +40,7 @@ export function ClassesPage() {
     <>
       <PageHeader
         title="Classes"
-        description="How many copies an object has, and where. S3 clients choose one as the storage class."
+        description="Storage classes define the replication and placement of objects. S3 clients select a class when they upload."
       >
         <Button kind="primary" icon="plus" onClick={() => setEditing({})}>
           Create class
@@ -61,7 +59,11 @@ export function ClassesPage() {
         </Loaded>
       </Card>
       {editing && (
-        <ClassDialog known={editing.known} reload={classes.reload} onClose={() => setEditing(undefined)} />
+        <ClassDialog
+          existing={editing.existing}
+          reload={classes.reload}
+          onClose={() => setEditing(undefined)}
+        />
       )}
     </>
   );

@@ -1,4 +1,4 @@
-// What would come of a rule, for new writes and for what is stored.
+// Estimates the effect of a class rule on new writes and on existing objects.
 
 import { admin } from "../api/client";
 import type { Query } from "../api/http";
@@ -14,7 +14,7 @@ export interface Forecast {
 
 type EstimateQuery = QueryOf<"GET /v1/fat/what-if">;
 
-const BOUNDS = [
+const CONSTRAINTS = [
   "device_class",
   "regions",
   "max_price",
@@ -22,34 +22,41 @@ const BOUNDS = [
   "min_availability",
   "max_copies_per_owner",
 ] as const satisfies (keyof ClassRule & keyof EstimateQuery)[];
-/** The admin API gives no class this name, so none lends its bounds to the question. */
-const SUPPOSED = ".supposed";
+/** This is not a valid class name, so the estimate cannot inherit constraints from an existing class. */
+const HYPOTHETICAL_CLASS = ".hypothetical";
 
-/** `before` is the rule that the class has now. */
+/** `before` is the class's current rule. */
 export async function forecast(name: string, rule: ClassRule, before?: ClassRule): Promise<Forecast> {
-  const bounds = boundsOf(rule);
-  const ask = (more: Pick<EstimateQuery, "class" | "bytes">) =>
+  const constraints = constraintsOf(rule);
+  const estimate = (parameters: Pick<EstimateQuery, "class" | "bytes">) =>
     admin("GET", "fat/what-if", {
-      query: { copies: rule.copies, zones: rule.zones, ...bounds, ...more },
+      query: { copies: rule.copies, zones: rule.zones, ...constraints, ...parameters },
     });
   const warnings = [];
-  if ((await ask({ class: SUPPOSED, bytes: rule.chunk_bytes })).short_bytes > 0) {
-    warnings.push("Too few vendors meet this rule and have room. Writes to this class may be refused.");
+  if ((await estimate({ class: HYPOTHETICAL_CLASS, bytes: rule.chunk_bytes })).short_bytes > 0) {
+    warnings.push(
+      "Too few vendors meet this rule and have free space. Writes to this class may be rejected.",
+    );
   }
   if (before && rule.copies < before.copies) {
     warnings.push(
-      `Stored objects go from ${before.copies} to ${plural(rule.copies, "copy", "copies")}. The others are erased.`,
+      `Existing objects are reduced from ${before.copies} to ${plural(rule.copies, "copy", "copies")}. The surplus copies are deleted.`,
     );
   }
-  if (rule.copies === 1) warnings.push("With one copy, a single failed device loses data.");
-  const { summary } = await ask({ class: name });
-  // The store cannot be asked to suppose that a bound is gone.
-  if (before && BOUNDS.some((bound) => boundsOf(before)[bound] && !bounds[bound])) {
-    summary.push("This forecast still counts the bounds that you removed. Saving removes them.");
+  if (rule.copies === 1) warnings.push("With one copy, a single device failure causes data loss.");
+  const { summary } = await estimate({ class: name });
+  // The what-if API cannot simulate the removal of a constraint.
+  if (
+    before &&
+    CONSTRAINTS.some((constraint) => constraintsOf(before)[constraint] && !constraints[constraint])
+  ) {
+    summary.push("This forecast still includes the constraints that you removed. Saving removes them.");
   }
   return { rule, summary, warnings };
 }
 
-function boundsOf(rule: ClassRule): Query {
-  return Object.fromEntries(BOUNDS.map((bound) => [bound, String(rule[bound] ?? "") || undefined]));
+function constraintsOf(rule: ClassRule): Query {
+  return Object.fromEntries(
+    CONSTRAINTS.map((constraint) => [constraint, String(rule[constraint] ?? "") || undefined]),
+  );
 }

@@ -1,34 +1,34 @@
-// The rule of a storage class: as the admin API has it, and as the texts of a form.
+// Converts a storage class rule between its admin API form and the values of form fields.
 
 import type { Class, ClassRule } from "../api-types";
 import { exactBytes, parseBytes } from "../format";
 
 export type Draft = Record<keyof ClassRule | "name", string>;
 
-export const PRICE_HINT = "For a GiB and month, in millionths: 10000 is 0.01.";
+export const PRICE_HINT = "Per GiB per month, in millionths of a currency unit: 10000 means 0.01.";
 
-/** The form for a class, or for a new one. */
-export function draftOf(known?: Class): Draft {
-  const copies = known?.copies ?? 2;
+/** Returns the form values for an existing class, or the defaults for a new one. */
+export function draftOf(existing?: Class): Draft {
+  const copies = existing?.copies ?? 2;
   return {
-    name: known?.name ?? "",
+    name: existing?.name ?? "",
     copies: String(copies),
-    // Left empty, it follows the copies.
-    least: known && known.least !== Math.floor(copies / 2) + 1 ? String(known.least) : "",
-    zones: String(known?.zones || ""),
-    pieces: String(known?.pieces ?? 1),
-    chunk_bytes: known ? exactBytes(known.chunk_bytes) : "4 MiB",
-    device_class: known?.device_class ?? "",
-    max_price: String(known?.max_price ?? ""),
-    regions: known?.regions.join(", ") ?? "",
-    max_latency_ms: String(known?.max_latency_ms ?? ""),
+    // An empty write quorum defaults to a majority of the copies.
+    least: existing && existing.least !== Math.floor(copies / 2) + 1 ? String(existing.least) : "",
+    zones: String(existing?.zones || ""),
+    pieces: String(existing?.pieces ?? 1),
+    chunk_bytes: existing ? exactBytes(existing.chunk_bytes) : "4 MiB",
+    device_class: existing?.device_class ?? "",
+    max_price: String(existing?.max_price ?? ""),
+    regions: existing?.regions.join(", ") ?? "",
+    max_latency_ms: String(existing?.max_latency_ms ?? ""),
     min_availability:
-      known?.min_availability == null ? "" : String(Number((known.min_availability * 100).toFixed(4))),
-    max_copies_per_owner: String(known?.max_copies_per_owner ?? ""),
+      existing?.min_availability == null ? "" : String(Number((existing.min_availability * 100).toFixed(4))),
+    max_copies_per_owner: String(existing?.max_copies_per_owner ?? ""),
   };
 }
 
-/** Throws if the chunk size is no size; the browser has checked the numbers. */
+/** Throws if the chunk size is invalid. The browser has already validated the numeric fields. */
 export function ruleOf(draft: Draft): ClassRule {
   const optional = (text: string) => (text ? Number(text) : null);
   return {
@@ -51,16 +51,16 @@ export function ruleOf(draft: Draft): ClassRule {
   };
 }
 
-/** Which vendors may have its copies, in words. */
-export function vendorsInWords(known: Class): string {
-  const { device_class, regions, max_price, max_latency_ms, min_availability } = draftOf(known);
-  const bounds = [
+/** Describes the class's placement constraints for display. */
+export function describeConstraints(existing: Class): string {
+  const { device_class, regions, max_price, max_latency_ms, min_availability } = draftOf(existing);
+  const constraints = [
     device_class && `${device_class} devices`,
     regions && `in ${regions}`,
     max_price && `price up to ${max_price}`,
     max_latency_ms && `within ${max_latency_ms} ms`,
     min_availability && `${min_availability}% available`,
-    known.max_copies_per_owner && `at most ${known.max_copies_per_owner} per owner`,
+    existing.max_copies_per_owner && `at most ${existing.max_copies_per_owner} per owner`,
   ];
-  return bounds.filter(Boolean).join(" · ") || "Any";
+  return constraints.filter(Boolean).join(" · ") || "None";
 }

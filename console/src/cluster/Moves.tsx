@@ -1,8 +1,9 @@
-// Copies on their way between vendors, and those that would be if vendors left.
+// Shows copies that are moving between vendors, and estimates of the moves that removing vendors would cause.
 
+import { displayTerm, spaceOf } from "../api/terms";
 import type { Estimate, MoveTotals } from "../api-types";
-import { formatBytes, formatCount, formatDuration, plural } from "../format";
-import { Card, Facts, Notice, visibleName } from "../ui";
+import { capitalize, formatBytes, formatCount, formatDuration, plural } from "../format";
+import { Card, KeyValueList, Notice, visibleName } from "../ui";
 import type { Cluster } from "./load";
 import { chunksLeft, movingSpeed, sum, timeLeftMs } from "./progress";
 import { VendorLink } from "./VendorTable";
@@ -12,41 +13,45 @@ const DRAINS_SHOWN = 5;
 
 export function MovesCard({ cluster: { status, vendors } }: { cluster: Cluster }) {
   const inFlight = sum(status.moves, (it) => it.in_flight);
-  const [left, ms, speed] = [chunksLeft(status), timeLeftMs(status), movingSpeed(status)];
+  const [remaining, ms, speed] = [chunksLeft(status), timeLeftMs(status), movingSpeed(status)];
   const done = status.moves?.filter((it) => it.copies + it.failed > 0) ?? [];
-  const draining = vendors.filter((it) => it.plan === "drain" && it.room.used > 0);
+  const draining = vendors.filter((it) => it.plan === "drain" && spaceOf(it).used > 0);
   return (
     <Card title="Moves">
-      {inFlight + left > 0 ? (
-        <Facts
-          facts={{
-            "On the way": plural(inFlight, "copy", "copies"),
-            "To do": left ? plural(left, "chunk") : undefined,
+      {inFlight + remaining > 0 ? (
+        <KeyValueList
+          items={{
+            "In progress": plural(inFlight, "copy", "copies"),
+            Pending: remaining ? plural(remaining, "chunk") : undefined,
             Speed: speed ? formatSpeed(speed) : undefined,
-            "Time left": ms ? `About ${formatDuration(ms)}` : "Not known yet",
+            "Time left": ms ? `About ${formatDuration(ms)}` : "Not yet known",
           }}
         />
       ) : (
         <p class="muted">
-          {status.moves ? "No copy is on its way." : "The leader does not tell at the moment."}
+          {status.moves ? "No moves in progress." : "The metadata leader is not currently reporting moves."}
         </p>
       )}
       {draining.slice(0, DRAINS_SHOWN).map((vendor) => (
         <p key={vendor.vendor}>
-          Draining <VendorLink vendor={vendor} />: {formatBytes(vendor.room.used)} to go
-          {vendor.upkeep?.time_left && `, ${vendor.upkeep.time_left}`}
+          Draining <VendorLink vendor={vendor} />: {formatBytes(spaceOf(vendor).used)} remaining
+          {vendor.planStatus?.time_left && `, ${vendor.planStatus.time_left}`}
         </p>
       ))}
       {draining.length > DRAINS_SHOWN && <p>And {plural(draining.length - DRAINS_SHOWN, "more drain")}.</p>}
       {status.waiting?.map(({ reason, chunks }) => (
         <Notice key={reason} tone="warn">
-          {plural(chunks, "chunk waits", "chunks wait")}: {visibleName(reason)}.
+          {plural(chunks, "chunk is waiting", "chunks are waiting")}: {visibleName(reason)}.
         </Notice>
       ))}
       {done.length > 0 && (
         <div>
-          <h3>Made since the leader's election</h3>
-          <Facts facts={Object.fromEntries(done.map((it) => [`For ${it.reason}`, tallyInWords(it)]))} />
+          <h3>Completed since the last leader election</h3>
+          <KeyValueList
+            items={Object.fromEntries(
+              done.map((it) => [capitalize(displayTerm(it.reason)), describeTotals(it)]),
+            )}
+          />
         </div>
       )}
     </Card>
@@ -58,11 +63,11 @@ export function WhatIfSummary({ whatIf: { summary, moves } }: { whatIf: Estimate
   const isHarmful = moves.sole > 0 || Object.keys(moves.short).length > 0;
   return (
     <Notice tone={isHarmful ? "warn" : "info"}>
-      {visibleName(summary.slice(1).join(" ")) || "No copy would have to be moved."}
+      {visibleName(summary.slice(1).join(" ")) || "No copies would need to move."}
     </Notice>
   );
 }
 
-function tallyInWords({ copies, bytes, failed }: MoveTotals): string {
+function describeTotals({ copies, bytes, failed }: MoveTotals): string {
   return `${plural(copies, "copy", "copies")}, ${formatBytes(bytes)}${failed ? `; ${formatCount(failed)} failed` : ""}`;
 }

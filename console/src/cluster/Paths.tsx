@@ -1,21 +1,21 @@
-// What the gateway that answers has measured on its way to each vendor.
+// This gateway's measurements of its network path to each vendor.
 
 import type { VendorPath } from "../api-types";
 import { formatPercent } from "../format";
-import { type Column, Facts, Meter, Table } from "../ui";
+import { type Column, KeyValueList, Meter, Table } from "../ui";
 import type { Vendor } from "./types";
-import { NoVendors, Place, VendorLink } from "./VendorTable";
+import { NoVendors, VendorLink, VendorLocation } from "./VendorTable";
 import { formatMicroseconds, formatSpeed } from "./vendor";
 
-type Time = "rtt_us" | "latency_us" | "read_latency_us";
+type LatencyField = "rtt_us" | "latency_us" | "read_latency_us";
 
-/** Each time has a bar, drawn against the longest of its column. */
+/** Each latency has a bar that is scaled to the maximum of its column. */
 export function PathTable({ vendors }: { vendors: Vendor[] }) {
-  const time = (title: string, field: Time): Column<Vendor> => {
+  const latencyColumn = (title: string, field: LatencyField): Column<Vendor> => {
     const longest = Math.max(...vendors.map(({ path }) => path?.[field] ?? 0));
     const cell = ({ path }: Vendor) => {
       const value = path?.[field] ?? 0;
-      const label = `${formatPercent(value, longest)} of the longest`;
+      const label = `${formatPercent(value, longest)} of the maximum`;
       return (
         <>
           <span class="small">{formatMicroseconds(value)}</span>
@@ -33,38 +33,38 @@ export function PathTable({ vendors }: { vendors: Vendor[] }) {
       empty={<NoVendors />}
       columns={[
         { title: "Vendor", cell: (vendor) => <VendorLink vendor={vendor} /> },
-        { title: "Region / zone", cell: (vendor) => <Place vendor={vendor} /> },
-        time("Round trip", "rtt_us"),
-        time("Write", "latency_us"),
-        time("Read", "read_latency_us"),
+        { title: "Region / zone", cell: (vendor) => <VendorLocation vendor={vendor} /> },
+        latencyColumn("Round trip", "rtt_us"),
+        latencyColumn("Write", "latency_us"),
+        latencyColumn("Read", "read_latency_us"),
         { title: "Score", kind: "number", cell: ({ path }) => path?.score ?? "–" },
-        { title: "Route", cell: ({ path }) => (path ? routeInWords(path) : "Not measured yet") },
+        { title: "Route", cell: ({ path }) => (path ? describeRoute(path) : "Not measured yet") },
       ]}
     />
   );
 }
 
-export function PathFacts({ path }: { path?: VendorPath }) {
+export function PathDetails({ path }: { path?: VendorPath }) {
   if (!path) return <p class="muted">This gateway has not measured the path.</p>;
   const transfer = (us: number, speed: number) =>
     formatMicroseconds(us) + (speed ? `, ${formatSpeed(speed)}` : "");
   return (
-    <Facts
-      facts={{
+    <KeyValueList
+      items={{
         "Round trip": formatMicroseconds(path.rtt_us),
         Write: transfer(path.latency_us, path.bytes_per_second),
         Read: transfer(path.read_latency_us, path.read_bytes_per_second),
         Hops: path.hops ?? undefined,
-        "Probes lost": path.loss ? formatPercent(path.loss, 1) : undefined,
-        "Transfers failed": path.failure_rate ? formatPercent(path.failure_rate, 1) : undefined,
+        "Probe loss": path.loss ? formatPercent(path.loss, 1) : undefined,
+        "Failed transfers": path.failure_rate ? formatPercent(path.failure_rate, 1) : undefined,
         Score: `${path.score} of 1000`,
-        Route: routeInWords(path),
+        Route: describeRoute(path),
       }}
     />
   );
 }
 
-function routeInWords({ discarded, direct }: VendorPath): string {
+function describeRoute({ discarded, direct }: VendorPath): string {
   if (discarded) return `Avoided for writes: ${discarded}`;
   return direct ? "Direct only: relaying was slow or failed" : "Direct or relayed";
 }

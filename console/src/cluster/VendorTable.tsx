@@ -1,31 +1,32 @@
-// Vendors as rows, and the cells that other pages show too.
+// The vendor table, and cell components that other pages reuse.
 
+import { spaceOf } from "../api/terms";
 import { href } from "../router";
 import { Badge, type Column, Empty, Name, Table, visibleName } from "../ui";
-import { RoomBar } from "./Room";
+import { SpaceBar } from "./Space";
 import type { Vendor } from "./types";
-import { conditionOf, formatMicroseconds, formatUse } from "./vendor";
+import { conditionOf, formatMicroseconds, formatUsage } from "./vendor";
 
 const COLUMNS: Column<Vendor>[] = [
   { title: "Vendor", cell: (vendor) => <VendorLink vendor={vendor} /> },
   {
-    title: "State",
+    title: "Status",
     cell: (vendor) => (
       <>
         <ConditionBadge vendor={vendor} />
-        {vendor.state !== "revoked" && vendor.upkeep?.note && (
-          <p class="hint">{visibleName(vendor.upkeep.note)}</p>
+        {vendor.state !== "revoked" && vendor.planStatus?.note && (
+          <p class="hint">{visibleName(vendor.planStatus.note)}</p>
         )}
       </>
     ),
   },
-  { title: "Region / zone", cell: (vendor) => <Place vendor={vendor} /> },
+  { title: "Region / zone", cell: (vendor) => <VendorLocation vendor={vendor} /> },
   {
-    title: "Room used",
-    cell: ({ room }) => (
+    title: "Space used",
+    cell: (vendor) => (
       <>
-        <span class="small nowrap">{formatUse(room)}</span>
-        <RoomBar room={room} />
+        <span class="small nowrap">{formatUsage(spaceOf(vendor))}</span>
+        <SpaceBar space={spaceOf(vendor)} />
       </>
     ),
   },
@@ -38,7 +39,7 @@ const ROUND_TRIP: Column<Vendor> = {
 };
 
 export function VendorTable(props: { vendors: Vendor[]; more?: Column<Vendor>[]; pageSize?: number }) {
-  // A standalone store probes no paths.
+  // A standalone store does not probe paths, so it has no round-trip times.
   const measured = props.vendors.some((it) => it.path?.rtt_us) ? [ROUND_TRIP] : [];
   return (
     <Table
@@ -69,7 +70,7 @@ export function ConditionBadge({ vendor }: { vendor: Vendor }) {
   return <Badge tone={tone}>{label}</Badge>;
 }
 
-export function Place({ vendor: { region, zone } }: { vendor: Vendor }) {
+export function VendorLocation({ vendor: { region, zone } }: { vendor: Vendor }) {
   if (!region && !zone) return <span class="muted">No region or zone</span>;
   if (!region || !zone) return <Name value={region || zone} />;
   return (

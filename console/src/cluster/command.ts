@@ -1,13 +1,35 @@
-// Commands that are offered for pasting into a shell.
+// Builds commands for the user to paste into a POSIX shell.
+
+import type { Session } from "../api/session";
 
 const DEFAULT_ENDPOINT = "http://127.0.0.1:9001";
+/** The backup findings use this placeholder. `ullage admin backup --keep` requires a directory that exists. */
+const DIRECTORY_PLACEHOLDER = /\bDIRECTORY\b/;
+const BACKUP_DIRECTORY = "~/ullage-backups";
+/** The console does not know the secret key. Prompting also keeps it out of the shell's history. */
+const READ_SECRET_KEY = `"$(bash -c 'read -rsp "Secret key: " key; echo >&2; echo "$key"')"`;
 
-/** An `ullage admin` command for the store whose console is at `origin`. */
+/** Completes an `ullage admin` command so that it runs in a shell without any Ullage or AWS configuration. */
+export function runnableCommand(
+  command: string,
+  session: Pick<Session, "access_key" | "region">,
+  origin: string,
+): string {
+  const setup = DIRECTORY_PLACEHOLDER.test(command) ? `mkdir -p ${BACKUP_DIRECTORY} &&\n` : "";
+  const lines = [
+    `AWS_REGION=${quoted(session.region)} AWS_ACCESS_KEY_ID=${quoted(session.access_key)}`,
+    `AWS_SECRET_ACCESS_KEY=${READ_SECRET_KEY}`,
+    withEndpoint(command.replace(DIRECTORY_PLACEHOLDER, BACKUP_DIRECTORY), origin),
+  ];
+  return setup + lines.join(" \\\n  ");
+}
+
+/** Directs an `ullage admin` command at the gateway that serves the console at `origin`. */
 export function withEndpoint(command: string, origin: string): string {
   return origin === DEFAULT_ENDPOINT ? command : `${command} --endpoint ${quoted(origin)}`;
 }
 
-/** One word of a POSIX shell. */
+/** Quotes `text` as a single shell word, if it needs quoting. */
 export function quoted(text: string): string {
   return /^[\w./:,=-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

@@ -1,5 +1,3 @@
-// The pages about the cluster itself.
-
 import "./cluster.css";
 import "./map/map.css";
 

@@ -1,10 +1,11 @@
-// How far the moving of copies is.
+// Progress of repair and rebalancing.
 
 import type { Status } from "../api-types";
 
 /**
- * Milliseconds until every chunk has its copies where they belong, at the speed of the last seconds and the mean size of
- * the copies moved so far. Undefined while nothing moves, and while some chunks wait for an operator.
+ * Estimates the milliseconds until all chunks are fully replicated and correctly placed, from the current speed and
+ * the mean size of the copies moved so far. Returns undefined if nothing is moving or if some chunks need operator
+ * action.
  */
 export function timeLeftMs(status: Status): number | undefined {
   const copies = sum(status.moves, (it) => it.copies);
@@ -13,14 +14,14 @@ export function timeLeftMs(status: Status): number | undefined {
   return 1000 * Math.ceil((left * sum(status.moves, (it) => it.bytes)) / copies / speed);
 }
 
-/** Chunks that need a copy made, and have one to make it from. */
+/** Counts the chunks that need a new copy and have a source for it. */
 export function chunksLeft({ chunks }: Status): number {
   return chunks ? chunks.degraded + chunks.last + chunks.moving : 0;
 }
 
 /**
- * Bytes per second. The API credits a drain's bytes to the drained vendor and also to whoever sends them, so drained
- * vendors and the others are not added up: the greater sum is a lower bound.
+ * Returns bytes per second. The API attributes a drain's bytes both to the draining vendor and to the sender, so
+ * the two groups cannot be added. The larger of their sums is a lower bound.
  */
 export function movingSpeed({ vendors }: Status): number {
   const drained = sum(vendors, (it) => (it.plan === "drain" ? it.bytes_per_second : 0));

@@ -1,10 +1,10 @@
-// Types that several of the cluster's pages share.
+// Types shared by the cluster pages.
 
-import type { Vendor as ListedVendor, Routes, VendorPath, VendorUpkeep } from "../api-types";
+import type { Vendor as ListedVendor, Routes, VendorPath, VendorPlanStatus } from "../api-types";
 
 /** An entry of /v1/vendors, joined with its entries of /v1/status and /v1/paths. */
 export interface Vendor extends ListedVendor {
-  upkeep?: VendorUpkeep;
+  planStatus?: VendorPlanStatus;
   path?: VendorPath;
 }
 

@@ -1,11 +1,12 @@
-// Vendors in words and in order.
+// Labels, sorts and filters vendors.
 
-import type { Room } from "../api-types";
+import { isDeclaredLost, spaceOf } from "../api/terms";
+import type { SpaceByState } from "../api-types";
 import { formatBytes, formatDuration } from "../format";
 import type { Tone } from "../ui";
 import type { Vendor } from "./types";
 
-/** "store-2" comes before "store-10". */
+/** Natural sort order: "store-2" comes before "store-10". */
 export const compareNames = new Intl.Collator("en", { numeric: true }).compare;
 
 export interface Condition {
@@ -13,12 +14,13 @@ export interface Condition {
   tone: Tone;
 }
 
-/** The one thing to know about a vendor. */
+/** Returns the vendor's most important condition. */
 export function conditionOf(vendor: Vendor): Condition {
-  const { state, unreachable, plan, room, devices, upkeep, traffic, probation } = vendor;
+  const { state, unreachable, plan, devices, planStatus, traffic, probation } = vendor;
+  const space = spaceOf(vendor);
   if (state === "revoked") return { label: "Removed", tone: "neutral" };
-  if (plan === "drain" && room.used + room.leased === 0) return { label: "Drained", tone: "info" };
-  if (plan === "given up") return { label: "Given up", tone: "bad" };
+  if (plan === "drain" && space.used + space.leased === 0) return { label: "Drained", tone: "info" };
+  if (isDeclaredLost(vendor)) return { label: "Declared lost", tone: "bad" };
   if (plan === "maintenance") return { label: "Maintenance", tone: state === "alive" ? "info" : "warn" };
   if (unreachable) return { label: "Unreachable", tone: state === "dead" ? "bad" : "warn" };
   if (state === "dead") return { label: "Dead", tone: "bad" };
@@ -27,23 +29,24 @@ export function conditionOf(vendor: Vendor): Condition {
   if (traffic?.state === "at_limit" || traffic?.state === "exhausted")
     return { label: "At traffic limit", tone: "warn" };
   if (plan === "drain") return { label: "Draining", tone: "info" };
-  if (upkeep?.strain) return { label: STRAINS[upkeep.strain as keyof typeof STRAINS], tone: "warn" };
+  if (planStatus?.strain)
+    return { label: PRESSURE_LABELS[planStatus.strain as keyof typeof PRESSURE_LABELS], tone: "warn" };
   if (traffic?.state === "near_limit") return { label: "Near traffic limit", tone: "warn" };
   if (probation) return { label: "On probation", tone: "info" };
   return { label: "Healthy", tone: "good" };
 }
 
-const STRAINS = { full: "Nearly full", device: "Device failing", queue: "Overloaded" };
+const PRESSURE_LABELS = { full: "Nearly full", device: "Device failing", queue: "Overloaded" };
 const URGENCY: Tone[] = ["bad", "warn", "info", "good", "neutral"];
 
-/** Those that need attention first; otherwise in the order given. */
+/** Sorts vendors that need attention first, and otherwise preserves the order. */
 export function urgentFirst(vendors: Vendor[]): Vendor[] {
   const rank = (vendor: Vendor) => URGENCY.indexOf(conditionOf(vendor).tone);
   return [...vendors].sort((a, b) => rank(a) - rank(b));
 }
 
-/** Those that have every word of `filter` in their name, place, owner, address or condition. */
-export function matching(vendors: Vendor[], filter: string): Vendor[] {
+/** Returns the vendors whose name, location, owner, address or condition contain every word of `filter`. */
+export function filterVendors(vendors: Vendor[], filter: string): Vendor[] {
   const fold = (text: string) => text.normalize().toLowerCase();
   const words = fold(filter).split(/\s+/);
   return vendors.filter((it) => {
@@ -54,28 +57,28 @@ export function matching(vendors: Vendor[], filter: string): Vendor[] {
   });
 }
 
-/** Pairs of a name and its vendors, by name; those that name none come last. */
-export function groupedBy(place: "region" | "zone", vendors: Vendor[]): [string, Vendor[]][] {
+/** Returns [name, vendors] pairs sorted by name. Vendors without a region or zone come last. */
+export function groupedBy(field: "region" | "zone", vendors: Vendor[]): [string, Vendor[]][] {
   const groups = new Map<string, Vendor[]>();
   for (const vendor of vendors) {
-    const group = groups.get(vendor[place]) ?? [];
+    const group = groups.get(vendor[field]) ?? [];
     group.push(vendor);
-    groups.set(vendor[place], group);
+    groups.set(vendor[field], group);
   }
   return [...groups].sort(([a], [b]) => Number(!a) - Number(!b) || compareNames(a, b));
 }
 
-/** Whether copies go from it to other vendors now, or did in the last seconds. */
-export function isSending({ upkeep }: Vendor): boolean {
-  return upkeep !== undefined && (upkeep.in_flight > 0 || upkeep.bytes_per_second > 0);
+/** Returns whether the vendor is sending copies to other vendors, or did so in the last few seconds. */
+export function isSending({ planStatus }: Vendor): boolean {
+  return planStatus !== undefined && (planStatus.in_flight > 0 || planStatus.bytes_per_second > 0);
 }
 
-/** "1.5 GiB of 4 TiB". */
-export function formatUse(room: Room): string {
-  return `${formatBytes(room.used)} of ${formatBytes(room.capacity)}`;
+/** Returns text such as "1.5 GiB of 4 TiB". */
+export function formatUsage(space: SpaceByState): string {
+  return `${formatBytes(space.used)} of ${formatBytes(space.capacity)}`;
 }
 
-/** A measured time, or a dash. */
+/** Returns a dash if there is no measurement. */
 export function formatMicroseconds(us: number | null | undefined): string {
   if (!us) return "–";
   return us < 100 ? "<0.1 ms" : formatDuration(us / 1000);

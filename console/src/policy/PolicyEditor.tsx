@@ -1,54 +1,54 @@
-// The text of a policy, with templates and with checks while it is typed. Saving is the caller's.
+// A policy editor with templates and live validation. The caller saves the policy.
 
 import { useState } from "preact/hooks";
 import { Badge, Button, SelectField, TextArea, TextField } from "../ui";
 import { checkPolicy, type Finding, NO_BUCKET } from "./check";
 import { templates } from "./templates";
 
-const MOST_FINDINGS = 6;
+const FINDINGS_MAX = 6;
 
 interface Props {
   value: string;
   onChange: (value: string) => void;
-  /** The bucket whose policy it is; none for that of a user or group. */
+  /** Set for a bucket policy, and omitted for a user or group policy. */
   bucket?: string;
-  /** Leaves out templates that grant more than S3. */
+  /** Hides templates that grant permissions outside S3. */
   s3Only?: boolean;
 }
 
 export function PolicyEditor({ value, onChange, bucket, s3Only }: Props) {
   const [name, setName] = useState("");
-  const about = (typed: string) =>
+  const templatesFor = (typed: string) =>
     templates({ bucket, s3Only, name: typed.trim().replace(/^s3:\/\/|\/$/g, "") });
-  const offered = about(name);
-  const chosen = [...offered].find(([, text]) => text === value)?.[0] ?? "";
-  // What a template replaced, to go back to.
-  const [own, setOwn] = useState("");
+  const available = templatesFor(name);
+  const selected = [...available].find(([, text]) => text === value)?.[0] ?? "";
+  // The user's text from before a template was selected, so that it can be restored.
+  const [customText, setCustomText] = useState("");
   const choose = (title: string) => {
-    if (!chosen) setOwn(value);
-    onChange(offered.get(title) ?? own);
+    if (!selected) setCustomText(value);
+    onChange(available.get(title) ?? customText);
   };
-  const takesName = about("one").get(chosen) !== about("another").get(chosen);
+  const takesName = templatesFor("one").get(selected) !== templatesFor("another").get(selected);
   const rename = (typed: string) => {
     setName(typed);
-    onChange(about(typed).get(chosen) ?? value);
+    onChange(templatesFor(typed).get(selected) ?? value);
   };
-  const found = checkPolicy(value, bucket);
+  const results = checkPolicy(value, bucket);
   return (
     <div class="stack">
       <SelectField
         label="Template"
-        value={chosen}
+        value={selected}
         onChange={choose}
         options={[
-          ["", "None: your own text"],
-          ...[...offered.keys()].map((title) => [title, title] as const),
+          ["", "None (custom policy)"],
+          ...[...available.keys()].map((title) => [title, title] as const),
         ]}
       />
       {takesName && <TextField label={bucket ? "User" : "Bucket"} required value={name} onChange={rename} />}
       <TextArea
         label="Policy document"
-        problem={found.find(({ message }) => message.endsWith(NO_BUCKET))?.message}
+        problem={results.find(({ message }) => message.endsWith(NO_BUCKET))?.message}
         rows={16}
         value={value}
         onChange={onChange}
@@ -56,20 +56,23 @@ export function PolicyEditor({ value, onChange, bucket, s3Only }: Props) {
       <div class="row spread">
         <div aria-live="polite" class="stack tight">
           {takesName && !name ? (
-            <p class="muted">Name the {bucket ? "user" : "bucket"} above.</p>
+            <p class="muted">Enter the {bucket ? "user" : "bucket"} name above.</p>
           ) : (
-            value.trim() && <Findings found={found} />
+            value.trim() && <Findings results={results} />
           )}
         </div>
         <Button small disabled={indentPolicy(value) === value} onClick={() => onChange(indentPolicy(value))}>
-          Indent
+          Format
         </Button>
       </div>
     </div>
   );
 }
 
-/** A policy with a field on each line. Text stays as it is if it is not JSON, or would lose a repeated field or digits. */
+/**
+ * Pretty-prints a policy. Returns the text unchanged if it is not JSON, or if formatting would lose a duplicate
+ * field or numeric precision.
+ */
 export function indentPolicy(text: string): string {
   try {
     const indented = JSON.stringify(JSON.parse(text.trim()), null, 2);
@@ -79,23 +82,23 @@ export function indentPolicy(text: string): string {
   }
 }
 
-/** JSON without its strings and white space. */
+/** Strips the strings and whitespace from JSON. */
 function skeleton(json: string): string {
   return json.replace(/"(?:[^"\\]|\\.)*"|\s/g, "");
 }
 
-function Findings({ found }: { found: Finding[] }) {
-  const findings = [...new Map(found.map(({ message, tone }) => [message, tone]))];
+function Findings({ results }: { results: Finding[] }) {
+  const findings = [...new Map(results.map(({ message, tone }) => [message, tone]))];
   if (!findings.length)
-    return <p class="muted">No mistakes found. The store checks the rest when you save.</p>;
+    return <p class="muted">No errors found. The server fully validates the policy when you save.</p>;
   return (
     <>
-      {findings.slice(0, MOST_FINDINGS).map(([message, tone]) => (
+      {findings.slice(0, FINDINGS_MAX).map(([message, tone]) => (
         <p key={message}>
-          <Badge tone={tone}>{tone === "bad" ? "Mistake" : "Careful"}</Badge> {message}
+          <Badge tone={tone}>{tone === "bad" ? "Error" : "Warning"}</Badge> {message}
         </p>
       ))}
-      {findings.length > MOST_FINDINGS && <p class="muted">And {findings.length - MOST_FINDINGS} more.</p>}
+      {findings.length > FINDINGS_MAX && <p class="muted">And {findings.length - FINDINGS_MAX} more.</p>}
     </>
   );
 }

@@ -1,15 +1,16 @@
-// Finds common mistakes and risks in a policy while it is typed. It only advises: the store judges a policy when it is saved.
+// Detects common errors and risks in a policy as the user types. The checks are advisory: the server validates the
+// policy on save.
 
 export interface Finding {
-  /** "bad" will be refused or cannot work; "warn" may not be what was meant. */
+  /** "bad" means that the policy will be rejected or cannot work. "warn" means that it may have unintended effects. */
   tone: "bad" | "warn";
   message: string;
 }
 
 type Fields = Record<string, unknown>;
 
-/** The one mistake that keeps a policy from being saved, since the store would take it. */
-export const NO_BUCKET = "Replace BUCKET by the name of a bucket.";
+/** The only finding that blocks saving, because the server would accept the placeholder. */
+export const NO_BUCKET = "Replace BUCKET with the name of a bucket.";
 
 const S3_ARN = "arn:aws:s3:::";
 const POLICY_FIELDS = ["Version", "Id", "Statement"];
@@ -25,7 +26,7 @@ const BUCKET_ACTION = /^s3:(Get|Put|Delete|List|Create)Bucket\w*$/i;
 const bad = (message: string): Finding => ({ tone: "bad", message });
 const warn = (message: string): Finding => ({ tone: "warn", message });
 
-/** Checks the policy of `bucket`, or without one that of a user or group. */
+/** Checks a bucket policy, or a user or group policy if `bucket` is omitted. */
 export function checkPolicy(text: string, bucket?: string): Finding[] {
   let policy: unknown;
   try {
@@ -33,7 +34,7 @@ export function checkPolicy(text: string, bucket?: string): Finding[] {
   } catch (error) {
     return [bad(`This is not valid JSON: ${(error as Error).message}`)];
   }
-  if (!isObject(policy)) return [bad("A policy is an object with Version and Statement.")];
+  if (!isObject(policy)) return [bad("A policy must be a JSON object with Version and Statement.")];
   const findings = unknownFields(policy, POLICY_FIELDS);
   if (policy.Version !== "2012-10-17") {
     if (policy.Version !== undefined && policy.Version !== "2008-10-17")
@@ -41,11 +42,11 @@ export function checkPolicy(text: string, bucket?: string): Finding[] {
     else if (text.includes("${")) findings.push(warn("Variables work only with Version “2012-10-17”."));
   }
   const statements = list(policy.Statement);
-  if (!statements.length) findings.push(bad("There is no Statement."));
+  if (!statements.length) findings.push(bad("The policy has no Statement."));
   for (const [index, statement] of statements.entries()) {
     const found = isObject(statement)
-      ? [...form(statement, bucket), ...resources(statement, bucket), ...risks(statement)]
-      : [bad("It must be an object.")];
+      ? [...checkStructure(statement, bucket), ...checkResources(statement, bucket), ...checkRisks(statement)]
+      : [bad("A statement must be a JSON object.")];
     findings.push(
       ...found.map(({ tone, message }) => ({ tone, message: `Statement ${index + 1}: ${message}` })),
     );
@@ -53,54 +54,56 @@ export function checkPolicy(text: string, bucket?: string): Finding[] {
   return findings;
 }
 
-function* form(statement: Fields, bucket?: string): Iterable<Finding> {
+function* checkStructure(statement: Fields, bucket?: string): Iterable<Finding> {
   yield* unknownFields(statement, STATEMENT_FIELDS);
   if (statement.Effect !== "Allow" && statement.Effect !== "Deny")
     yield bad("Effect must be “Allow” or “Deny”.");
   for (const name of bucket ? ["Principal", "Action", "Resource"] : ["Action", "Resource"]) {
     const given = [name, `Not${name}`].filter((field) => list(statement[field]).length);
-    if (given.length !== 1) yield bad(`It needs either ${name} or Not${name}.`);
+    if (given.length !== 1) yield bad(`Specify either ${name} or Not${name}.`);
   }
   if (!bucket && (statement.Principal || statement.NotPrincipal))
-    yield bad("Only a bucket's policy has a Principal.");
+    yield bad("Only bucket policies can have a Principal.");
   for (const action of texts(statement.Action ?? statement.NotAction)) {
-    if (!/^(\*|[\w*?-]+:[\w*?]+)$/.test(action)) yield bad(`“${action}” is not an action like s3:GetObject.`);
+    if (!/^(\*|[\w*?-]+:[\w*?]+)$/.test(action))
+      yield bad(`“${action}” is not a valid action. Use a name such as s3:GetObject.`);
   }
 }
 
-function* resources(statement: Fields, bucket?: string): Iterable<Finding> {
+function* checkResources(statement: Fields, bucket?: string): Iterable<Finding> {
   const all = texts(statement.Resource);
   for (const resource of all) {
-    const named = /^arn:aws:s3:::([^/*?$]+)(\/|$)/.exec(resource)?.[1];
+    const resourceBucket = /^arn:aws:s3:::([^/*?$]+)(\/|$)/.exec(resource)?.[1];
     if (resource !== "*" && !resource.startsWith("arn:"))
       yield bad(`Write “${resource}” as ${S3_ARN}${resource}.`);
-    else if (named === "BUCKET") yield bad(NO_BUCKET);
-    else if (bucket && named && named !== bucket) yield bad(`${resource} is outside this bucket.`);
+    else if (resourceBucket === "BUCKET") yield bad(NO_BUCKET);
+    else if (bucket && resourceBucket && resourceBucket !== bucket)
+      yield bad(`${resource} is outside this bucket.`);
   }
   if (!all.length || !all.every((resource) => resource.startsWith(S3_ARN))) return;
   for (const action of texts(statement.Action)) {
     if (OBJECT_ACTION.test(action) && !all.some((resource) => /[/*?$]/.test(resource))) {
-      yield bad(`${action} is about objects: add a resource like ${all[0]}/*.`);
+      yield bad(`${action} applies to objects: add a resource such as ${all[0]}/*.`);
     }
     if (BUCKET_ACTION.test(action) && all.every((resource) => /^[^$]*\//.test(resource))) {
-      yield bad(`${action} is about a bucket: add the resource ${all[0]?.split("/")[0]}.`);
+      yield bad(`${action} applies to a bucket: add the resource ${all[0]?.split("/")[0]}.`);
     }
   }
 }
 
-function* risks({ Effect, Principal, Action, NotAction, Condition }: Fields): Iterable<Finding> {
+function* checkRisks({ Effect, Principal, Action, NotAction, Condition }: Fields): Iterable<Finding> {
   const actions = texts(Action);
-  const everybody = texts(isObject(Principal) ? Principal.AWS : Principal).includes("*");
-  if (everybody && Effect === "Allow") {
+  const isPublic = texts(isObject(Principal) ? Principal.AWS : Principal).includes("*");
+  if (isPublic && Effect === "Allow") {
     const reads = !NotAction && actions.every((action) => /^s3:(Get|List)/i.test(action));
     yield warn(
-      `Anybody${Condition ? " who meets the condition" : ""} may ${reads ? "read" : "make changes"}, without a key.`,
+      `Anyone${Condition ? " who meets the condition" : ""} can ${reads ? "read" : "make changes"} without credentials.`,
     );
   }
-  if (everybody && Effect === "Deny" && !Condition)
-    yield warn("This denies all users, the bucket's owner too.");
+  if (isPublic && Effect === "Deny" && !Condition)
+    yield warn("This denies all users, including the bucket owner.");
   if (!Principal && Effect === "Allow" && actions.some((action) => /^(iam:)?\*$/i.test(action))) {
-    yield warn("This can include managing users and their rights. For S3 alone, write s3:*.");
+    yield warn("This can include managing users and their permissions. To allow only S3, use s3:*.");
   }
 }
 

@@ -1,4 +1,4 @@
-// Policies to start from. Words in capitals stand for a name that is not given yet.
+// Policy templates. Upper-case words are placeholders for names that the user has not entered yet.
 
 const READ = ["s3:GetBucketLocation", "s3:ListBucket", "s3:GetObject"];
 const UPLOAD = ["s3:PutObject", "s3:AbortMultipartUpload", "s3:ListMultipartUploadParts"];
@@ -6,7 +6,10 @@ const WRITE = [...READ, ...UPLOAD, "s3:ListBucketMultipartUploads", "s3:DeleteOb
 // biome-ignore lint/suspicious/noTemplateCurlyInString: a variable of the policy language
 const USER_NAME = "${aws:username}";
 
-/** Documents by title: for `bucket`, or without one for users and groups. `name` is of the user or bucket they are about. */
+/**
+ * Returns templates by title: bucket policies if `bucket` is set, and otherwise user and group policies. `name` is
+ * the user or bucket that they refer to.
+ */
 export function templates({
   bucket,
   s3Only,
@@ -26,7 +29,7 @@ export function templates({
       "iam:UpdateAccessKey",
       "iam:DeleteAccessKey",
     ];
-    all["Manage one's own keys"] = [allow(actions, [`arn:aws:iam::*:user/${USER_NAME}`])];
+    all["Manage own access keys"] = [allow(actions, [`arn:aws:iam::*:user/${USER_NAME}`])];
   }
   return new Map(
     Object.entries(all).map(([title, Statement]) => [
@@ -40,8 +43,8 @@ function forUsers(bucket: string): Record<string, object[]> {
   return {
     "Read one bucket": [allow(READ, [bucket, `${bucket}/*`])],
     "Read and write one bucket": [allow(WRITE, [bucket, `${bucket}/*`])],
-    "Only upload to one bucket": [allow(UPLOAD, [`${bucket}/*`])],
-    "A folder for each user": [
+    "Upload only to one bucket": [allow(UPLOAD, [`${bucket}/*`])],
+    "Home folder for each user": [
       { ...allow(["s3:ListBucket"], [bucket]), Condition: { StringLike: { "s3:prefix": `${USER_NAME}/*` } } },
       allow(["s3:GetObject", ...UPLOAD, "s3:DeleteObject"], [`${bucket}/${USER_NAME}/*`]),
     ],
@@ -52,10 +55,10 @@ function forBucket(bucket: string, userName: string): Record<string, object[]> {
   const whole = [bucket, `${bucket}/*`];
   const user = { AWS: `arn:aws:iam:::user/${userName}` };
   return {
-    "Anybody may download": [allow(["s3:GetObject"], [`${bucket}/*`], "*")],
-    "One user may read": [allow(READ, whole, user)],
-    "One user may read and write": [allow(WRITE, whole, user)],
-    "Only over TLS": [
+    "Public read access": [allow(["s3:GetObject"], [`${bucket}/*`], "*")],
+    "Read access for one user": [allow(READ, whole, user)],
+    "Read and write access for one user": [allow(WRITE, whole, user)],
+    "Require TLS": [
       {
         Effect: "Deny",
         Principal: "*",

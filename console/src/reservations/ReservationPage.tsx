@@ -1,4 +1,4 @@
-// One reservation: what is left of it, how to use it, and who keeps the room.
+// Shows a reservation's usage, its request header, and the vendors that provide its space.
 
 import { useState } from "preact/hooks";
 import { admin } from "../api/client";
@@ -13,8 +13,8 @@ import {
   type Column,
   Confirm,
   CopyBlock,
-  Facts,
   FormDialog,
+  KeyValueList,
   Loaded,
   Meter,
   Name,
@@ -24,15 +24,15 @@ import {
   TextField,
   type Tone,
 } from "../ui";
-import { extend, giveBack, hasEnded } from "./api";
-import { LIFE_HINT } from "./ReserveDialog";
+import { extend, hasEnded, returnReservation } from "./api";
+import { TTL_HINT } from "./ReserveDialog";
 
 export const REFRESH_MS = 5000;
 
 const STATES = {
   active: ["good", "Active"],
-  short: ["bad", "Short of room"],
-  "used up": ["warn", "Used up"],
+  short: ["bad", "Insufficient space"],
+  "used up": ["warn", "Exhausted"],
   expired: ["neutral", "Expired"],
   returned: ["neutral", "Returned"],
 } satisfies Record<string, [Tone, string]>;
@@ -45,18 +45,18 @@ const VENDOR_COLUMNS: Column<ReservedSpace>[] = [
 ];
 
 export function ReservationPage({ id }: { id: string }) {
-  const shown = useLoad(
+  const reservation = useLoad(
     (signal) => admin("GET", `reservations/${encodeURIComponent(id)}`, { signal }),
     [id],
-    { everyMs: REFRESH_MS },
+    { intervalMs: REFRESH_MS },
   );
   const [dialog, setDialog] = useState<"extend" | "return">();
-  const [life, setLife] = useState("30d");
+  const [ttl, setTtl] = useState("30d");
   const close = () => setDialog(undefined);
   return (
     <>
       <PageHeader title={id} back={{ href: href(["reservations"]), label: "Reservations" }}>
-        {shown.data && !hasEnded(shown.data) && (
+        {reservation.data && !hasEnded(reservation.data) && (
           <>
             <Button onClick={() => setDialog("return")}>Return</Button>
             <Button icon="clock" onClick={() => setDialog("extend")}>
@@ -65,20 +65,20 @@ export function ReservationPage({ id }: { id: string }) {
           </>
         )}
       </PageHeader>
-      <Loaded resource={shown}>{(row) => <Details {...row} />}</Loaded>
+      <Loaded resource={reservation}>{(row) => <Details {...row} />}</Loaded>
       {dialog === "extend" && (
         <FormDialog
           title={`Extend ${id}`}
           action="Extend"
-          onSubmit={() => extend(id, life.trim()).finally(shown.reload)}
+          onSubmit={() => extend(id, ttl.trim()).finally(reservation.reload)}
           onClose={close}
         >
           <TextField
             label="Duration from now"
-            hint={`${LIFE_HINT} The end never moves to an earlier time.`}
+            hint={`${TTL_HINT} Extending never shortens a reservation.`}
             required
-            value={life}
-            onChange={setLife}
+            value={ttl}
+            onChange={setTtl}
           />
         </FormDialog>
       )}
@@ -86,12 +86,12 @@ export function ReservationPage({ id }: { id: string }) {
         <Confirm
           title={`Return ${id}?`}
           action="Return"
-          onSubmit={() => giveBack(id).finally(shown.reload)}
+          onSubmit={() => returnReservation(id).finally(reservation.reload)}
           onClose={close}
         >
           <p>
-            The room that is left becomes anybody's, and writes that name the reservation are refused. What
-            was stored stays.
+            The remaining space is released, and writes that use this reservation are rejected. Existing
+            objects are not affected.
           </p>
         </Confirm>
       )}
@@ -104,7 +104,7 @@ export function StateBadge({ state }: Reservation) {
   return <Badge tone={tone}>{text}</Badge>;
 }
 
-export function UseMeter({ used, bytes }: Reservation) {
+export function UsageMeter({ used, bytes }: Reservation) {
   return <Meter label={`${formatPercent(used, bytes)} used`} max={bytes} parts={[{ value: used }]} />;
 }
 
@@ -113,40 +113,40 @@ function Details(row: Reservation) {
     <>
       {row.state === "short" && (
         <Notice tone="warn">
-          No vendor has room for {formatBytes(row.short)} of it. Add a vendor or free some room, and it is
-          kept again.
+          No vendor has space for {formatBytes(row.short)} of this reservation. Add a vendor or free some
+          space to restore it.
         </Notice>
       )}
       <Card
         title={`${formatBytes(row.used)} of ${formatBytes(row.bytes)} used`}
         actions={<StateBadge {...row} />}
       >
-        <UseMeter {...row} />
-        <Facts
-          facts={{
+        <UsageMeter {...row} />
+        <KeyValueList
+          items={{
             Owner: <Name value={row.owner} />,
             Class: row.class,
-            "Highest price": row.max_price ?? undefined,
-            Left: formatBytes(row.left),
+            "Maximum price": row.max_price ?? undefined,
+            Remaining: formatBytes(row.left),
             Created: formatDate(row.created),
-            Until: formatDate(row.until),
+            Expires: formatDate(row.until),
           }}
         />
       </Card>
       {!hasEnded(row) && (
         <Card
           title="How to use it"
-          description="The owner's client sends this header with each write: --header in rclone, --add-header in s3cmd."
+          description="The owner must send this header with each write. Use --header in rclone or --add-header in s3cmd."
         >
           <CopyBlock text={`x-ullage-reservation: ${row.reservation}`} label="Copy header" />
         </Card>
       )}
       {row.vendors.length > 0 && (
-        <Card title="Who keeps the room">
+        <Card title="Reserved space by vendor">
           <Table
             label="Vendors"
             rows={row.vendors}
-            rowKey={(kept) => `${kept.vendor} ${kept.device_class}`}
+            rowKey={(space) => `${space.vendor} ${space.device_class}`}
             columns={VENDOR_COLUMNS}
           />
         </Card>

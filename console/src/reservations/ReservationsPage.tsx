@@ -1,4 +1,4 @@
-// Reservations: everybody's for the store's root, their own for others.
+// The root user sees all reservations. Other users see only their own.
 
 import { useState } from "preact/hooks";
 import type { Reservation } from "../api-types";
@@ -7,7 +7,7 @@ import { useLoad } from "../hooks";
 import { href, useRoute } from "../router";
 import { Button, Card, type Column, Empty, Loaded, Name, PageHeader, Table } from "../ui";
 import { listReservations } from "./api";
-import { REFRESH_MS, ReservationPage, StateBadge, UseMeter } from "./ReservationPage";
+import { REFRESH_MS, ReservationPage, StateBadge, UsageMeter } from "./ReservationPage";
 import { ReserveDialog } from "./ReserveDialog";
 
 const COLUMNS: Column<Reservation>[] = [
@@ -20,18 +20,18 @@ const COLUMNS: Column<Reservation>[] = [
     ),
   },
   { title: "Owner", cell: ({ owner }) => <Name value={owner} /> },
-  { title: "State", cell: (row) => <StateBadge {...row} /> },
+  { title: "Status", cell: (row) => <StateBadge {...row} /> },
   { title: "Class", cell: (row) => row.class },
   {
     title: "Used",
     cell: (row) => (
       <>
         {formatBytes(row.used)} of {formatBytes(row.bytes)}
-        <UseMeter {...row} />
+        <UsageMeter {...row} />
       </>
     ),
   },
-  { title: "Until", cell: ({ until }) => formatDate(until) },
+  { title: "Expires", cell: ({ until }) => formatDate(until) },
 ];
 
 export function ReservationsPage() {
@@ -40,16 +40,16 @@ export function ReservationsPage() {
 }
 
 function List() {
-  const reservations = useLoad(listReservations, [], { everyMs: REFRESH_MS });
+  const reservations = useLoad(listReservations, [], { intervalMs: REFRESH_MS });
   const [creating, setCreating] = useState(false);
   return (
     <>
       <PageHeader
         title="Reservations"
-        description="Room kept ahead of time, so that writes fit even when the store fills up."
+        description="Reserve space in advance so that writes succeed even when the store is full."
       >
         <Button kind="primary" icon="plus" onClick={() => setCreating(true)}>
-          Reserve room
+          Reserve space
         </Button>
       </PageHeader>
       <Card>
@@ -62,14 +62,14 @@ function List() {
               columns={COLUMNS}
               empty={
                 <Empty icon="bookmark" title="No reservations">
-                  Reserve room for a backup that must fit tonight, or a migration that takes a week.
+                  Reserve space for planned writes, such as a nightly backup or a long migration.
                 </Empty>
               }
             />
           )}
         </Loaded>
       </Card>
-      {creating && <ReserveDialog onMade={reservations.reload} onClose={() => setCreating(false)} />}
+      {creating && <ReserveDialog onCreated={reservations.reload} onClose={() => setCreating(false)} />}
     </>
   );
 }

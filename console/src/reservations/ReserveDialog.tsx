@@ -1,5 +1,3 @@
-// Making a reservation.
-
 import { useState } from "preact/hooks";
 import { admin } from "../api/client";
 import { useSession } from "../api/session";
@@ -9,41 +7,46 @@ import { useLoad } from "../hooks";
 import { ErrorNotice, FormDialog, SelectField, TextField, toast, visibleName } from "../ui";
 import { reserve } from "./api";
 
-export const LIFE_HINT = "Like 12h or 7d; at most 366d.";
+export const TTL_HINT = "For example, 12h or 7d. The maximum is 366d.";
 
-export function ReserveDialog({ onMade, onClose }: { onMade: () => void; onClose: () => void }) {
+export function ReserveDialog({ onCreated, onClose }: { onCreated: () => void; onClose: () => void }) {
   const { root } = useSession();
-  const [draft, setDraft] = useState({ size: "", life: "7d", class: "STANDARD", price: "", user: "" });
+  const [draft, setDraft] = useState({ size: "", ttl: "7d", class: "STANDARD", price: "", user: "" });
   const field = (name: keyof typeof draft) => ({
     value: draft[name],
     onChange: (value: string) => setDraft({ ...draft, [name]: value }),
   });
-  // Only the root may list classes and users.
+  // Only the root user can list classes and users.
   const choices = useLoad(async () => (root ? Promise.all([names("classes"), names("users")]) : []), []);
   const [classes = [], users = []] = choices.data ?? [];
   const submit = async () => {
     await reserve({
       bytes: parseBytes(draft.size),
-      life: draft.life.trim(),
+      ttl: draft.ttl.trim(),
       class: draft.class.trim(),
       max_price: draft.price ? Number(draft.price) : undefined,
       user: draft.user,
     });
-    toast("Room reserved.");
-    onMade();
+    toast("Space reserved.");
+    onCreated();
   };
   return (
-    <FormDialog title="Reserve room" action="Reserve" onSubmit={submit} onClose={onClose}>
+    <FormDialog title="Reserve space" action="Reserve" onSubmit={submit} onClose={onClose}>
       <div class="grid">
-        <TextField label="Size" hint="Like 200 GiB; copies come on top." required {...field("size")} />
-        <TextField label="Duration" hint={LIFE_HINT} required {...field("life")} />
+        <TextField
+          label="Size"
+          hint="For example, 200 GiB. This is the size before replication."
+          required
+          {...field("size")}
+        />
+        <TextField label="Duration" hint={TTL_HINT} required {...field("ttl")} />
         {root ? (
           <SelectField label="Class" options={classes} {...field("class")} />
         ) : (
           <TextField label="Class" required {...field("class")} />
         )}
         <TextField
-          label="Highest price"
+          label="Maximum price"
           hint={PRICE_HINT}
           type="number"
           min={0}

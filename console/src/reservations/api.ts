@@ -1,18 +1,19 @@
-// Reservations. Everybody reads them from the admin API, but only the root may change them there: the others do so by S3.
+// All users can read reservations through the admin API, but only the root user can change them there. Other users
+// change them through S3.
 
 import { admin, s3 } from "../api/client";
 import type { NewReservation, Reservation } from "../api-types";
 
-/** The request without nulls, which S3's query cannot carry. `life` is a duration such as "7d". */
-type Wanted = {
+/** The request without nulls, which an S3 query cannot represent. `ttl` is a duration such as "7d". */
+type ReservationRequest = {
   [Key in keyof NewReservation as Exclude<Key, "seconds">]: NonNullable<NewReservation[Key]>;
-} & { life: string };
+} & { ttl: string };
 
 const OPERATION = { "ullage-reservation": "" };
 
 export const hasEnded = ({ state }: Reservation) => state === "expired" || state === "returned";
 
-/** Running ones first, the newest of them first. */
+/** Returns active reservations first, and the newest first within each group. */
 export async function listReservations(signal: AbortSignal): Promise<Reservation[]> {
   const all = await admin("GET", "reservations", { signal });
   return all.sort(
@@ -22,23 +23,23 @@ export async function listReservations(signal: AbortSignal): Promise<Reservation
   );
 }
 
-export async function reserve({ life, ...wanted }: Wanted): Promise<void> {
-  if (wanted.user) await admin("POST", "reservations", { body: { ...wanted, seconds: life } });
+export async function reserve({ ttl, ...request }: ReservationRequest): Promise<void> {
+  if (request.user) await admin("POST", "reservations", { body: { ...request, seconds: ttl } });
   else
     await s3("POST", {
       ...OPERATION,
-      size: wanted.bytes,
-      for: life,
-      class: wanted.class,
-      "max-price": wanted.max_price,
+      size: request.bytes,
+      for: ttl,
+      class: request.class,
+      "max-price": request.max_price,
     });
 }
 
-/** Makes it last for `life` from now on. */
-export async function extend(id: string, life: string): Promise<void> {
-  await s3("POST", { ...OPERATION, id, for: life });
+/** Extends the reservation to expire `ttl` from now. */
+export async function extend(id: string, ttl: string): Promise<void> {
+  await s3("POST", { ...OPERATION, id, for: ttl });
 }
 
-export async function giveBack(id: string): Promise<void> {
+export async function returnReservation(id: string): Promise<void> {
   await s3("DELETE", { ...OPERATION, id });
 }

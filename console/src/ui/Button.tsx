@@ -1,4 +1,4 @@
-// Buttons. A link looks like one with class="button".
+// To style a link as a button, use class="button".
 
 import type { ButtonHTMLAttributes } from "preact";
 import { Icon, type IconName } from "./Icon";
@@ -7,7 +7,7 @@ interface Props extends ButtonHTMLAttributes<HTMLButtonElement> {
   kind?: "primary" | "danger" | "quiet";
   small?: boolean;
   icon?: IconName;
-  /** The name for screen readers and the tooltip; needed if there is only an icon. */
+  /** The accessible name and tooltip. Required for icon-only buttons. */
   label?: string;
   /** Shows a spinner and ignores clicks, but keeps the focus. */
   busy?: boolean;

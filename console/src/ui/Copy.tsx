@@ -1,16 +1,16 @@
-// Copying to the clipboard, over plain HTTP too.
+// Clipboard support that also works over plain HTTP.
 
 import { useEffect, useState } from "preact/hooks";
 import { Button } from "./Button";
 
-const OUTCOME_SHOWN_MS = 2500;
+const FEEDBACK_MS = 2500;
 
-/** `label` is like "Copy secret key". */
+/** `label` is a phrase such as "Copy secret key". */
 export function CopyButton({ text, label = "Copy" }: { text: string; label?: string }) {
   const [copied, setCopied] = useState<boolean>();
   useEffect(() => {
     if (!copied) return;
-    const timer = setTimeout(() => setCopied(undefined), OUTCOME_SHOWN_MS);
+    const timer = setTimeout(() => setCopied(undefined), FEEDBACK_MS);
     return () => clearTimeout(timer);
   }, [copied]);
   return (
@@ -34,7 +34,7 @@ export function CopyButton({ text, label = "Copy" }: { text: string; label?: str
   );
 }
 
-/** A command, link or key in a box, with a button that copies it. */
+/** Shows a command, link or key in a box with a copy button. */
 export function CopyBlock({ text, label }: { text: string; label?: string }) {
   return (
     <div class="copy-block">
@@ -46,7 +46,8 @@ export function CopyBlock({ text, label }: { text: string; label?: string }) {
 
 async function copy(text: string): Promise<void> {
   if (navigator.clipboard) return navigator.clipboard.writeText(text);
-  // Outside secure contexts only a selection can be copied, and only one inside the open dialog.
+  // Outside a secure context, only a selection can be copied. If a modal dialog is open, the selection must be
+  // inside it.
   const focused = document.activeElement;
   const area = Object.assign(document.createElement("textarea"), { value: text, className: "sr-only" });
   ([...document.querySelectorAll("dialog[open]")].at(-1) ?? document.body).append(area);
@@ -54,5 +55,5 @@ async function copy(text: string): Promise<void> {
   const done = document.execCommand("copy");
   area.remove();
   if (focused instanceof HTMLElement) focused.focus();
-  if (!done) throw new Error("The browser refused to copy.");
+  if (!done) throw new Error("The browser blocked access to the clipboard.");
 }

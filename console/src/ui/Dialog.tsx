@@ -1,4 +1,4 @@
-// Modal dialogs. Each is open for as long as it is rendered: `{open && <Dialog onClose={…} />}`.
+// Modal dialogs. A dialog is open while it is rendered: `{open && <Dialog onClose={…} />}`.
 
 import type { ComponentChildren } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
@@ -16,11 +16,11 @@ interface Props {
   children?: ComponentChildren;
 }
 
-/** While `locked`, the user cannot close it. Buttons go into a last child `<footer>`. */
+/** The user cannot close the dialog while it is `locked`. Put buttons in a `<footer>` as the last child. */
 export function Dialog({ title, onClose, wide, locked, children }: Props & { locked?: boolean }) {
   const ref = useRef<HTMLDialogElement>(null);
   const id = useId();
-  // It steps aside for the sign-in page, and keeps what was typed.
+  // The dialog closes while the sign-in page is shown, but retains its input.
   const active = useObservable(sessionState).phase === "active";
   useLayoutEffect(() => {
     const dialog = ref.current;
@@ -37,7 +37,7 @@ export function Dialog({ title, onClose, wide, locked, children }: Props & { loc
     event.preventDefault();
     if (!locked) onClose();
   };
-  // A second Escape closes it without asking.
+  // On a second Escape, browsers close the dialog without a cancellable event.
   const closed = () => {
     if (!active || !ref.current || ref.current.open) return;
     if (locked) ref.current.showModal();
@@ -60,7 +60,10 @@ export function Dialog({ title, onClose, wide, locked, children }: Props & { loc
   );
 }
 
-/** The focus returns to the button that opened a dialog. If that goes with what was deleted, the page takes it. */
+/**
+ * The focus returns to the button that opened the dialog. If that button is then removed, this moves the focus to
+ * the page.
+ */
 function keepFocusInPage(): void {
   const opener = document.activeElement;
   const observer = new MutationObserver(() => {
@@ -73,9 +76,9 @@ function keepFocusInPage(): void {
 }
 
 interface FormProps extends Props {
-  /** The text of the button: a verb. */
+  /** The label of the submit button, which should be a verb. */
   action: string;
-  /** The dialog closes when this is done, and shows what it throws. */
+  /** The dialog closes when this succeeds, and shows the error if it throws. */
   onSubmit: () => unknown;
   danger?: boolean;
   disabled?: boolean;
@@ -109,14 +112,18 @@ export function FormDialog({ action, onSubmit, danger, disabled, children, ...di
   );
 }
 
-/** A second look before something is destroyed. With `typed`, the user has to type that text first. */
-export function Confirm({ typed, children, disabled, ...form }: FormProps & { typed?: string }) {
+/** Confirms a destructive action. If `confirmText` is set, the user must type it first. */
+export function Confirm({ confirmText, children, disabled, ...form }: FormProps & { confirmText?: string }) {
   const [text, setText] = useState("");
   return (
-    <FormDialog danger {...form} disabled={disabled || (typed !== undefined && text.trim() !== typed.trim())}>
+    <FormDialog
+      danger
+      {...form}
+      disabled={disabled || (confirmText !== undefined && text.trim() !== confirmText.trim())}
+    >
       {children}
-      {typed !== undefined && (
-        <TextField label={`Type “${typed}” to confirm`} value={text} onChange={setText} />
+      {confirmText !== undefined && (
+        <TextField label={`Type “${confirmText}” to confirm`} value={text} onChange={setText} />
       )}
     </FormDialog>
   );

@@ -1,4 +1,4 @@
-// Labelled controls. Each takes `value` and gives the new one to `onChange` as it is typed.
+// Labelled form controls. Each takes `value` and calls `onChange` on every edit.
 
 import type { ComponentChildren, InputHTMLAttributes } from "preact";
 import { useId } from "preact/hooks";
@@ -25,7 +25,7 @@ type InputProps = Pick<
   | "inputMode"
 > & { type?: "text" | "password" | "number" | "search" | "url" | "date" | "datetime-local" };
 
-// Names and keys are not prose.
+// Disables browser text corrections, which would corrupt names and keys.
 const VERBATIM = { autocomplete: "off", autocapitalize: "off", spellcheck: false } as const;
 
 export function TextField({ label, hint, onChange, ...rest }: Props<string> & InputProps) {
@@ -38,7 +38,7 @@ export function TextField({ label, hint, onChange, ...rest }: Props<string> & In
   );
 }
 
-/** While there is a `problem`, its form is not submitted and says why. */
+/** While `problem` is set, the browser blocks form submission and shows it as the validation message. */
 export function TextArea({
   problem = "",
   label,
@@ -61,7 +61,7 @@ export function TextArea({
   );
 }
 
-/** `options` are pairs of value and text. */
+/** `options` are [value, label] pairs. */
 export function SelectField<T extends string>({
   label,
   hint,
@@ -100,7 +100,6 @@ export function Checkbox({ label, hint, value, onChange, disabled }: Props<boole
   );
 }
 
-/** A filter above a list. */
 export function SearchField({ label, value, onChange }: Props<string>) {
   return (
     <input

@@ -1,4 +1,4 @@
-// Line icons on a grid of 24. They only decorate: the control that holds one has the label.
+// Line icons on a 24 × 24 grid. They are decorative, so the enclosing control must have the label.
 
 const RING = "M3 12a9 9 0 1 0 18 0a9 9 0 1 0-18 0";
 const PATHS = {

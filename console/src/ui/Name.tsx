@@ -1,6 +1,6 @@
-// Names that users chose, shown so that they can neither hide a part of themselves nor reorder the text around them.
+// Renders untrusted names so that they cannot hide characters or reorder the surrounding text.
 
-// Joiners are not among these: Persian, Indic scripts and emoji need them.
+// Excludes joiners, which Persian, Indic scripts and emoji need.
 const INVISIBLE = /([\p{Cc}\p{Bidi_Control}\u00ad\u200b\u2028\u2029\u2060\ufeff])/u;
 
 export function Name({ value }: { value: string }) {
@@ -19,7 +19,7 @@ export function Name({ value }: { value: string }) {
   );
 }
 
-/** The same for places that take only text: labels, titles. */
+/** The plain-text equivalent of `Name`, for labels and titles. */
 export function visibleName(value: string): string {
   return value.replace(new RegExp(INVISIBLE, "gu"), (character) => `[${codePoint(character)}]`);
 }

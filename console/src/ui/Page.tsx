@@ -1,4 +1,4 @@
-// What pages are built of.
+// Page building blocks.
 
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
@@ -7,7 +7,7 @@ import { Name, visibleName } from "./Name";
 
 export type Tone = "neutral" | "good" | "warn" | "bad" | "info";
 
-/** The page's one heading, which also names the tab. `children` are its actions. */
+/** Renders the page's h1 and sets the document title. `children` are the page's actions. */
 export function PageHeader(props: {
   title: string;
   description?: ComponentChildren;
@@ -36,7 +36,7 @@ export function PageHeader(props: {
   );
 }
 
-/** A section. A Table directly inside reaches from edge to edge. */
+/** A Table that is a direct child spans the card's full width. */
 export function Card(props: {
   title?: ComponentChildren;
   description?: ComponentChildren;
@@ -63,7 +63,10 @@ export function Badge({ tone = "neutral", children }: { tone?: Tone; children: C
   return <span class={`badge tone-${tone}`}>{children}</span>;
 }
 
-/** A bar of `parts` within `max`. `label` says the same in words; colours are like "var(--used)". */
+/**
+ * A stacked bar of `parts` out of `max`. `label` is its text alternative. Colours are CSS values such as
+ * "var(--used)".
+ */
 export function Meter({
   label,
   max,
@@ -88,7 +91,7 @@ export function Meter({
   );
 }
 
-/** Links to the parts of a page, each with an address of its own. */
+/** Tabs that are links, so each has its own URL. */
 export function Tabs({
   label,
   tabs,
@@ -107,11 +110,11 @@ export function Tabs({
   );
 }
 
-/** Labels with their values; undefined ones are left out. */
-export function Facts({ facts }: { facts: Record<string, ComponentChildren> }) {
+/** Entries with an undefined value are omitted. */
+export function KeyValueList({ items }: { items: Record<string, ComponentChildren> }) {
   return (
-    <dl class="facts">
-      {Object.entries(facts).map(
+    <dl class="key-values">
+      {Object.entries(items).map(
         ([label, value]) =>
           value !== undefined && (
             <div key={label}>

@@ -1,4 +1,4 @@
-// Loading, empty, failed and not allowed.
+// Loading, empty, error and access-denied states.
 
 import type { ComponentChildren } from "preact";
 import { ApiError } from "../api/http";
@@ -16,7 +16,10 @@ const ICONS: Record<Tone, IconName> = {
   bad: "warning",
 };
 
-/** Shows what `useLoad` gave, or why there is nothing. Data that could not be refreshed stays, below the error. */
+/**
+ * Renders the data from `useLoad`, or its loading or error state. If a refresh fails, the stale data remains below
+ * the error.
+ */
 export function Loaded<T>({
   resource,
   children,
@@ -28,9 +31,8 @@ export function Loaded<T>({
   if (error instanceof ApiError && error.status === 403) {
     const action = /to perform: (\S+)/.exec(error.message)?.[1];
     return (
-      <Empty icon="lock" title="Not allowed">
-        {action ? `This needs the permission ${action}.` : messageOf(error)} Ask your administrator for
-        access.
+      <Empty icon="lock" title="Access denied">
+        {action ? `You need the ${action} permission.` : messageOf(error)} Ask your administrator for access.
       </Empty>
     );
   }
@@ -85,7 +87,7 @@ export function Notice({
   );
 }
 
-/** Nothing if there is no error. */
+/** Renders nothing if there is no error. */
 export function ErrorNotice({ error, retry }: { error: unknown; retry?: () => void }) {
   if (!error) return null;
   return (

@@ -1,4 +1,4 @@
-// Tables of a bounded number of rows at a time. On a phone each row becomes a block of labelled lines.
+// A paginated table. On narrow screens, each row becomes a block of labelled lines.
 
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
@@ -8,7 +8,7 @@ import { Button } from "./Button";
 export interface Column<T> {
   title: string;
   cell: (row: T) => ComponentChildren;
-  /** Both stand to the right; the title of "actions" is for screen readers only. */
+  /** Both kinds are right-aligned. The title of an "actions" column is visible only to screen readers. */
   kind?: "number" | "actions";
 }
 
@@ -17,18 +17,18 @@ interface Props<T> {
   columns: Column<T>[];
   rows: T[];
   rowKey: (row: T) => string | number;
-  /** Shown instead of a table without rows. */
+  /** Shown instead of the table if there are no rows. */
   empty?: ComponentChildren;
   pageSize?: number;
 }
 
 export function Table<T>({ label, columns, rows, rowKey, empty, pageSize = 50 }: Props<T>) {
-  const [wanted, setPage] = useState(0);
+  const [requestedPage, setPage] = useState(0);
   if (!rows.length && empty) return <>{empty}</>;
   const last = Math.max(0, Math.ceil(rows.length / pageSize) - 1);
-  const page = Math.min(wanted, last);
+  const page = Math.min(requestedPage, last);
   const first = page * pageSize;
-  const shown = rows.slice(first, first + pageSize);
+  const visible = rows.slice(first, first + pageSize);
   return (
     <div class="table-frame">
       <table class="table stacking" aria-label={label}>
@@ -42,7 +42,7 @@ export function Table<T>({ label, columns, rows, rowKey, empty, pageSize = 50 }:
           </tr>
         </thead>
         <tbody>
-          {shown.map((row) => (
+          {visible.map((row) => (
             <tr key={rowKey(row)}>
               {columns.map(({ title, kind, cell }) => (
                 <td key={title} class={kind} data-title={title}>
@@ -56,7 +56,7 @@ export function Table<T>({ label, columns, rows, rowKey, empty, pageSize = 50 }:
       {last > 0 && (
         <div class="pager">
           <span aria-live="polite">
-            {formatCount(first + 1)}–{formatCount(first + shown.length)} of {formatCount(rows.length)}
+            {formatCount(first + 1)}–{formatCount(first + visible.length)} of {formatCount(rows.length)}
           </span>
           <Button
             small

@@ -1,4 +1,4 @@
-// Short messages about what was just done, which screen readers read out.
+// Brief notifications, which screen readers announce.
 
 import type { ComponentChildren } from "preact";
 import { messageOf } from "../format";
@@ -6,19 +6,19 @@ import { Observable, useObservable } from "../observable";
 import { Button } from "./Button";
 import { Notice } from "./States";
 
-const SHOWN_MS = 5000;
-const MOST_SHOWN = 3;
+const DURATION_MS = 5000;
+const TOASTS_MAX = 3;
 
 const toasts = new Observable<{ id: number; tone: "good" | "bad"; message: ComponentChildren }[]>([]);
 let lastId = 0;
 
-/** Tells of a success, for a few seconds. */
+/** Shows a success message for a few seconds. */
 export function toast(message: ComponentChildren): void {
   const id = add("good", message);
-  setTimeout(() => dismiss(id), SHOWN_MS);
+  setTimeout(() => dismiss(id), DURATION_MS);
 }
 
-/** Tells of a failure, until it is dismissed. */
+/** Shows an error until the user dismisses it. */
 export function toastError(error: unknown): void {
   add("bad", messageOf(error));
 }
@@ -44,10 +44,10 @@ export function Toasts() {
 }
 
 function add(tone: "good" | "bad", message: ComponentChildren): number {
-  toasts.set([...toasts.value, { id: ++lastId, tone, message }].slice(-MOST_SHOWN));
+  toasts.set([...toasts.value, { id: ++lastId, tone, message }].slice(-TOASTS_MAX));
   return lastId;
 }
 
 function dismiss(id: number): void {
-  toasts.set(toasts.value.filter((shown) => shown.id !== id));
+  toasts.set(toasts.value.filter((entry) => entry.id !== id));
 }

@@ -1,4 +1,4 @@
-// The components that all pages share.
+// Components shared by all pages.
 
 export { Button } from "./Button";
 export { CopyBlock, CopyButton } from "./Copy";
@@ -6,7 +6,7 @@ export { Confirm, Dialog, FormDialog } from "./Dialog";
 export { Checkbox, SearchField, SelectField, TextArea, TextField } from "./Fields";
 export { Icon, type IconName } from "./Icon";
 export { Name, visibleName } from "./Name";
-export { Badge, Card, Facts, Meter, PageHeader, Tabs, type Tone } from "./Page";
+export { Badge, Card, KeyValueList, Meter, PageHeader, Tabs, type Tone } from "./Page";
 export { Empty, ErrorNotice, Loaded, Loading, Notice } from "./States";
 export { type Column, Table } from "./Table";
 export { toast, toastError } from "./Toasts";

@@ -1,8 +1,16 @@
 // Complete responses of the admin API, in which a test overrides the fields that matter to it.
 
-import type { ChunkHealth, FatCopy, Room, Status, Traffic, Vendor, VendorUpkeep } from "../../src/api-types";
+import type {
+  ChunkHealth,
+  FatCopy,
+  SpaceByState,
+  Status,
+  Traffic,
+  Vendor,
+  VendorPlanStatus,
+} from "../../src/api-types";
 
-const ROOM: Room = { used: 10, leased: 0, reserved: 0, erasing: 0, free: 90, capacity: 100 };
+const ROOM: SpaceByState = { used: 10, leased: 0, reserved: 0, erasing: 0, free: 90, capacity: 100 };
 
 export const CHUNKS: ChunkHealth = {
   full: 5,
@@ -60,7 +68,7 @@ export const OAK: Vendor = {
   devices: [],
 };
 
-export const UPKEEP: VendorUpkeep = {
+export const UPKEEP: VendorPlanStatus = {
   vendor: 1,
   name: "oak",
   plan: "stay",

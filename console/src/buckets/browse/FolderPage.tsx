@@ -1,4 +1,4 @@
-// A folder of a bucket, with its search and the ways to add to it.
+// A folder in a bucket, with search, upload and folder creation.
 
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { s3 } from "../../api/client";
@@ -6,16 +6,16 @@ import { navigate } from "../../router";
 import { Button, Card, Checkbox, FormDialog, SearchField, TextField } from "../../ui";
 import { Breadcrumbs, BucketHeader } from "../Navigation";
 import { folderHref } from "../paths";
-import { unless } from "../s3/errors";
+import { ignoreStatus } from "../s3/errors";
 import { UploadControls } from "../upload/UploadControls";
 import { Listing, type View } from "./Listing";
 
-const TYPING_PAUSE_MS = 200;
+const DEBOUNCE_MS = 200;
 
 export function FolderPage({ view }: { view: View }) {
   const { bucket, folder, search, deleted } = view;
   const [creating, setCreating] = useState(false);
-  const show = (change: Partial<View>) =>
+  const updateView = (change: Partial<View>) =>
     navigate(folderHref(bucket, folder, { ...view, ...change }), { replace: true });
   return (
     <>
@@ -26,8 +26,8 @@ export function FolderPage({ view }: { view: View }) {
       <Card>
         <div class="row bucket-tools">
           <Breadcrumbs bucket={bucket} folder={folder} deleted={deleted} />
-          <Search value={search} onChange={(search) => show({ search })} />
-          <Checkbox label="Show deleted" value={deleted} onChange={(deleted) => show({ deleted })} />
+          <Search value={search} onChange={(search) => updateView({ search })} />
+          <Checkbox label="Show deleted" value={deleted} onChange={(deleted) => updateView({ deleted })} />
         </div>
         <Listing key={`${deleted}/${search}`} view={view} />
       </Card>
@@ -36,18 +36,18 @@ export function FolderPage({ view }: { view: View }) {
   );
 }
 
-/** Tells of what was typed once the typing pauses. */
+/** A search field that debounces `onChange`. */
 function Search({ value, onChange }: { value: string; onChange: (value: string) => void }) {
   const [typed, setTyped] = useState<string>();
-  const tell = useRef(onChange);
-  tell.current = onChange;
+  const latestOnChange = useRef(onChange);
+  latestOnChange.current = onChange;
   useLayoutEffect(() => {
     if (typed === value) setTyped(undefined);
     if (typed === value || typed === undefined) return;
-    const timer = setTimeout(() => tell.current(typed), TYPING_PAUSE_MS);
+    const timer = setTimeout(() => latestOnChange.current(typed), DEBOUNCE_MS);
     return () => clearTimeout(timer);
   }, [typed, value]);
-  return <SearchField label="Name begins with" value={typed ?? value} onChange={setTyped} />;
+  return <SearchField label="Search by prefix" value={typed ?? value} onChange={setTyped} />;
 }
 
 function NewFolder({ view: { bucket, folder }, onClose }: { view: View; onClose: () => void }) {
@@ -55,7 +55,7 @@ function NewFolder({ view: { bucket, folder }, onClose }: { view: View; onClose:
   const name = typed.trim().replace(/^\/+|\/+$/g, "");
   const create = async () => {
     const key = `${folder}${name}/`;
-    await unless([412], s3("PUT", { bucket, key }, { headers: { "if-none-match": "*" } }));
+    await ignoreStatus([412], s3("PUT", { bucket, key }, { headers: { "if-none-match": "*" } }));
     navigate(folderHref(bucket, key));
   };
   return (

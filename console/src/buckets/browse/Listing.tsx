@@ -1,4 +1,4 @@
-// What is in a folder, one page at a time: it costs the same with 100 keys as with millions.
+// Lists a folder one page at a time, so the cost does not depend on the number of keys.
 
 import { useLayoutEffect, useState } from "preact/hooks";
 import { formatBytes, formatCount, formatDate, plural } from "../../format";
@@ -11,15 +11,15 @@ import { folderHref, objectHref } from "../paths";
 import type { Target } from "../s3/deletion";
 import { type Entry, listObjects, listWithDeleted } from "../s3/listing";
 import { downloadUrl } from "../s3/objects";
-import { storedAt } from "../upload/queue";
+import { lastUploadAt } from "../upload/queue";
 
 const PAGE_KEYS = 100;
 
 export interface View {
   bucket: string;
-  /** Empty, or with a slash at its end. */
+  /** Is empty or ends with a slash. */
   folder: string;
-  /** What names must begin with. */
+  /** A name prefix to filter by. */
   search: string;
   deleted: boolean;
 }
@@ -35,32 +35,32 @@ export function Listing({ view }: { view: View }) {
     from: paging.from,
   } as const;
   const page = useLoad((signal) => (deleted ? listWithDeleted : listObjects)(scope, signal), [scope]);
-  useLayoutEffect(() => storedAt.subscribe(page.reload), [page.reload]);
-  const [selected, select] = useState<string[]>([]);
+  useLayoutEffect(() => lastUploadAt.subscribe(page.reload), [page.reload]);
+  const [selectedKeys, setSelectedKeys] = useState<string[]>([]);
   const [deleting, setDeleting] = useState<Target[]>();
   const [sharing, setSharing] = useState<string>();
-  // An empty object with the folder's own key only keeps the folder there.
+  // Hide the empty placeholder object that represents the folder itself.
   const entries = page.data?.entries.filter((it) => it.key !== folder || it.bytes > 0) ?? [];
-  const chosen = entries.filter((it) => selected.includes(it.key));
-  const deletedSome = () => {
-    select([]);
+  const selected = entries.filter((it) => selectedKeys.includes(it.key));
+  const onDeleted = () => {
+    setSelectedKeys([]);
     page.reload();
   };
   return (
     <>
       <div class="row bucket-bar">
         <span class="muted" role="status">
-          {chosen.length
-            ? `${formatCount(chosen.length)} selected`
+          {selected.length
+            ? `${formatCount(selected.length)} selected`
             : page.data && plural(entries.length, "item")}
           {page.data && (page.data.next || paging.from) && " on this page"}
         </span>
         <Button kind="quiet" small icon="refresh" label="Refresh" onClick={page.reload} />
-        {chosen.length > 0 && (
+        {selected.length > 0 && (
           <Button
             small
             icon="trash"
-            onClick={() => setDeleting(chosen.map(({ kind, key, bytes }) => ({ kind, key, bytes })))}
+            onClick={() => setDeleting(selected.map(({ kind, key, bytes }) => ({ kind, key, bytes })))}
           >
             Delete
           </Button>
@@ -73,12 +73,12 @@ export function Listing({ view }: { view: View }) {
             <Entries
               view={view}
               entries={entries}
-              chosen={chosen}
-              onChoose={(now) => select(now.map((it) => it.key))}
+              selected={selected}
+              onSelect={(selection) => setSelectedKeys(selection.map((it) => it.key))}
               onShare={setSharing}
             />
           ) : (
-            <Nothing view={view} first={!paging.from} />
+            <EmptyListing view={view} first={!paging.from} />
           )
         }
       </Loaded>
@@ -86,7 +86,7 @@ export function Listing({ view }: { view: View }) {
         <DeleteDialog
           bucket={bucket}
           targets={deleting}
-          onChanged={deletedSome}
+          onChanged={onDeleted}
           onClose={() => setDeleting(undefined)}
         />
       )}
@@ -95,12 +95,12 @@ export function Listing({ view }: { view: View }) {
   );
 }
 
-function Nothing({ view, first }: { view: View; first: boolean }) {
-  if (!first) return <Empty title="Nothing more follows" />;
+function EmptyListing({ view, first }: { view: View; first: boolean }) {
+  if (!first) return <Empty title="No more objects" />;
   if (view.search)
     return (
-      <Empty icon="search" title="No name here begins like that">
-        Upper and lower case count.
+      <Empty icon="search" title="No objects match this prefix">
+        The search is case-sensitive.
       </Empty>
     );
   return (
@@ -113,14 +113,14 @@ function Nothing({ view, first }: { view: View; first: boolean }) {
 interface Props {
   view: View;
   entries: Entry[];
-  chosen: Entry[];
-  onChoose: (chosen: Entry[]) => void;
+  selected: Entry[];
+  onSelect: (selected: Entry[]) => void;
   onShare: (key: string) => void;
 }
 
 function Entries(props: Props) {
-  const { entries, chosen, onChoose } = props;
-  const all = chosen.length === entries.length;
+  const { entries, selected, onSelect } = props;
+  const all = selected.length === entries.length;
   return (
     <div class="table-frame">
       <table class="table bucket-entries" aria-label="Objects">
@@ -131,8 +131,8 @@ function Entries(props: Props) {
                 type="checkbox"
                 aria-label="Select all on this page"
                 checked={all}
-                indeterminate={!all && chosen.length > 0}
-                onChange={() => onChoose(all ? [] : entries)}
+                indeterminate={!all && selected.length > 0}
+                onChange={() => onSelect(all ? [] : entries)}
               />
             </td>
             <th scope="col" class="bucket-name">
@@ -162,22 +162,22 @@ function Entries(props: Props) {
 function Row({
   entry,
   view: { bucket, folder, deleted },
-  chosen,
-  onChoose,
+  selected,
+  onSelect,
   onShare,
 }: Props & { entry: Entry }) {
   const { kind, key } = entry;
   const name = key.slice(folder.length);
   const label = visibleName(name);
-  const checked = chosen.includes(entry);
+  const checked = selected.includes(entry);
   return (
-    <tr class={checked ? "bucket-chosen" : undefined}>
+    <tr class={checked ? "bucket-selected" : undefined}>
       <td>
         <input
           type="checkbox"
           aria-label={`Select ${label}`}
           checked={checked}
-          onChange={() => onChoose(checked ? chosen.filter((it) => it !== entry) : [...chosen, entry])}
+          onChange={() => onSelect(checked ? selected.filter((it) => it !== entry) : [...selected, entry])}
         />
       </td>
       <th scope="row" class="bucket-name">

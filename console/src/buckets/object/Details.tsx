@@ -1,28 +1,28 @@
-// What the store knows of an object.
+// Shows an object's metadata.
 
 import { s3Xml } from "../../api/client";
 import { children, text } from "../../api/xml";
 import { formatBytes, formatDate, messageOf, plural } from "../../format";
 import { useLoad } from "../../hooks";
 import { href } from "../../router";
-import { Card, CopyButton, Facts, Icon, Name } from "../../ui";
+import { Card, CopyButton, Icon, KeyValueList, Name } from "../../ui";
 import { KeyPart } from "../Navigation";
 import type { ObjectName } from "../s3/objects";
 import { VersionId } from "./VersionId";
 
 export function Details({ object, headers }: { object: ObjectName; headers: Headers }) {
   const { bucket, key, versionId } = object;
-  const shown = (name: string) => (headers.has(name) ? <Name value={headers.get(name) ?? ""} /> : undefined);
-  const below = (prefix: string) =>
+  const header = (name: string) => (headers.has(name) ? <Name value={headers.get(name) ?? ""} /> : undefined);
+  const withPrefix = (prefix: string) =>
     [...headers].flatMap(([name, value]): Pair[] =>
       name.startsWith(prefix) ? [[name.slice(prefix.length), decodeWords(value)]] : [],
     );
   const bytes = Number(headers.get("content-length"));
-  const checksum = below("x-amz-checksum-").find(([name]) => name !== "type");
-  const metadata = below("x-amz-meta-");
+  const checksum = withPrefix("x-amz-checksum-").find(([name]) => name !== "type");
+  const metadata = withPrefix("x-amz-meta-");
   const lockedUntil = headers.get("x-amz-object-lock-retain-until-date");
   const expires = /expiry-date="([^"]+)"/.exec(headers.get("x-amz-expiration") ?? "")?.[1];
-  const facts = {
+  const items = {
     Key: (
       <>
         <KeyPart value={key} /> <CopyButton text={key} label="Copy key" />
@@ -34,11 +34,12 @@ export function Details({ object, headers }: { object: ObjectName; headers: Head
       </>
     ),
     Modified: formatDate(headers.get("last-modified") ?? "", { seconds: true }),
-    Type: shown("content-type"),
-    "Content encoding": shown("content-encoding"),
-    Caching: shown("x-ullage-cache-control"),
-    Class: shown("x-amz-storage-class") ?? "STANDARD",
-    Encryption: shown("x-amz-server-side-encryption-aws-kms-key-id") ?? shown("x-amz-server-side-encryption"),
+    Type: header("content-type"),
+    "Content encoding": header("content-encoding"),
+    "Cache control": header("x-ullage-cache-control"),
+    "Storage class": header("x-amz-storage-class") ?? "STANDARD",
+    Encryption:
+      header("x-amz-server-side-encryption-aws-kms-key-id") ?? header("x-amz-server-side-encryption"),
     Version: headers.has("x-amz-version-id") ? <VersionId id={headers.get("x-amz-version-id")} /> : undefined,
     ETag: <code>{headers.get("etag")?.replaceAll('"', "")}</code>,
     Checksum: checksum && (
@@ -46,12 +47,12 @@ export function Details({ object, headers }: { object: ObjectName; headers: Head
         {checksum[0].toUpperCase()} <code>{checksum[1]}</code>
       </>
     ),
-    "Locked until": lockedUntil
+    "Retain until": lockedUntil
       ? `${formatDate(lockedUntil)} (${headers.get("x-amz-object-lock-mode")?.toLowerCase()})`
       : undefined,
-    "Legal hold": shown("x-amz-object-lock-legal-hold"),
+    "Legal hold": header("x-amz-object-lock-legal-hold"),
     Expires: expires && formatDate(expires),
-    Replication: shown("x-amz-replication-status"),
+    Replication: header("x-amz-replication-status"),
     Metadata: metadata.length ? <Pairs pairs={metadata} /> : undefined,
     Tags: Number(headers.get("x-amz-tagging-count")) ? <Tags object={object} /> : undefined,
   };
@@ -63,7 +64,7 @@ export function Details({ object, headers }: { object: ObjectName; headers: Head
   );
   return (
     <Card title="Details" actions={map}>
-      <Facts facts={facts} />
+      <KeyValueList items={items} />
     </Card>
   );
 }
@@ -88,7 +89,7 @@ function Tags({ object }: { object: ObjectName }) {
   return <Pairs pairs={children(data, "TagSet/Tag").map((tag) => [text(tag, "Key"), text(tag, "Value")])} />;
 }
 
-/** Metadata that is not ASCII comes as encoded words of RFC 2047. */
+/** Decodes RFC 2047 encoded words, which S3 uses for non-ASCII metadata. */
 function decodeWords(value: string): string {
   return value.replace(
     /=\?UTF-8\?B\?((?:[a-z\d+/]{4})*(?:[a-z\d+/]{2}==|[a-z\d+/]{3}=)?)\?=(?: (?==\?))?/gi,

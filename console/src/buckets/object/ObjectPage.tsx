@@ -1,4 +1,4 @@
-// One object, or one version of it.
+// Shows an object or one of its versions.
 
 import { useLayoutEffect, useState } from "preact/hooks";
 import { s3 } from "../../api/client";
@@ -9,9 +9,9 @@ import { DeleteDialog } from "../DeleteDialog";
 import { Breadcrumbs } from "../Navigation";
 import { folderHref, folderOf, nameOf, objectHref } from "../paths";
 import type { Target } from "../s3/deletion";
-import { hasStatus, unless } from "../s3/errors";
+import { hasStatus, ignoreStatus } from "../s3/errors";
 import { downloadUrl, headObject, type ObjectName } from "../s3/objects";
-import { storedAt } from "../upload/queue";
+import { lastUploadAt } from "../upload/queue";
 import { Details } from "./Details";
 import { Preview } from "./Preview";
 import { ShareDialog } from "./ShareDialog";
@@ -21,12 +21,12 @@ import { Versions } from "./Versions";
 export function ObjectPage({ object }: { object: ObjectName }) {
   const { bucket, key, versionId } = object;
   const [changes, setChanges] = useState(0);
-  const head = useLoad((signal) => describe(object, signal), [changes]);
-  useLayoutEffect(() => storedAt.subscribe(head.reload), [head.reload]);
+  const head = useLoad((signal) => loadHeaders(object, signal), [changes]);
+  useLayoutEffect(() => lastUploadAt.subscribe(head.reload), [head.reload]);
   const [sharing, setSharing] = useState(false);
   const [deleting, setDeleting] = useState<Target>();
   const showCurrent = () => (versionId ? navigate(objectHref(bucket, key)) : setChanges(changes + 1));
-  const deleted = (complete: boolean) => {
+  const onDeleted = (complete: boolean) => {
     if (!complete) setChanges(changes + 1);
     else if (deleting?.versionId) showCurrent();
     else navigate(folderHref(bucket, folderOf(key)));
@@ -57,7 +57,7 @@ export function ObjectPage({ object }: { object: ObjectName }) {
       {versionId && (
         <Notice>
           This is version <VersionId id={versionId} />.{" "}
-          <a href={objectHref(bucket, key)}>Show the current one</a>
+          <a href={objectHref(bucket, key)}>Show the current version</a>
         </Notice>
       )}
       <Loaded resource={head}>
@@ -69,8 +69,8 @@ export function ObjectPage({ object }: { object: ObjectName }) {
             </div>
           ) : (
             <Card>
-              <Empty icon="search" title={`There is no such ${versionId ? "version" : "object"}`}>
-                It was deleted, or never stored. Versions that can be restored are listed below.
+              <Empty icon="search" title={`${versionId ? "Version" : "Object"} not found`}>
+                It was deleted or never existed. Any versions that can be restored are listed below.
               </Empty>
             </Card>
           )
@@ -82,7 +82,7 @@ export function ObjectPage({ object }: { object: ObjectName }) {
         <DeleteDialog
           bucket={bucket}
           targets={[deleting]}
-          onChanged={deleted}
+          onChanged={onDeleted}
           onClose={() => setDeleting(undefined)}
         />
       )}
@@ -90,12 +90,12 @@ export function ObjectPage({ object }: { object: ObjectName }) {
   );
 }
 
-/** Null if it is not there, or a delete marker. */
-async function describe(object: ObjectName, signal: AbortSignal): Promise<Headers | null> {
+/** Returns null if the object does not exist or is a delete marker. */
+async function loadHeaders(object: ObjectName, signal: AbortSignal): Promise<Headers | null> {
   try {
-    return (await unless([404, 405], headObject(object, signal))) ?? null;
+    return (await ignoreStatus([404, 405], headObject(object, signal))) ?? null;
   } catch (error) {
-    // The refusal of a HEAD has no body; that of a GET says why.
+    // A HEAD error has no body, so send a GET to obtain the error message.
     if (hasStatus(error, 400, 403)) await s3("GET", object, { headers: { range: "bytes=0-0" }, signal });
     throw error;
   }

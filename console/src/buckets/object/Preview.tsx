@@ -1,4 +1,5 @@
-// A look into an object. Nothing of it runs: HTML is shown as its source, and SVG in an <img>, where scripts are off.
+// Previews an object without executing its content. HTML is shown as source, and SVG is shown in an <img>, which
+// disables scripts.
 
 import { useMemo, useState } from "preact/hooks";
 import { s3, s3Url } from "../../api/client";
@@ -10,10 +11,10 @@ import type { ObjectName } from "../s3/objects";
 import { decode, ENCODINGS, type Excerpt, guessEncoding } from "./encoding";
 
 const TEXT_BYTES_MAX = 128 * 1024;
-/** A larger image is loaded only when the user asks. */
+/** Larger images are loaded only on request. */
 const IMAGE_BYTES_MAX = 32 * 1024 * 1024;
 
-/** For objects that were stored without a telling type, as most SDKs do. */
+/** Fallbacks for objects stored with a generic content type, which is the default of most SDKs. */
 const MEDIA_TYPES: [RegExp, string][] = [
   [/\.a?png$/i, "image/png"],
   [/\.jpe?g$/i, "image/jpeg"],
@@ -40,8 +41,8 @@ interface Props {
 export function Preview(props: Props) {
   const { object, headers } = props;
   const bytes = Number(headers.get("content-length"));
-  const [wanted, setWanted] = useState(bytes <= IMAGE_BYTES_MAX);
-  // What does not play may be text: browsers call TypeScript files video/mp2t.
+  const [showImage, setShowImage] = useState(bytes <= IMAGE_BYTES_MAX);
+  // Media that fails to load may be text. For example, browsers assign video/mp2t to TypeScript files.
   const [failed, setFailed] = useState(false);
   const type =
     /^(image|audio|video)\/[\w.+-]+/.exec(headers.get("content-type")?.toLowerCase() ?? "")?.[0] ??
@@ -49,17 +50,17 @@ export function Preview(props: Props) {
   const content = () => {
     if (bytes === 0) return <Empty icon="file" title="This object is empty" />;
     if (!type || failed) return <TextPreview {...props} />;
-    // S3 ignores `etag`. It keeps the browser from showing the image that this key had before.
+    // S3 ignores `etag`. It prevents the browser from showing a cached image after the key is overwritten.
     const src = s3Url({ ...object, "response-content-type": type, etag: headers.get("etag") ?? "" });
     const media = { class: "object-media", src, onError: () => setFailed(true) };
     const name = visibleName(nameOf(object.key));
     if (type.startsWith("audio/")) return <audio {...media} controls preload="metadata" aria-label={name} />;
     if (type.startsWith("video/")) return <video {...media} controls preload="metadata" aria-label={name} />;
-    if (wanted) return <img {...media} alt={name} />;
+    if (showImage) return <img {...media} alt={name} />;
     return (
       <Empty
-        title={`An image of ${formatBytes(bytes)}`}
-        action={<Button onClick={() => setWanted(true)}>Show it</Button>}
+        title={`Large image (${formatBytes(bytes)})`}
+        action={<Button onClick={() => setShowImage(true)}>Load preview</Button>}
       />
     );
   };
@@ -76,7 +77,7 @@ function TextPreview(props: Props) {
 }
 
 function Text({ excerpt, type }: { excerpt: Excerpt; type: string }) {
-  // A PDF may begin like text, but nobody reads it that way.
+  // A PDF can start with valid text, but is not useful as a text preview.
   const guess = useMemo(
     () => (type === "application/pdf" ? undefined : guessEncoding(excerpt, type)),
     [excerpt, type],
@@ -110,18 +111,18 @@ function Text({ excerpt, type }: { excerpt: Excerpt; type: string }) {
       />
       <div class="row spread">
         <SelectField label="Encoding" options={options} value={encoding} onChange={setEncoding} />
-        {excerpt.cut && <p class="hint">Only the first {formatBytes(TEXT_BYTES_MAX)} are shown.</p>}
+        {excerpt.truncated && <p class="hint">Only the first {formatBytes(TEXT_BYTES_MAX)} are shown.</p>}
       </div>
     </>
   );
 }
 
 async function readExcerpt({ object, headers }: Props, signal: AbortSignal): Promise<Excerpt> {
-  // A range of a compressed object cannot be unpacked, and the whole may unpack to any size.
-  const packed = headers.get("content-encoding") === "gzip";
-  const range = packed ? undefined : { range: `bytes=0-${TEXT_BYTES_MAX}` };
+  // A byte range of a gzip object cannot be decompressed, so stream the whole object and stop at the size limit.
+  const compressed = headers.get("content-encoding") === "gzip";
+  const range = compressed ? undefined : { range: `bytes=0-${TEXT_BYTES_MAX}` };
   const { body } = await s3("GET", object, { headers: range, signal });
-  const reader = (packed ? body?.pipeThrough(new DecompressionStream("gzip")) : body)?.getReader();
+  const reader = (compressed ? body?.pipeThrough(new DecompressionStream("gzip")) : body)?.getReader();
   const bytes = new Uint8Array(TEXT_BYTES_MAX);
   let length = 0;
   while (reader && length <= TEXT_BYTES_MAX) {
@@ -131,5 +132,5 @@ async function readExcerpt({ object, headers }: Props, signal: AbortSignal): Pro
     length += value.length;
   }
   await reader?.cancel();
-  return { bytes: bytes.subarray(0, length), cut: length > TEXT_BYTES_MAX };
+  return { bytes: bytes.subarray(0, length), truncated: length > TEXT_BYTES_MAX };
 }

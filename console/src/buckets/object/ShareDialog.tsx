@@ -1,4 +1,4 @@
-// A presigned link to an object.
+// Creates a presigned URL for an object.
 
 import { useState } from "preact/hooks";
 import { presign } from "../../api/client";
@@ -9,7 +9,7 @@ import { Button, CopyBlock, Dialog, ErrorNotice, Name, SelectField, TextField } 
 import { nameOf } from "../paths";
 import type { ObjectName } from "../s3/objects";
 
-/** In seconds; a week is the most that a signature lasts. */
+/** In seconds. A presigned URL is valid for at most one week. */
 const DURATIONS = [
   ["900", "15 minutes"],
   ["3600", "1 hour"],
@@ -18,7 +18,7 @@ const DURATIONS = [
   ["604800", "7 days"],
 ] as const;
 
-/** The address of the last link, for the next. */
+/** The endpoint of the previous link, which is the default for the next one. */
 let lastEndpoint: string | undefined;
 
 export function ShareDialog({
@@ -29,16 +29,16 @@ export function ShareDialog({
   onClose: () => void;
 }) {
   const session = useSession();
-  const [asked, setAsked] = useState({ seconds: "86400", endpoint: lastEndpoint ?? session.s3_url });
-  const [link, setLink] = useState<{ url: string; until: number; asked: typeof asked }>();
+  const [form, setForm] = useState({ seconds: "86400", endpoint: lastEndpoint ?? session.s3_url });
+  const [link, setLink] = useState<{ url: string; expiresAt: number; form: typeof form }>();
   const { busy, error, run } = useAction();
   const create = (event: Event) => {
     event.preventDefault();
     run(async () => {
-      const [seconds, endpoint] = [Number(asked.seconds), asked.endpoint.trim()];
+      const [seconds, endpoint] = [Number(form.seconds), form.endpoint.trim()];
       const url = await presign({ bucket, key, version_id: versionId, seconds, endpoint });
       lastEndpoint = endpoint;
-      setLink({ url, until: Date.now() + 1000 * seconds, asked });
+      setLink({ url, expiresAt: Date.now() + 1000 * seconds, form });
     });
   };
   return (
@@ -52,28 +52,29 @@ export function ShareDialog({
     >
       <form class="stack" onSubmit={create}>
         <p>
-          Anyone with the link can download {versionId ? "this version" : "what is stored under this key"}{" "}
-          without signing in. It ends early only if your access key or your permission does.
+          Anyone with the link can download{" "}
+          {versionId ? "this version" : "the current version of this object"} without signing in. The link
+          stops working early only if your access key or your permission is revoked.
         </p>
         <SelectField<string>
           label="Valid for"
           options={DURATIONS}
-          value={asked.seconds}
-          onChange={(seconds) => setAsked({ ...asked, seconds })}
+          value={form.seconds}
+          onChange={(seconds) => setForm({ ...form, seconds })}
         />
         <TextField
-          label="Address of S3"
-          hint="As the recipient reaches it. Behind a proxy, give the public address."
+          label="S3 endpoint"
+          hint="The URL at which the recipient can reach S3. Behind a proxy, enter the public URL."
           required
-          value={asked.endpoint}
-          onChange={(endpoint) => setAsked({ ...asked, endpoint })}
+          value={form.endpoint}
+          onChange={(endpoint) => setForm({ ...form, endpoint })}
         />
         <ErrorNotice error={error} />
-        {link?.asked === asked && (
+        {link?.form === form && (
           <>
             <CopyBlock text={link.url} label="Copy link" />
             <p class="hint" role="status">
-              The link is valid until {formatDate(link.until)}.
+              The link is valid until {formatDate(link.expiresAt)}.
             </p>
           </>
         )}

@@ -1,4 +1,4 @@
-/** A version's id, with a word on the one that S3 calls "null". */
+/** Shows a version ID, with an explanation for the "null" version. */
 export function VersionId({ id }: { id?: string | null }) {
   return (
     <>

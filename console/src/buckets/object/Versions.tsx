@@ -1,4 +1,4 @@
-// The versions of a key, newest first, and restoring one.
+// Lists the versions of a key, newest first, and restores them.
 
 import { useLayoutEffect, useState } from "preact/hooks";
 import { formatBytes, formatDate } from "../../format";
@@ -7,10 +7,10 @@ import { Badge, Button, Card, type Column, FormDialog, Icon, Loaded, Notice, Tab
 import { Pager, usePaging } from "../Navigation";
 import { objectHref } from "../paths";
 import { getVersioning } from "../s3/buckets";
-import { unless } from "../s3/errors";
+import { ignoreStatus } from "../s3/errors";
 import { type Entry, listVersionsOfKey } from "../s3/listing";
 import { downloadUrl, type ObjectName, restoreVersion } from "../s3/objects";
-import { storedAt } from "../upload/queue";
+import { lastUploadAt } from "../upload/queue";
 import { VersionId } from "./VersionId";
 
 const PAGE_VERSIONS = 50;
@@ -25,11 +25,11 @@ export function Versions({ object: { bucket, key }, onDelete, onRestored }: Prop
   const paging = usePaging();
   const scope = { bucket, prefix: key, limit: PAGE_VERSIONS, from: paging.from };
   const page = useLoad((signal) => listVersionsOfKey(scope, signal), [scope]);
-  useLayoutEffect(() => storedAt.subscribe(page.reload), [page.reload]);
+  useLayoutEffect(() => lastUploadAt.subscribe(page.reload), [page.reload]);
   const [restoring, setRestoring] = useState<Entry>();
   const columns: Column<Entry>[] = [
     {
-      title: "Stored",
+      title: "Modified",
       cell: ({ kind, modified, versionId, latest }) => (
         <div class="row">
           {kind === "marker" ? (
@@ -45,7 +45,7 @@ export function Versions({ object: { bucket, key }, onDelete, onRestored }: Prop
         </div>
       ),
     },
-    { title: "Version", cell: (it) => <VersionId id={it.versionId} /> },
+    { title: "Version ID", cell: (it) => <VersionId id={it.versionId} /> },
     { title: "Size", kind: "number", cell: (it) => (it.kind === "marker" ? "–" : formatBytes(it.bytes)) },
     {
       title: "Actions",
@@ -113,8 +113,8 @@ function Restore({
   onRestored: () => void;
   onClose: () => void;
 }) {
-  const keeps = useLoad(
-    async (signal) => (await unless([403], getVersioning(bucket, signal))) === "enabled",
+  const versioningEnabled = useLoad(
+    async (signal) => (await ignoreStatus([403], getVersioning(bucket, signal))) === "enabled",
     [],
   );
   const restore = async () => {
@@ -126,21 +126,22 @@ function Restore({
     <FormDialog
       title="Restore this version"
       action="Restore"
-      disabled={keeps.data === undefined}
+      disabled={versioningEnabled.data === undefined}
       onSubmit={restore}
       onClose={onClose}
     >
       <p>
-        A copy of the version of {formatDate(version.modified, { seconds: true })} (
-        {formatBytes(version.bytes)}) becomes the current one.
+        A copy of the version from {formatDate(version.modified, { seconds: true })} (
+        {formatBytes(version.bytes)}) becomes the current version.
       </p>
-      <Loaded resource={keeps}>
-        {(kept) =>
-          kept ? (
-            <p>All other versions stay.</p>
+      <Loaded resource={versioningEnabled}>
+        {(enabled) =>
+          enabled ? (
+            <p>All other versions are retained.</p>
           ) : (
             <Notice tone="warn">
-              While versioning is suspended, the copy replaces the version “null” for good, if there is one.
+              While versioning is suspended, the copy permanently replaces the “null” version, if there is
+              one.
             </Notice>
           )
         }

@@ -1,8 +1,8 @@
-// Finds out whether bytes are text, and in which encoding.
+// Detects whether bytes are text, and which character encoding they use.
 
 import { analyse } from "chardet";
 
-/** Offered where the guess is wrong: labels of the WHATWG Encoding Standard, with what people know them by. */
+/** Encodings that the user can select if detection is wrong. Maps WHATWG Encoding Standard labels to display names. */
 export const ENCODINGS: Record<string, string> = {
   "utf-8": "UTF-8",
   "utf-16le": "UTF-16 LE",
@@ -26,42 +26,45 @@ export const ENCODINGS: Record<string, string> = {
   "euc-kr": "Korean (EUC-KR)",
 };
 
-/** Statistics are taken of so many bytes. */
+/** The number of bytes that the detector analyses. */
 const SAMPLE_BYTES = 16 * 1024;
-/** Of 100. The detector gives 10 to every multi-byte encoding that a short text merely does not contradict. */
+/** On a scale of 0 to 100. The detector gives 10 to every multi-byte encoding that a short text does not rule out. */
 const CONFIDENCE_MIN = 15;
 
-/** The beginning of an object. */
+/** The first bytes of an object. */
 export interface Excerpt {
   bytes: Uint8Array;
-  /** More follows, so the last character may be incomplete. */
-  cut: boolean;
+  /** If true, the last character may be incomplete. */
+  truncated: boolean;
 }
 
-export function decode({ bytes, cut }: Excerpt, encoding: string): string {
-  return new TextDecoder(encoding).decode(bytes, { stream: cut });
+export function decode({ bytes, truncated }: Excerpt, encoding: string): string {
+  return new TextDecoder(encoding).decode(bytes, { stream: truncated });
 }
 
-/** The likeliest encoding, or undefined if the bytes are no text. */
+/** Returns the most likely encoding, or undefined if the bytes are not text. */
 export function guessEncoding(excerpt: Excerpt, contentType: string): string | undefined {
   const { bytes } = excerpt;
-  const begins = (...mark: number[]) => mark.every((byte, index) => bytes[index] === byte);
-  if (begins(0xef, 0xbb, 0xbf)) return "utf-8";
-  if (begins(0xff, 0xfe)) return "utf-16le";
-  if (begins(0xfe, 0xff)) return "utf-16be";
+  const startsWith = (...bom: number[]) => bom.every((byte, index) => bytes[index] === byte);
+  if (startsWith(0xef, 0xbb, 0xbf)) return "utf-8";
+  if (startsWith(0xff, 0xfe)) return "utf-16le";
+  if (startsWith(0xfe, 0xff)) return "utf-16be";
   const declared = /charset="?([\w-]+)/i.exec(contentType)?.[1];
-  const plain = fitting(excerpt, declared) ?? fitting(excerpt, "utf-8");
+  const plain = validEncoding(excerpt, declared) ?? validEncoding(excerpt, "utf-8");
   if (plain) return plain;
-  if (bytes.includes(0)) return fitting(excerpt, byteOrder(bytes.subarray(0, SAMPLE_BYTES)));
+  if (bytes.includes(0)) return validEncoding(excerpt, byteOrder(bytes.subarray(0, SAMPLE_BYTES)));
   const start = Math.max(0, bytes.findIndex((byte) => byte >= 0x80) - 256);
   for (const { name, confidence } of analyse(bytes.subarray(start, start + SAMPLE_BYTES))) {
-    const encoding = confidence >= CONFIDENCE_MIN && fitting(excerpt, name);
+    const encoding = confidence >= CONFIDENCE_MIN && validEncoding(excerpt, name);
     if (encoding) return encoding;
   }
-  return fitting(excerpt, "windows-1252");
+  return validEncoding(excerpt, "windows-1252");
 }
 
-/** UTF-16 without a mark shows by the zero halves of its spaces, digits and Latin letters, nearly all on one side. */
+/**
+ * Detects UTF-16 without a BOM. Spaces, digits and Latin letters put zero bytes almost only at even or only at odd
+ * offsets.
+ */
 function byteOrder(bytes: Uint8Array): string | undefined {
   const zeros = (side: number) => bytes.filter((byte, index) => byte === 0 && index % 2 === side).length;
   const [even, odd] = [zeros(0), zeros(1)];
@@ -69,17 +72,17 @@ function byteOrder(bytes: Uint8Array): string | undefined {
   return even > odd * 4 ? "utf-16be" : undefined;
 }
 
-/** The standard name of `label`, if the bytes are valid in it and hardly any are control characters. */
-function fitting({ bytes, cut }: Excerpt, label: string | undefined): string | undefined {
+/** Returns the canonical name of `label` if the bytes are valid in that encoding and contain few control characters. */
+function validEncoding({ bytes, truncated }: Excerpt, label: string | undefined): string | undefined {
   if (!label) return undefined;
   try {
     const decoder = new TextDecoder(label, { fatal: true });
-    const text = decoder.decode(bytes, { stream: cut });
-    // Escape colours logs.
+    const text = decoder.decode(bytes, { stream: truncated });
+    // Ignore ESC, which is common in coloured logs.
     const controls = text.replaceAll("\x1b", "").match(/[^\P{Cc}\s]/gu)?.length ?? 0;
     return controls <= text.length / 50 ? decoder.encoding : undefined;
   } catch {
-    // The browser does not know the label, or the bytes are not valid in it.
+    // The browser does not support the encoding, or the bytes are invalid in it.
     return undefined;
   }
 }

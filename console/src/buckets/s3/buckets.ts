@@ -1,10 +1,10 @@
-// Buckets: which there are, what they hold, and their versioning.
+// Lists and creates buckets, and manages their versioning.
 
 import { admin, s3, s3Xml } from "../../api/client";
 import { children, text } from "../../api/xml";
 import type { Bucket as Usage } from "../../api-types";
-import { Tree, withChecksum } from "./document";
-import { unless } from "./errors";
+import { withChecksum, XmlNode } from "./document";
+import { ignoreStatus } from "./errors";
 
 export type Versioning = "off" | "enabled" | "suspended";
 
@@ -14,7 +14,7 @@ export interface Bucket {
   usage?: Usage;
 }
 
-/** The buckets that S3 lists for the user. */
+/** Lists the buckets that S3 shows to the signed-in user. */
 export async function listBuckets(signal: AbortSignal): Promise<Bucket[]> {
   const buckets: Bucket[] = [];
   let token: string | undefined;
@@ -27,7 +27,7 @@ export async function listBuckets(signal: AbortSignal): Promise<Bucket[]> {
   return buckets;
 }
 
-/** Every bucket of the store with its usage; for root only. */
+/** Lists all buckets with their usage. Requires the root user. */
 export async function listUsage(signal: AbortSignal): Promise<Bucket[]> {
   const buckets: Bucket[] = [];
   let after: string | undefined;
@@ -42,7 +42,7 @@ export async function listUsage(signal: AbortSignal): Promise<Bucket[]> {
   return buckets;
 }
 
-/** What counts towards the quota of bytes. Sizes above 2^53 arrive as strings. */
+/** Returns the bytes that count towards the size quota. Sizes above 2^53 arrive as strings. */
 export function usedBytes(usage: Usage): number {
   return Number(usage.bytes) + Number(usage.part_bytes);
 }
@@ -51,10 +51,10 @@ export async function createBucket(
   bucket: string,
   { region, lock }: { region: string; lock: boolean },
 ): Promise<void> {
-  // In us-east-1, making one's own bucket again succeeds.
-  if (await unless([400, 403, 404], s3("HEAD", { bucket })))
-    throw new Error(`There is a bucket “${bucket}” already.`);
-  const location = Tree.of("CreateBucketConfiguration", { LocationConstraint: region });
+  // Check first, because in us-east-1 CreateBucket succeeds for a bucket that the caller already owns.
+  if (await ignoreStatus([400, 403, 404], s3("HEAD", { bucket })))
+    throw new Error(`The bucket “${bucket}” already exists.`);
+  const location = XmlNode.of("CreateBucketConfiguration", { LocationConstraint: region });
   await s3(
     "PUT",
     { bucket },
@@ -74,6 +74,6 @@ export async function setVersioning(bucket: string, Status: "Enabled" | "Suspend
   await s3(
     "PUT",
     { bucket, versioning: "" },
-    await withChecksum(Tree.of("VersioningConfiguration", { Status })),
+    await withChecksum(XmlNode.of("VersioningConfiguration", { Status })),
   );
 }

@@ -1,11 +1,9 @@
-// CRC32 as S3's headers carry it.
-
 import { buf } from "crc-32";
 
-/** Read at a time, so that memory does not grow with the size of a part and the page stays responsive. */
+/** Reading in blocks keeps memory use independent of the part size and keeps the page responsive. */
 const READ_BYTES = 2 * 1024 * 1024;
 
-/** The value of `x-amz-checksum-crc32` for these bytes. Rejects if a file has changed or is gone. */
+/** Returns the value for `x-amz-checksum-crc32`. Rejects if the underlying file was changed or deleted. */
 export async function crc32(blob: Blob, signal?: AbortSignal): Promise<string> {
   let sum = 0;
   for (let offset = 0; offset < blob.size; offset += READ_BYTES) {

@@ -1,4 +1,4 @@
-// Refusals that a caller expects.
+// Helpers for expected HTTP errors.
 
 import { ApiError } from "../../api/http";
 
@@ -6,10 +6,10 @@ export function hasStatus(error: unknown, ...statuses: number[]): error is ApiEr
   return error instanceof ApiError && statuses.includes(error.status);
 }
 
-/** The answer, or undefined if it is a refusal with one of these statuses. */
-export async function unless<T>(statuses: number[], answer: Promise<T>): Promise<T | undefined> {
+/** Returns the result of `request`, or undefined if it fails with one of `statuses`. */
+export async function ignoreStatus<T>(statuses: number[], request: Promise<T>): Promise<T | undefined> {
   try {
-    return await answer;
+    return await request;
   } catch (error) {
     if (hasStatus(error, ...statuses)) return undefined;
     throw error;

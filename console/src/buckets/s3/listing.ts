@@ -1,4 +1,5 @@
-// Pages of keys and versions. Keys come percent-encoded, because XML cannot hold all their characters.
+// Paginated listings of keys and versions. Keys are requested URL-encoded, because XML cannot represent every
+// character.
 
 import { s3Xml } from "../../api/client";
 import type { Query } from "../../api/http";
@@ -15,7 +16,7 @@ export interface Entry {
 }
 
 export interface Page {
-  /** Folders first. */
+  /** Folders are sorted first. */
   entries: Entry[];
   /** The `from` of the next page, if there is one. */
   next?: Query;
@@ -30,7 +31,10 @@ export interface Scope {
   from?: Query;
 }
 
-/** Requests made to fill one page of `listWithDeleted`, where old versions take up the answers. */
+/**
+ * The maximum number of requests to fill one page of `listWithDeleted` when responses consist mostly of old
+ * versions.
+ */
 const FILL_REQUESTS_MAX = 10;
 
 export async function listObjects(scope: Scope, signal?: AbortSignal): Promise<Page> {
@@ -39,7 +43,7 @@ export async function listObjects(scope: Scope, signal?: AbortSignal): Promise<P
   return { entries: entries(xml), next: token ? { "continuation-token": token } : undefined };
 }
 
-/** Versions and delete markers: by key, newest first. */
+/** Lists versions and delete markers, sorted by key and then newest first. */
 export async function listVersions(scope: Scope, signal?: AbortSignal): Promise<Page> {
   const xml = await list(scope, { versions: "" }, signal);
   const next = {
@@ -49,7 +53,7 @@ export async function listVersions(scope: Scope, signal?: AbortSignal): Promise<
   return { entries: entries(xml), next: text(xml, "IsTruncated") === "true" ? next : undefined };
 }
 
-/** The versions of the key that is `scope.prefix`, which come before those of longer keys. */
+/** Lists the versions of the exact key `scope.prefix`. They sort before those of longer keys. */
 export async function listVersionsOfKey(scope: Scope, signal?: AbortSignal): Promise<Page> {
   const { entries, next } = await listVersions(scope, signal);
   return {
@@ -58,14 +62,14 @@ export async function listVersionsOfKey(scope: Scope, signal?: AbortSignal): Pro
   };
 }
 
-/** The newest of each key, be it a delete marker. A page has fewer than twice `limit` entries. */
+/** Lists the latest version or delete marker of each key. A page has fewer than twice `limit` entries. */
 export async function listWithDeleted(scope: Scope, signal?: AbortSignal): Promise<Page> {
   const found: Entry[] = [];
   let from = scope.from;
   for (let round = 0; round < FILL_REQUESTS_MAX; round++) {
     const { entries, next } = await listVersions({ ...scope, from }, signal);
     found.push(...entries.filter((entry) => entry.latest));
-    // Without the marker of a version, the rest of that key's versions is skipped.
+    // Omitting the version marker skips the remaining versions of that key.
     from = next && { "key-marker": next["key-marker"] };
     if (!from || found.length >= scope.limit) break;
   }
@@ -73,7 +77,7 @@ export async function listWithDeleted(scope: Scope, signal?: AbortSignal): Promi
   return { entries: found, next: from };
 }
 
-/** A key in an answer with `encoding-type=url`. */
+/** Decodes a key from a response with `encoding-type=url`. */
 export function keyAt(parent: Xml, path: string): string {
   return decodeURIComponent(text(parent, path));
 }

@@ -1,12 +1,12 @@
-// One object or version: its headers, its download, and bringing it back.
+// Reads, downloads and restores a single object or version.
 
 import { s3, s3Url, s3Xml } from "../../api/client";
 import { nameOf } from "../paths";
 
-/** Without `versionId`, the current version. */
+/** Refers to the current version if `versionId` is omitted. */
 export type ObjectName = { bucket: string; key: string; versionId?: string };
 
-/** What a copy does not take from its source unless it is told to. */
+/** Headers that CopyObject does not inherit from the source. */
 const RESTORED_HEADERS = /^x-amz-(storage-class|website-redirect-location|server-side-encryption.*)$/;
 
 export async function headObject(object: ObjectName, signal?: AbortSignal): Promise<Headers> {
@@ -22,14 +22,14 @@ export function downloadUrl(object: ObjectName): string {
   return s3Url({
     ...object,
     "response-content-disposition": `attachment;filename*=UTF-8''${name}`,
-    // Browsers would add an extension for the type.
+    // With the real content type, browsers would append a file extension.
     "response-content-type": "application/octet-stream",
   });
 }
 
 /**
- * Makes a copy of a version the current one. In the same class and with the same encryption the store copies by
- * reference: no byte moves, and S3's bound of 5 GiB does not apply.
+ * Restores a version by copying it over the current one. With the same storage class and encryption, the server
+ * copies by reference, so no data moves and S3's 5 GiB copy limit does not apply.
  */
 export async function restoreVersion({ bucket, key, versionId }: ObjectName): Promise<void> {
   const source = await headObject({ bucket, key, versionId });

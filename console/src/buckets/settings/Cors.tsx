@@ -1,8 +1,6 @@
-// Rules for requests from web pages of other origins.
-
 import { useState } from "preact/hooks";
 import { Checkbox, FormDialog, TextArea, TextField } from "../../ui";
-import { Tree } from "../s3/document";
+import { XmlNode } from "../s3/document";
 import { NumberField } from "./NumberField";
 import { type EditorProps, Lines, type RuleKind } from "./Rules";
 
@@ -10,7 +8,8 @@ const METHODS = ["GET", "HEAD", "PUT", "POST", "DELETE"];
 
 export const CORS: RuleKind = {
   title: "CORS",
-  description: "Which web pages may use this bucket from a browser. The console needs no rule.",
+  description:
+    "Allow web applications on other origins to access this bucket. The console does not need a rule.",
   noun: "CORS rule",
   names: { parameter: "cors", root: "CORSConfiguration", rule: "CORSRule" },
   columns: [
@@ -21,42 +20,42 @@ export const CORS: RuleKind = {
   Editor,
 };
 
-function texts(rule: Tree, name: string): string[] {
+function texts(rule: XmlNode, name: string): string[] {
   return rule.all(name).map((it) => it.text);
 }
 
-function Editor({ rule = Tree.of("CORSRule", { AllowedMethod: "GET" }), save, onClose }: EditorProps) {
-  // Only lists that were typed in are written anew.
-  const [typed, setTyped] = useState<Record<string, string>>({});
+function Editor({ rule = XmlNode.of("CORSRule", { AllowedMethod: "GET" }), save, onClose }: EditorProps) {
+  // Only the lists that the user edited are rewritten.
+  const [edits, setEdits] = useState<Record<string, string>>({});
   const [methods, setMethods] = useState(texts(rule, "AllowedMethod"));
   const list = (name: string, separator = ", ") => ({
-    value: typed[name] ?? texts(rule, name).join(separator),
-    onChange: (value: string) => setTyped({ ...typed, [name]: value }),
+    value: edits[name] ?? texts(rule, name).join(separator),
+    onChange: (value: string) => setEdits({ ...edits, [name]: value }),
   });
   const submit = () => {
     const edited = rule.clone();
-    for (const [name, value] of Object.entries({ ...typed, AllowedMethod: methods.join() })) {
-      // An origin that is copied from the address bar ends in a slash, and would never match.
+    for (const [name, value] of Object.entries({ ...edits, AllowedMethod: methods.join() })) {
+      // Strip trailing slashes. An origin copied from the address bar has one and would never match.
       const values = value.split(/\/?(?:[\s,]+|$)/).filter(Boolean);
       edited.replace(
         name,
-        values.map((text) => new Tree(name, [], text)),
+        values.map((text) => new XmlNode(name, [], text)),
       );
     }
     if (!edited.find("AllowedOrigin") || !methods.length)
-      throw new Error("A rule needs an origin and a method.");
+      throw new Error("Specify at least one origin and one method.");
     return save(edited);
   };
   return (
     <FormDialog title="CORS rule" action="Save" onSubmit={submit} onClose={onClose}>
       <TextArea
-        label="Origins"
-        hint="One a line, like https://app.example.com. A * stands for anything."
+        label="Allowed origins"
+        hint="One per line, such as https://app.example.com. Use * as a wildcard."
         rows={3}
         {...list("AllowedOrigin", "\n")}
       />
       <fieldset class="bucket-fields">
-        <legend>Methods</legend>
+        <legend>Allowed methods</legend>
         <div class="row spread">
           {METHODS.map((method) => (
             <Checkbox
@@ -69,16 +68,12 @@ function Editor({ rule = Tree.of("CORSRule", { AllowedMethod: "GET" }), save, on
         </div>
       </fieldset>
       <TextField
-        label="Headers that pages may send"
-        hint="Separated by commas; * for all."
+        label="Allowed headers"
+        hint="Separate headers with commas. Use * to allow all."
         {...list("AllowedHeader")}
       />
-      <TextField
-        label="Headers that pages may read"
-        hint="Uploads in parts need ETag."
-        {...list("ExposeHeader")}
-      />
-      <NumberField label="Seconds that browsers remember the rule" min={0} {...list("MaxAgeSeconds")} />
+      <TextField label="Exposed headers" hint="Multipart uploads require ETag." {...list("ExposeHeader")} />
+      <NumberField label="Max age (seconds)" min={0} {...list("MaxAgeSeconds")} />
     </FormDialog>
   );
 }

@@ -1,15 +1,16 @@
-// Lifecycle rules. Tags, sizes and whatever else has no field here is shown in words and stays in the rule.
+// The lifecycle rule editor. Elements without a form field, such as tag and size filters, are described and
+// preserved.
 
 import { useState } from "preact/hooks";
-import { Badge, Button, Checkbox, Confirm, Facts, Name, Notice, TextField } from "../../ui";
-import { Tree } from "../s3/document";
+import { Badge, Button, Checkbox, Confirm, KeyValueList, Name, Notice, TextField } from "../../ui";
+import { XmlNode } from "../s3/document";
 import {
-  deletes,
+  deletesData,
   describeActions,
   describeFilter,
-  MARKERS,
-  OLD_DAYS,
-  OLD_KEPT,
+  EXPIRED_MARKERS,
+  NONCURRENT_DAYS,
+  NONCURRENT_RETAINED,
   prefixOf,
   setPrefix,
 } from "./lifecycle-rule";
@@ -18,7 +19,7 @@ import { type EditorProps, Lines, type RuleKind } from "./Rules";
 
 export const LIFECYCLE: RuleKind = {
   title: "Lifecycle",
-  description: "Deletes objects, or moves them to another class, when their time has come.",
+  description: "Automatically expire objects or transition them to another storage class.",
   noun: "lifecycle rule",
   names: { parameter: "lifecycle", root: "LifecycleConfiguration", rule: "Rule" },
   header: "x-amz-transition-default-minimum-object-size",
@@ -32,17 +33,17 @@ export const LIFECYCLE: RuleKind = {
       ),
     },
     { title: "Applies to", cell: (rule) => <Lines lines={describeFilter(rule)} /> },
-    { title: "Does", cell: (rule) => <Lines lines={describeActions(rule)} /> },
+    { title: "Effect", cell: (rule) => <Lines lines={describeActions(rule)} /> },
   ],
   Editor,
 };
 
-/** Lets `change` have a clone of the rule, which then takes its place. */
-type Edit = (change: (rule: Tree) => void) => void;
+/** Applies `change` to a clone of the rule, which then replaces the rule. */
+type Edit = (change: (rule: XmlNode) => void) => void;
 
-function Editor({ bucket, rule: before, save, onClose }: EditorProps) {
+function Editor({ bucket, rule: original, save, onClose }: EditorProps) {
   const [rule, setRule] = useState(
-    before ?? new Tree("Rule", [new Tree("Filter"), new Tree("Status", [], "Enabled")]),
+    original ?? new XmlNode("Rule", [new XmlNode("Filter"), new XmlNode("Status", [], "Enabled")]),
   );
   const edit: Edit = (change) => {
     const next = rule.clone();
@@ -54,56 +55,56 @@ function Editor({ bucket, rule: before, save, onClose }: EditorProps) {
     onChange: (value: string) => edit((it) => it.set(path, value)),
   });
   const expires = Boolean(rule.get("Expiration/Days") || rule.get("Expiration/Date"));
-  const markers = rule.get(MARKERS) === "true";
+  const markers = rule.get(EXPIRED_MARKERS) === "true";
   const actions = describeActions(rule);
   return (
     <Confirm
       wide
       title="Lifecycle rule"
       action="Save"
-      danger={deletes(rule)}
-      typed={deletes(rule) ? bucket : undefined}
+      danger={deletesData(rule)}
+      confirmText={deletesData(rule) ? bucket : undefined}
       onSubmit={() => save(rule)}
       onClose={onClose}
     >
       <div class="grid">
         <TextField label="Name" maxLength={255} {...field("ID")} />
         <TextField
-          label="Keys that begin with"
+          label="Prefix"
           placeholder="All keys"
           value={prefixOf(rule)}
           onChange={(prefix) => edit((it) => setPrefix(it, prefix))}
         />
       </div>
       <div class="grid bucket-settings">
-        {before?.get("Expiration/Date") ? (
-          <DateField label="Delete from" {...field("Expiration/Date")} />
+        {original?.get("Expiration/Date") ? (
+          <DateField label="Expire on" {...field("Expiration/Date")} />
         ) : (
           <NumberField
-            label="Delete after (days)"
+            label="Expire after (days)"
             placeholder="Never"
             disabled={markers}
             {...field("Expiration/Days")}
           />
         )}
         <NumberField
-          label="Abort unfinished uploads after (days)"
+          label="Abort incomplete uploads after (days)"
           placeholder="Never"
           {...field("AbortIncompleteMultipartUpload/DaysAfterInitiation")}
         />
         <NumberField
-          label="Delete old versions after (days)"
-          placeholder={rule.get(OLD_KEPT) ? "At once" : "Never"}
-          {...field(OLD_DAYS)}
+          label="Delete noncurrent versions after (days)"
+          placeholder={rule.get(NONCURRENT_RETAINED) ? "Immediately" : "Never"}
+          {...field(NONCURRENT_DAYS)}
         />
-        <NumberField label="Old versions to keep" max={100} {...field(OLD_KEPT)} />
+        <NumberField label="Noncurrent versions to retain" max={100} {...field(NONCURRENT_RETAINED)} />
       </div>
       <Transitions rule={rule} edit={edit} />
       <Checkbox
-        label="Remove delete markers that hide nothing"
+        label="Remove expired delete markers"
         disabled={expires}
         value={markers}
-        onChange={(on) => edit((it) => it.set(MARKERS, on ? "true" : ""))}
+        onChange={(on) => edit((it) => it.set(EXPIRED_MARKERS, on ? "true" : ""))}
       />
       <Checkbox
         label="Enabled"
@@ -111,46 +112,48 @@ function Editor({ bucket, rule: before, save, onClose }: EditorProps) {
         onChange={(on) => edit((it) => it.set("Status", on ? "Enabled" : "Disabled"))}
       />
       <div class="bucket-names">
-        <Facts
-          facts={{
+        <KeyValueList
+          items={{
             "Applies to": <Lines lines={describeFilter(rule)} />,
-            Does: actions.length ? <Lines lines={actions} /> : "Nothing yet",
+            Effect: actions.length ? <Lines lines={actions} /> : "No actions",
           }}
         />
       </div>
-      {deletes(rule) && (
+      {deletesData(rule) && (
         <Notice tone="warn">
-          This also applies to what is stored already: what is overdue is deleted within seconds.
+          The rule also applies to existing objects. Any that have already expired are deleted within seconds.
         </Notice>
       )}
     </Confirm>
   );
 }
 
-function Transitions({ rule, edit }: { rule: Tree; edit: Edit }) {
-  const add = (name: string) => edit((it) => it.children.push(new Tree(name)));
+function Transitions({ rule, edit }: { rule: XmlNode; edit: Edit }) {
+  const add = (name: string) => edit((it) => it.children.push(new XmlNode(name)));
   return (
     <>
-      {rule.children.map((move, index) => {
-        if (!move.name.endsWith("Transition")) return null;
+      {rule.children.map((transition, index) => {
+        if (!transition.name.endsWith("Transition")) return null;
         const field = (path: string) => ({
-          value: move.get(path),
+          value: transition.get(path),
           onChange: (value: string) => edit((it) => it.children[index]?.set(path, value.trim())),
         });
-        const [what, days] =
-          move.name === "Transition" ? ["Move", "Days"] : ["Move old versions", "NoncurrentDays"];
+        const [action, days] =
+          transition.name === "Transition"
+            ? ["Transition", "Days"]
+            : ["Transition noncurrent versions", "NoncurrentDays"];
         return (
-          <div key={index} class="bucket-move">
-            {move.get("Date") ? (
-              <DateField label="Move from" {...field("Date")} />
+          <div key={index} class="bucket-transition">
+            {transition.get("Date") ? (
+              <DateField label="Transition on" {...field("Date")} />
             ) : (
-              <NumberField label={`${what} after (days)`} min={0} {...field(days)} />
+              <NumberField label={`${action} after (days)`} min={0} {...field(days)} />
             )}
-            <TextField label="To class" required {...field("StorageClass")} />
+            <TextField label="Storage class" required {...field("StorageClass")} />
             <Button
               kind="quiet"
               icon="trash"
-              label="Remove this move"
+              label="Remove this transition"
               onClick={() => edit((it) => it.children.splice(index, 1))}
             />
           </div>
@@ -158,17 +161,17 @@ function Transitions({ rule, edit }: { rule: Tree; edit: Edit }) {
       })}
       <div class="row">
         <Button small icon="plus" onClick={() => add("Transition")}>
-          Move to another class
+          Add transition
         </Button>
         <Button small icon="plus" onClick={() => add("NoncurrentVersionTransition")}>
-          Move old versions
+          Add noncurrent version transition
         </Button>
       </div>
     </>
   );
 }
 
-/** S3's dates are midnights in UTC. */
+/** S3 lifecycle dates must be at midnight UTC. */
 function DateField({
   label,
   value,

@@ -1,4 +1,4 @@
-// A field for a whole number, which may be left empty.
+// An integer field that can be left empty.
 
 import type { ComponentProps } from "preact";
 import { TextField } from "../../ui";

@@ -1,4 +1,4 @@
-// The bucket's policy.
+// The bucket policy card.
 
 import { useState } from "preact/hooks";
 import { s3, s3Xml } from "../../api/client";
@@ -8,17 +8,17 @@ import { useLoad } from "../../hooks";
 import { indentPolicy, PolicyEditor } from "../../policy/PolicyEditor";
 import { Button, Confirm, FormDialog, Loaded, Notice } from "../../ui";
 import { getSetting, withChecksum } from "../s3/document";
-import { unless } from "../s3/errors";
+import { ignoreStatus } from "../s3/errors";
 import { SettingCard } from "./SettingCard";
 
-/** S3's bound, which counts white space. */
+/** S3's size limit, including whitespace. */
 const POLICY_BYTES_MAX = 20 * 1024;
 
 export function Policy({ bucket }: { bucket: string }) {
   const stored = useLoad(async (signal) => {
     const policy = await read(bucket, signal);
     const status =
-      policy && (await unless([403, 404], s3Xml("GET", { bucket, policyStatus: "" }, { signal })));
+      policy && (await ignoreStatus([403, 404], s3Xml("GET", { bucket, policyStatus: "" }, { signal })));
     return { policy, isPublic: status && text(status, "IsPublic").toLowerCase() === "true" };
   }, []);
   const [editing, setEditing] = useState<{ before: string; after: string }>();
@@ -44,15 +44,13 @@ export function Policy({ bucket }: { bucket: string }) {
     <SettingCard
       error={stored.error}
       title="Policy"
-      description="Who may do what in this bucket, beside what users' own policies say."
+      description="The bucket policy controls access to this bucket, in addition to user policies."
       actions={actions}
     >
       <Loaded resource={stored}>
         {({ policy, isPublic }) => (
           <>
-            {isPublic && (
-              <Notice tone="warn">This policy is public: it allows requests without a key.</Notice>
-            )}
+            {isPublic && <Notice tone="warn">This policy is public: it allows anonymous requests.</Notice>}
             {policy ? (
               <details>
                 <summary>Document</summary>
@@ -67,7 +65,7 @@ export function Policy({ bucket }: { bucket: string }) {
       {editing && (
         <FormDialog
           wide
-          title={`Policy of ${bucket}`}
+          title={`Bucket policy for ${bucket}`}
           action="Save"
           disabled={!editing.after.trim()}
           onSubmit={() => change(bucket, editing).finally(stored.reload)}
@@ -87,7 +85,7 @@ export function Policy({ bucket }: { bucket: string }) {
           onSubmit={() => change(bucket, { before: removing }).finally(stored.reload)}
           onClose={() => setRemoving(undefined)}
         >
-          <p>What it allows ends, and so does what it denies.</p>
+          <p>The policy's Allow and Deny statements no longer apply.</p>
         </Confirm>
       )}
     </SettingCard>
@@ -101,11 +99,11 @@ async function read(bucket: string, signal?: AbortSignal): Promise<string> {
 async function change(bucket: string, { before, after }: { before: string; after?: string }): Promise<void> {
   requireUnchanged("the policy", before, await read(bucket));
   const query = { bucket, policy: "" };
-  await (after ? s3("PUT", query, await withChecksum(fitted(after.trim()))) : s3("DELETE", query));
+  await (after ? s3("PUT", query, await withChecksum(minifyIfTooLarge(after.trim()))) : s3("DELETE", query));
 }
 
-/** Without the white space between its strings, if it is too long with it: the editor has indented it. */
-function fitted(policy: string): string {
+/** Minifies the policy if it exceeds the size limit, which the editor's indentation can cause. */
+function minifyIfTooLarge(policy: string): string {
   return new Blob([policy]).size <= POLICY_BYTES_MAX
     ? policy
     : policy.replace(/("(?:[^"\\]|\\.)*")|\s+/g, "$1");

@@ -1,4 +1,4 @@
-// Versioning and object lock, which depend on each other.
+// Versioning and object lock. They share a component because each constrains the other.
 
 import { useState } from "preact/hooks";
 import { s3 } from "../../api/client";
@@ -7,23 +7,27 @@ import { plural } from "../../format";
 import { useLoad } from "../../hooks";
 import { Badge, Button, Confirm, FormDialog, Loaded, Notice, SelectField } from "../../ui";
 import { getVersioning, setVersioning, type Versioning } from "../s3/buckets";
-import { getSetting, Tree, withChecksum } from "../s3/document";
+import { getSetting, withChecksum, XmlNode } from "../s3/document";
 import { NumberField } from "./NumberField";
 import { SettingCard } from "./SettingCard";
 
 const VERSIONING = {
-  off: { tone: "neutral", label: "Off", effect: "What is replaced or deleted is gone for good." },
+  off: { tone: "neutral", label: "Off", effect: "Overwritten and deleted objects cannot be restored." },
   enabled: {
     tone: "good",
     label: "Enabled",
-    effect: "What is replaced or deleted can be restored, and still takes room.",
+    effect: "Overwritten and deleted objects can be restored. Old versions continue to use space.",
   },
-  suspended: { tone: "warn", label: "Suspended", effect: "Old versions stay, but no new ones are kept." },
+  suspended: {
+    tone: "warn",
+    label: "Suspended",
+    effect: "Existing versions are retained, but new ones are not created.",
+  },
 } as const;
 const MODES = [
-  ["", "None: only versions that ask for it are locked"],
-  ["GOVERNANCE", "Governance: a special permission ends it early"],
-  ["COMPLIANCE", "Compliance: nobody can end it early"],
+  ["", "None: retention is set per object"],
+  ["GOVERNANCE", "Governance: users with permission can bypass it"],
+  ["COMPLIANCE", "Compliance: no user can bypass it"],
 ] as const;
 const RETENTION = "Rule/DefaultRetention";
 
@@ -38,7 +42,7 @@ export function Protection({ bucket }: { bucket: string }) {
   const close = () => setDialog(undefined);
   const enabled = versioning.data === "enabled";
   const verb = enabled ? "Suspend" : "Enable";
-  const mayLock = lock.data !== undefined && (enabled || Boolean(versioning.error));
+  const canEditLock = lock.data !== undefined && (enabled || Boolean(versioning.error));
   return (
     <>
       <SettingCard
@@ -54,10 +58,10 @@ export function Protection({ bucket }: { bucket: string }) {
         }
       >
         <Loaded resource={versioning}>
-          {(now) => (
+          {(current) => (
             <p>
-              <VersioningBadge versioning={now} /> {VERSIONING[now].effect}{" "}
-              {lock.data && "Object lock keeps it enabled."}
+              <VersioningBadge versioning={current} /> {VERSIONING[current].effect}{" "}
+              {lock.data && "Versioning cannot be suspended while object lock is enabled."}
             </p>
           )}
         </Loaded>
@@ -66,7 +70,7 @@ export function Protection({ bucket }: { bucket: string }) {
         error={lock.error}
         title="Object lock"
         actions={
-          mayLock && (
+          canEditLock && (
             <Button small label="Edit object lock" onClick={() => setDialog("lock")}>
               Edit
             </Button>
@@ -74,14 +78,15 @@ export function Protection({ bucket }: { bucket: string }) {
         }
       >
         <Loaded resource={lock}>
-          {(now) =>
-            now ? (
+          {(current) =>
+            current ? (
               <p>
-                <Badge tone="good">Enabled</Badge> {describe(now)}
+                <Badge tone="good">Enabled</Badge> {describe(current)}
               </p>
             ) : (
               <p>
-                <Badge>Off</Badge> Protects versions from deletion for a time. It needs versioning.
+                <Badge>Off</Badge> Protects versions from deletion for a retention period. Requires
+                versioning.
               </p>
             )
           }
@@ -97,8 +102,8 @@ export function Protection({ bucket }: { bucket: string }) {
           <p>{VERSIONING[enabled ? "suspended" : "enabled"].effect}</p>
           {versioning.data === "off" && (
             <p>
-              Versioning can be suspended later, but not switched off. Renaming and appending no longer work
-              in this bucket.
+              Versioning can be suspended later, but not disabled. Renaming and appending to objects will no
+              longer work in this bucket.
             </p>
           )}
         </FormDialog>
@@ -110,20 +115,20 @@ export function Protection({ bucket }: { bucket: string }) {
   );
 }
 
-async function readLock(bucket: string, signal?: AbortSignal): Promise<Tree | null> {
-  const answer = await getSetting({ bucket, "object-lock": "" }, signal);
-  return answer ? Tree.parse(await answer.text()) : null;
+async function readLock(bucket: string, signal?: AbortSignal): Promise<XmlNode | null> {
+  const response = await getSetting({ bucket, "object-lock": "" }, signal);
+  return response ? XmlNode.parse(await response.text()) : null;
 }
 
-function retention(lock: Tree | undefined) {
+function retention(lock: XmlNode | undefined) {
   const get = (name: string) => lock?.get(`${RETENTION}/${name}`) ?? "";
   const unit = get("Years") ? "Years" : "Days";
   return { mode: get("Mode"), unit, period: get(unit) };
 }
 
-function describe(lock: Tree): string {
+function describe(lock: XmlNode): string {
   const { mode, unit, period } = retention(lock);
-  if (!mode) return "Only versions that ask for it are locked.";
+  if (!mode) return "There is no default retention. Retention is set per object.";
   return `New versions are locked for ${plural(Number(period), unit === "Days" ? "day" : "year")}, in ${mode.toLowerCase()} mode.`;
 }
 
@@ -134,16 +139,16 @@ function LockDialog({
   onClose,
 }: {
   bucket: string;
-  lock?: Tree;
+  lock?: XmlNode;
   reload: () => void;
   onClose: () => void;
 }) {
-  const [began] = useState(lock);
+  const [original] = useState(lock);
   const [form, setForm] = useState(retention(lock));
-  const final = !lock || form.mode === "COMPLIANCE";
+  const irreversible = !lock || form.mode === "COMPLIANCE";
   const save = async () => {
-    requireUnchanged("object lock", began?.toString(), (await readLock(bucket))?.toString());
-    const document = lock?.clone() ?? Tree.of("ObjectLockConfiguration", { ObjectLockEnabled: "Enabled" });
+    requireUnchanged("object lock", original?.toString(), (await readLock(bucket))?.toString());
+    const document = lock?.clone() ?? XmlNode.of("ObjectLockConfiguration", { ObjectLockEnabled: "Enabled" });
     document.set(`${RETENTION}/Mode`, form.mode);
     for (const unit of ["Days", "Years"])
       document.set(`${RETENTION}/${unit}`, form.mode && form.unit === unit ? form.period : "");
@@ -153,14 +158,14 @@ function LockDialog({
     <Confirm
       title="Object lock"
       action={lock ? "Save" : "Enable"}
-      danger={final}
-      typed={final ? bucket : undefined}
+      danger={irreversible}
+      confirmText={irreversible ? bucket : undefined}
       onSubmit={() => save().finally(reload)}
       onClose={onClose}
     >
       <SelectField<string>
-        label="Retention of new versions"
-        hint="Versions that are stored already stay as they are."
+        label="Default retention"
+        hint="Applies to new versions. Existing versions are not affected."
         options={MODES}
         value={form.mode}
         onChange={(mode) => setForm({ ...form, mode })}
@@ -184,12 +189,11 @@ function LockDialog({
           />
         </div>
       )}
-      {!lock && (
-        <Notice tone="warn">Neither object lock nor versioning can be switched off afterwards.</Notice>
-      )}
+      {!lock && <Notice tone="warn">Neither object lock nor versioning can be disabled afterwards.</Notice>}
       {form.mode === "COMPLIANCE" && (
         <Notice tone="warn">
-          Not even root can delete such a version, or the bucket, before its time is over.
+          No user, including the root user, can delete a locked version or its bucket until the retention
+          period expires.
         </Notice>
       )}
     </Confirm>

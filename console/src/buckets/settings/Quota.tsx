@@ -1,4 +1,4 @@
-// What a bucket holds and may hold; for root only.
+// A bucket's usage and quota. Only the root user has access.
 
 import { useState } from "preact/hooks";
 import { admin } from "../../api/client";
@@ -6,12 +6,12 @@ import { requireUnchanged } from "../../api/unchanged";
 import type { Bucket as Usage } from "../../api-types";
 import { exactBytes, formatBytes, formatCount, formatPercent, parseBytes, plural } from "../../format";
 import { useLoad } from "../../hooks";
-import { Button, Card, Facts, FormDialog, Loaded, Meter, TextField } from "../../ui";
+import { Button, Card, FormDialog, KeyValueList, Loaded, Meter, TextField } from "../../ui";
 import { usedBytes } from "../s3/buckets";
 import { NumberField } from "./NumberField";
 
-/** From this share on, the store's metrics call a quota "near". */
-const NEAR = 0.9;
+/** The fraction of a quota at which the metrics report it as "near". */
+const NEAR_QUOTA = 0.9;
 
 export function Quota({ bucket }: { bucket: string }) {
   const usage = useLoad((signal) => admin("GET", `buckets/${encodeURIComponent(bucket)}`, { signal }), []);
@@ -28,13 +28,13 @@ export function Quota({ bucket }: { bucket: string }) {
       }
     >
       <Loaded resource={usage}>
-        {(now) => (
+        {(current) => (
           <>
-            <Facts
-              facts={{
-                Size: formatBytes(usedBytes(now)),
-                Versions: formatCount(now.versions),
-                Quota: <QuotaUse usage={now} />,
+            <KeyValueList
+              items={{
+                Size: formatBytes(usedBytes(current)),
+                Versions: formatCount(current.versions),
+                Quota: <QuotaUsage usage={current} />,
               }}
             />
             {editing && (
@@ -47,21 +47,27 @@ export function Quota({ bucket }: { bucket: string }) {
   );
 }
 
-export function QuotaUse({ usage }: { usage: Usage }) {
+export function QuotaUsage({ usage }: { usage: Usage }) {
   const { quota_bytes: bytes, quota_objects: versions } = usage;
   if (bytes === null && versions === null) return <span class="muted">None</span>;
   return (
     <>
-      {bytes !== null && <Bound used={usedBytes(usage)} max={Number(bytes)} words={formatBytes(bytes)} />}
+      {bytes !== null && (
+        <LimitMeter used={usedBytes(usage)} max={Number(bytes)} limitLabel={formatBytes(bytes)} />
+      )}
       {versions !== null && (
-        <Bound used={usage.versions} max={Number(versions)} words={plural(Number(versions), "version")} />
+        <LimitMeter
+          used={usage.versions}
+          max={Number(versions)}
+          limitLabel={plural(Number(versions), "version")}
+        />
       )}
     </>
   );
 }
 
-function Bound({ used, max, words }: { used: number; max: number; words: string }) {
-  const label = `${max ? formatPercent(used, max) : "100%"} of ${words}`;
+function LimitMeter({ used, max, limitLabel }: { used: number; max: number; limitLabel: string }) {
+  const label = `${max ? formatPercent(used, max) : "100%"} of ${limitLabel}`;
   return (
     <div class="bucket-quota">
       <span class="small" aria-hidden="true">
@@ -70,7 +76,7 @@ function Bound({ used, max, words }: { used: number; max: number; words: string 
       <Meter
         label={label}
         max={max}
-        parts={[{ value: used, color: used >= NEAR * max ? "var(--bad)" : undefined }]}
+        parts={[{ value: used, color: used >= NEAR_QUOTA * max ? "var(--bad)" : undefined }]}
       />
     </div>
   );
@@ -91,18 +97,18 @@ function QuotaDialog({ usage, reload, onClose }: { usage: Usage; reload: () => v
   };
   return (
     <FormDialog title="Quota" action="Save" onSubmit={() => save().finally(reload)} onClose={onClose}>
-      <p>Writes beyond a limit are refused. What is stored already stays.</p>
+      <p>Writes that would exceed a limit are rejected. Existing objects are not affected.</p>
       <TextField
         label="Size limit"
         placeholder="None"
-        hint="Like 500 GiB. Old versions and unfinished uploads count."
+        hint="For example, 500 GiB. Includes noncurrent versions and incomplete uploads."
         value={size}
         onChange={setSize}
       />
       <NumberField
         label="Object limit"
         placeholder="None"
-        hint="Old versions count."
+        hint="Includes noncurrent versions."
         min={0}
         value={versions}
         onChange={setVersions}

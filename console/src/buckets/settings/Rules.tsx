@@ -1,40 +1,41 @@
-// A setting that is a list of rules. S3 replaces it as a whole, so each change is made to what is stored at that moment.
+// A bucket setting that consists of a list of rules. S3 replaces the whole list, so each edit is applied to a
+// freshly read copy.
 
 import type { ComponentChildren, ComponentType } from "preact";
 import { useState } from "preact/hooks";
 import { s3 } from "../../api/client";
 import { useLoad } from "../../hooks";
-import { Button, type Column, Confirm, Facts, Loaded, Name, Table } from "../../ui";
-import { getSetting, Tree, withChecksum } from "../s3/document";
+import { Button, type Column, Confirm, KeyValueList, Loaded, Name, Table } from "../../ui";
+import { getSetting, withChecksum, XmlNode } from "../s3/document";
 import { SettingCard } from "./SettingCard";
 
 export interface EditorProps {
   bucket: string;
-  /** Undefined for a new rule. An editor changes a clone of it, and only where it has a field. */
-  rule?: Tree;
-  save: (rule: Tree) => Promise<void>;
+  /** Undefined for a new rule. Editors modify a clone, and only the elements that they have fields for. */
+  rule?: XmlNode;
+  save: (rule: XmlNode) => Promise<void>;
   onClose: () => void;
 }
 
 export interface RuleKind {
   title: string;
   description: string;
-  /** Like "CORS rule". */
+  /** For example, "CORS rule". */
   noun: string;
-  /** S3's names: of the query parameter, the root element and a rule's element. */
+  /** The S3 query parameter, root element and rule element. */
   names: { parameter: string; root: string; rule: string };
-  /** A part of the setting that travels in a header. */
+  /** A header that carries part of the setting and must be sent back with it. */
   header?: string;
-  columns: Column<Tree>[];
+  columns: Column<XmlNode>[];
   Editor: ComponentType<EditorProps>;
 }
 
 export function Rules({ bucket, kind }: { bucket: string; kind: RuleKind }) {
   const stored = useLoad((signal) => read(bucket, kind, signal), []);
-  const [editing, setEditing] = useState<{ rule?: Tree }>();
-  const [removing, setRemoving] = useState<Tree>();
+  const [editing, setEditing] = useState<{ rule?: XmlNode }>();
+  const [removing, setRemoving] = useState<XmlNode>();
   const apply = (edit: Edit) => change(bucket, kind, edit).finally(stored.reload);
-  const actions = (rule: Tree): ComponentChildren => (
+  const actions = (rule: XmlNode): ComponentChildren => (
     <>
       <Button
         kind="quiet"
@@ -91,14 +92,16 @@ export function Rules({ bucket, kind }: { bucket: string; kind: RuleKind }) {
           onSubmit={() => apply({ before: removing })}
           onClose={() => setRemoving(undefined)}
         >
-          <Facts facts={Object.fromEntries(kind.columns.map(({ title, cell }) => [title, cell(removing)]))} />
+          <KeyValueList
+            items={Object.fromEntries(kind.columns.map(({ title, cell }) => [title, cell(removing)]))}
+          />
         </Confirm>
       )}
     </SettingCard>
   );
 }
 
-/** Texts in a cell, one below the other. */
+/** Shows each string on its own line. */
 export function Lines({ lines }: { lines: string[] }) {
   return (
     <>
@@ -112,15 +115,15 @@ export function Lines({ lines }: { lines: string[] }) {
 }
 
 interface Edit {
-  before?: Tree;
-  after?: Tree;
+  before?: XmlNode;
+  after?: XmlNode;
 }
 
 async function read(bucket: string, { names, header }: RuleKind, signal?: AbortSignal) {
-  const answer = await getSetting({ bucket, [names.parameter]: "" }, signal);
+  const response = await getSetting({ bucket, [names.parameter]: "" }, signal);
   return {
-    document: answer ? Tree.parse(await answer.text()) : new Tree(names.root),
-    headers: Object.fromEntries([...(answer?.headers ?? [])].filter(([name]) => name === header)),
+    document: response ? XmlNode.parse(await response.text()) : new XmlNode(names.root),
+    headers: Object.fromEntries([...(response?.headers ?? [])].filter(([name]) => name === header)),
   };
 }
 
@@ -128,7 +131,10 @@ async function change(bucket: string, kind: RuleKind, { before, after }: Edit): 
   const { document, headers } = await read(bucket, kind);
   const rules = document.children;
   const index = before ? rules.map(String).indexOf(String(before)) : rules.length;
-  if (index < 0) throw new Error("Somebody has changed this rule meanwhile. Cancel, and look at it again.");
+  if (index < 0)
+    throw new Error(
+      "Another user has changed this rule since you opened this form. Cancel and review the current values.",
+    );
   rules.splice(index, 1, ...(after ? [after] : []));
   const query = { bucket, [kind.names.parameter]: "" };
   await (rules.length ? s3("PUT", query, await withChecksum(document, headers)) : s3("DELETE", query));

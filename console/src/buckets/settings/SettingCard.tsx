@@ -1,37 +1,38 @@
-// Settings that the user may not read get no card. One notice names them all.
+// Hides the cards of settings that the user cannot read, and lists them in a single notice.
 
 import { type ComponentChildren, type ComponentProps, createContext } from "preact";
 import { type Dispatch, type StateUpdater, useContext, useLayoutEffect, useState } from "preact/hooks";
 import { Card, Notice } from "../../ui";
 import { hasStatus } from "../s3/errors";
 
-const SetRefused = createContext<Dispatch<StateUpdater<string[]>> | undefined>(undefined);
+const SetDenied = createContext<Dispatch<StateUpdater<string[]>> | undefined>(undefined);
 
 export function SettingCards({ children }: { children: ComponentChildren }) {
-  const [refused, setRefused] = useState<string[]>([]);
+  const [denied, setDenied] = useState<string[]>([]);
   return (
-    <SetRefused.Provider value={setRefused}>
-      {refused.length > 0 && (
+    <SetDenied.Provider value={setDenied}>
+      {denied.length > 0 && (
         <Notice>
-          You may not see these settings: {refused.join(", ")}. Ask your administrator for access.
+          You do not have permission to view these settings: {denied.join(", ")}. Ask your administrator for
+          access.
         </Notice>
       )}
       {children}
-    </SetRefused.Provider>
+    </SetDenied.Provider>
   );
 }
 
-/** A card inside SettingCards. `error` is why its setting could not be read. */
+/** Must be inside SettingCards. `error` is the error from loading the setting. */
 export function SettingCard({
   error,
   ...card
 }: ComponentProps<typeof Card> & { title: string; error: unknown }) {
-  const setRefused = useContext(SetRefused);
-  const refused = hasStatus(error, 403);
+  const setDenied = useContext(SetDenied);
+  const denied = hasStatus(error, 403);
   useLayoutEffect(() => {
-    if (!refused || !setRefused) return;
-    setRefused((titles) => [...titles, card.title].sort());
-    return () => setRefused((titles) => titles.filter((title) => title !== card.title));
-  }, [refused, card.title, setRefused]);
-  return refused ? null : <Card {...card} />;
+    if (!denied || !setDenied) return;
+    setDenied((titles) => [...titles, card.title].sort());
+    return () => setDenied((titles) => titles.filter((title) => title !== card.title));
+  }, [denied, card.title, setDenied]);
+  return denied ? null : <Card {...card} />;
 }

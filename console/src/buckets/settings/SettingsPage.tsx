@@ -1,4 +1,4 @@
-// The settings of a bucket. Each card loads by itself, since a user may be allowed some and not others.
+// Bucket settings. Each card loads independently, because a user may have permission for only some of them.
 
 import { useState } from "preact/hooks";
 import { s3 } from "../../api/client";
@@ -9,13 +9,13 @@ import { DeleteDialog } from "../DeleteDialog";
 import { BucketHeader } from "../Navigation";
 import { hasStatus } from "../s3/errors";
 import { CORS } from "./Cors";
+import { IncompleteUploads } from "./IncompleteUploads";
 import { LIFECYCLE } from "./Lifecycle";
 import { Policy } from "./Policy";
 import { Protection } from "./Protection";
 import { Quota } from "./Quota";
 import { Rules } from "./Rules";
 import { SettingCards } from "./SettingCard";
-import { Unfinished } from "./Unfinished";
 
 export function SettingsPage({ bucket }: { bucket: string }) {
   const { root } = useSession();
@@ -32,20 +32,20 @@ export function SettingsPage({ bucket }: { bucket: string }) {
         <Rules bucket={bucket} kind={LIFECYCLE} />
         <Policy bucket={bucket} />
         <Rules bucket={bucket} kind={CORS} />
-        <Unfinished bucket={bucket} onFreed={onFreed} />
+        <IncompleteUploads bucket={bucket} onFreed={onFreed} />
       </SettingCards>
-      <Removal bucket={bucket} onFreed={onFreed} />
+      <DeleteBucketCard bucket={bucket} onFreed={onFreed} />
     </>
   );
 }
 
-function Removal({ bucket, onFreed }: { bucket: string; onFreed: () => void }) {
+function DeleteBucketCard({ bucket, onFreed }: { bucket: string; onFreed: () => void }) {
   const [dialog, setDialog] = useState<"empty" | "delete">();
   const close = () => setDialog(undefined);
   const remove = async () => {
     await s3("DELETE", { bucket }).catch((error) => {
       if (!hasStatus(error, 409) || error.code !== "BucketNotEmpty") throw error;
-      throw new Error("The bucket still holds objects or old versions. Empty it first, with all versions.");
+      throw new Error("The bucket is not empty. Delete all objects and their versions first.");
     });
     toast(`The bucket ${bucket} was deleted.`);
     navigate(href(["buckets"]));
@@ -74,11 +74,14 @@ function Removal({ bucket, onFreed }: { bucket: string; onFreed: () => void }) {
         <Confirm
           title={`Delete the bucket ${bucket}`}
           action="Delete"
-          typed={bucket}
+          confirmText={bucket}
           onSubmit={remove}
           onClose={close}
         >
-          <p>Its settings and unfinished uploads go with it, and anybody may take its name.</p>
+          <p>
+            The bucket's settings and incomplete uploads are also deleted, and its name becomes available to
+            other users.
+          </p>
         </Confirm>
       )}
     </Card>

@@ -1,4 +1,4 @@
-// The uploads at the bottom of every page: how far they are, and what the user has to decide.
+// The upload tray at the bottom of every page, which shows progress, conflicts and failures.
 
 import { useState } from "preact/hooks";
 import { formatBytes, formatCount, formatDuration, formatPercent, messageOf, plural } from "../../format";
@@ -10,16 +10,16 @@ import { cancel, clearEnded, type Progress, progress, resume, STATES, type Uploa
 const ROWS_MAX = 50;
 
 export function UploadTray() {
-  const now = useObservable(progress);
+  const snapshot = useObservable(progress);
   const [open, setOpen] = useState(true);
-  if (!now) return null;
-  const { conflict, failed, running, done, cancelled } = now.by;
-  const all = ([] as Upload[]).concat(...STATES.map((state) => now.by[state]));
-  const trouble = running.find((it) => it.transfer.trouble)?.transfer.trouble;
+  if (!snapshot) return null;
+  const { conflict, failed, running, done, cancelled } = snapshot.by;
+  const all = ([] as Upload[]).concat(...STATES.map((state) => snapshot.by[state]));
+  const retryingError = running.find((it) => it.transfer.retryingError)?.transfer.retryingError;
   return (
     <section class="uploads" aria-label="Uploads">
       <div class="row">
-        <h2 aria-live="polite">{headline(now, all.length)}</h2>
+        <h2 aria-live="polite">{headline(snapshot, all.length)}</h2>
         <Button
           kind="quiet"
           small
@@ -41,18 +41,22 @@ export function UploadTray() {
           <progress
             class="bucket-progress"
             aria-label="Uploaded"
-            value={now.sentBytes}
-            max={now.bytes || 1}
+            value={snapshot.sentBytes}
+            max={snapshot.bytes || 1}
           />
-          <p class="hint">{pace(trouble ? { ...now, bytesPerSecond: 0 } : now)}</p>
+          <p class="hint">
+            {describeProgress(retryingError ? { ...snapshot, bytesPerSecond: 0 } : snapshot)}
+          </p>
         </>
       )}
-      {trouble !== undefined && (
-        <Notice tone="warn">{messageOf(trouble)} The upload resumes by itself: keep this tab open.</Notice>
+      {retryingError !== undefined && (
+        <Notice tone="warn">
+          {messageOf(retryingError)} The upload will resume automatically. Keep this tab open.
+        </Notice>
       )}
       {conflict.length > (open ? 1 : 0) && (
         <div class="row">
-          <p>{plural(conflict.length, "file exists", "files exist")} already.</p>
+          <p>{plural(conflict.length, "file already exists", "files already exist")}.</p>
           <Button small onClick={() => resume(conflict)}>
             Replace all
           </Button>
@@ -70,7 +74,7 @@ export function UploadTray() {
         </div>
       )}
       {open && (
-        // biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls, by keyboard too
+        // biome-ignore lint/a11y/noNoninteractiveTabindex: the list must be scrollable by keyboard
         <ul tabIndex={0} aria-label="Files">
           {all.slice(0, ROWS_MAX).map((it) => (
             <Row key={it.id} upload={it} />
@@ -87,16 +91,16 @@ function Row({ upload }: { upload: Upload }) {
   const { bucket, key } = transfer.object;
   const size = formatBytes(transfer.file.size);
   const status = {
-    conflict: `Exists already in ${bucket}`,
+    conflict: `Already exists in ${bucket}`,
     failed: "Failed",
     running: `${formatPercent(transfer.sentBytes, transfer.file.size)} of ${size}`,
     cancelling: "Cancelling…",
-    queued: `Waiting · ${size}`,
+    queued: `Queued · ${size}`,
     cancelled: "Not uploaded",
     done: `Uploaded · ${size}`,
   }[state];
-  const button = (verb: string, act: (chosen: Upload[]) => void) => (
-    <Button small label={`${verb} ${visibleName(key)}`} onClick={() => act([upload])}>
+  const button = (verb: string, handler: (uploads: Upload[]) => void) => (
+    <Button small label={`${verb} ${visibleName(key)}`} onClick={() => handler([upload])}>
       {verb}
     </Button>
   );
@@ -120,7 +124,7 @@ function Row({ upload }: { upload: Upload }) {
   );
 }
 
-/** Read out when it changes, so it does not count along. */
+/** Screen readers announce every change of the headline, so it contains no running count. */
 function headline({ by }: Progress, count: number): string {
   if (by.running.length) return `Uploading ${plural(count - by.cancelled.length, "file")}`;
   if (by.cancelling.length) return "Cancelling…";
@@ -129,12 +133,12 @@ function headline({ by }: Progress, count: number): string {
   return `${by.cancelled.length ? `${formatCount(by.done.length)} of ` : ""}${plural(count, "file")} uploaded`;
 }
 
-function pace({ by, bytes, sentBytes, bytesPerSecond }: Progress): string {
-  const facts = [`${formatBytes(sentBytes)} of ${formatBytes(bytes)}`];
-  if (by.done.length) facts.unshift(`${formatCount(by.done.length)} done`);
+function describeProgress({ by, bytes, sentBytes, bytesPerSecond }: Progress): string {
+  const details = [`${formatBytes(sentBytes)} of ${formatBytes(bytes)}`];
+  if (by.done.length) details.unshift(`${formatCount(by.done.length)} done`);
   if (bytesPerSecond > 0) {
     const seconds = Math.max(1, (bytes - sentBytes) / bytesPerSecond);
-    facts.push(`${formatBytes(bytesPerSecond)}/s`, `${formatDuration(1000 * seconds)} left`);
+    details.push(`${formatBytes(bytesPerSecond)}/s`, `${formatDuration(1000 * seconds)} left`);
   }
-  return facts.join(" · ");
+  return details.join(" · ");
 }

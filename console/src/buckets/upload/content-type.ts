@@ -1,6 +1,7 @@
-// The type that a file is stored with. Browsers know it by the name alone, and show text without a charset as Latin-1.
+// Determines the content type of an upload. Browsers derive it from the file name alone, and display text without a
+// charset as Latin-1.
 
-/** Larger files get no charset: reading them through would hold up their upload for seconds. */
+/** Larger files get no charset, because scanning them would delay the upload by seconds. */
 const CHECKED_BYTES_MAX = 256 * 1024 * 1024;
 const READ_BYTES = 2 * 1024 * 1024;
 
@@ -15,12 +16,12 @@ async function isUtf8(file: Blob): Promise<boolean> {
     for (let offset = 0; offset < file.size; offset += READ_BYTES) {
       const end = offset + READ_BYTES;
       const text = decoder.decode(await file.slice(offset, end).arrayBuffer(), { stream: end < file.size });
-      // UTF-16 without a mark can pass for UTF-8 with zeros.
+      // UTF-16 without a BOM can be valid UTF-8 that contains NUL characters.
       if (text.includes("\0")) return false;
     }
     return true;
   } catch {
-    // Another encoding, or a file that cannot be read, which its upload reports.
+    // The file has another encoding or is unreadable. The upload reports read errors.
     return false;
   }
 }

@@ -1,35 +1,42 @@
-// Turns what was dropped or chosen into files with their relative paths.
+// Converts dropped or selected items to files with relative paths.
 
 /** A file to upload. An empty folder is an empty blob whose path ends in `/`. */
-export interface Picked {
+export interface UploadSource {
   path: string;
   file: Blob;
 }
 
-/** The files of an `<input type="file">`, with their folders if a folder was chosen. */
-export function chosenFiles(files: FileList | null): Picked[] {
+/** Returns the files of an `<input type="file">`, with their relative paths if a folder was selected. */
+export function selectedFiles(files: FileList | null): UploadSource[] {
   return Array.from(files ?? [], (file) => ({ path: file.webkitRelativePath || file.name, file }));
 }
 
 /**
- * Everything below what was dropped. Call it within the drop event: browsers empty `data` afterwards.
- * Rejects, naming the path, if anything cannot be read, so that no folder is uploaded in part unnoticed.
+ * Recursively collects the dropped files. Call it during the drop event, because browsers clear `data` afterwards.
+ * Rejects with the path of any unreadable entry, so that a folder is never silently uploaded in part.
  */
-export async function droppedFiles(data: DataTransfer, found: (count: number) => void): Promise<Picked[]> {
+export async function droppedFiles(
+  data: DataTransfer,
+  onProgress: (count: number) => void,
+): Promise<UploadSource[]> {
   const items = Array.from(data.items, (item) => ({
     entry: item.webkitGetAsEntry(),
     file: item.getAsFile(),
   }));
-  const picked: Picked[] = [];
-  const add = (one: Picked) => found(picked.push(one));
+  const files: UploadSource[] = [];
+  const add = (source: UploadSource) => onProgress(files.push(source));
   for (const { entry, file } of items) {
     if (entry?.isDirectory) await walk(entry, entry.name, add);
     else if (file) add({ path: file.name, file });
   }
-  return picked;
+  return files;
 }
 
-async function walk(entry: FileSystemEntry, path: string, add: (one: Picked) => void): Promise<void> {
+async function walk(
+  entry: FileSystemEntry,
+  path: string,
+  add: (source: UploadSource) => void,
+): Promise<void> {
   const read = <T>(call: (resolve: (value: T) => void, reject: (error: Error) => void) => void) =>
     new Promise<T>(call).catch((error: Error) => {
       throw new Error(`Nothing was uploaded, because “${path}” cannot be read: ${error.message}`);
@@ -41,7 +48,7 @@ async function walk(entry: FileSystemEntry, path: string, add: (one: Picked) => 
     });
     return;
   }
-  // A reader gives some entries at a time (Chromium: 100), and none at the end.
+  // A reader returns entries in batches (100 in Chromium), followed by an empty batch.
   const reader = (entry as FileSystemDirectoryEntry).createReader();
   const next = () => read<FileSystemEntry[]>((resolve, reject) => reader.readEntries(resolve, reject));
   let children = await next();

@@ -1,12 +1,12 @@
-// All uploads of this tab. They go on while the user moves between pages or signs in again.
+// The upload queue of this tab. Uploads continue while the user navigates or signs in again.
 
 import { keepAlive } from "../../api/session";
 import { messageOf } from "../../format";
 import { Observable } from "../../observable";
-import type { Picked } from "./dropped";
-import { SENDS_AT_ONCE, Transfer } from "./transfer";
+import type { UploadSource } from "./dropped";
+import { CONCURRENT_SENDS_MAX, Transfer } from "./transfer";
 
-/** In the order in which they are listed: what needs the user comes first. */
+/** In display order. States that need user action come first. */
 export const STATES = ["conflict", "failed", "running", "cancelling", "queued", "cancelled", "done"] as const;
 export type State = (typeof STATES)[number];
 
@@ -14,16 +14,16 @@ export interface Upload {
   id: number;
   transfer: Transfer;
   state: State;
-  /** Why it failed, or why its parts could not be freed. */
+  /** The error from the upload, or from aborting its multipart upload. */
   problem?: string;
 }
 
 export interface Progress {
   by: Record<State, Upload[]>;
-  /** Of the uploads that are done or on their way. */
+  /** The total size of the completed, running and queued uploads. */
   bytes: number;
   sentBytes: number;
-  /** 0 while it is not known. */
+  /** 0 if unknown. */
   bytesPerSecond: number;
 }
 
@@ -33,27 +33,27 @@ const REFRESH_MS = 2000;
 
 /** Undefined while there are no uploads. */
 export const progress = new Observable<Progress | undefined>(undefined);
-/** When listings should last have been loaded again, because files were stored. */
-export const storedAt = new Observable(0);
+/** The time of the last notification that files were stored. Listings reload when it changes. */
+export const lastUploadAt = new Observable(0);
 
 let uploads: Upload[] = [];
 const queued = new Set<Upload>();
 const running = new Map<Upload, AbortController>();
 let samples: { at: number; sentBytes: number }[] = [];
 let tick: ReturnType<typeof setTimeout> | undefined;
-let storedMore = false;
+let needsRefresh = false;
 let lastId = 0;
 
 addEventListener("beforeunload", (event) => {
   if (!uploads.every(hasEnded)) event.preventDefault();
 });
 
-// What has all succeeded need not cover the next page.
+// If all uploads succeeded, close the tray on navigation.
 addEventListener("hashchange", () => {
   if (progress.value?.by.done.length === uploads.length) clearEnded();
 });
 
-export function upload(bucket: string, folder: string, files: Picked[]): void {
+export function upload(bucket: string, folder: string, files: UploadSource[]): void {
   if (uploads.every(hasEnded)) uploads = [];
   for (const { path, file } of files) {
     const added: Upload = {
@@ -68,9 +68,9 @@ export function upload(bucket: string, folder: string, files: Picked[]): void {
   publish();
 }
 
-/** Goes on with uploads that failed, and lets those in conflict replace what is there. */
-export function resume(chosen: Upload[]): void {
-  for (const it of chosen.filter(({ state }) => state === "conflict" || state === "failed")) {
+/** Retries failed uploads, and lets conflicting ones overwrite the existing object. */
+export function resume(selected: Upload[]): void {
+  for (const it of selected.filter(({ state }) => state === "conflict" || state === "failed")) {
     it.transfer.replace ||= it.state === "conflict";
     it.state = "queued";
     it.problem = undefined;
@@ -80,8 +80,8 @@ export function resume(chosen: Upload[]): void {
   publish();
 }
 
-export function cancel(chosen: Upload[]): void {
-  for (const it of chosen.filter((it) => !hasEnded(it) && it.state !== "cancelling")) {
+export function cancel(selected: Upload[]): void {
+  for (const it of selected.filter((it) => !hasEnded(it) && it.state !== "cancelling")) {
     it.state = "cancelling";
     it.problem = undefined;
     queued.delete(it);
@@ -102,7 +102,7 @@ function hasEnded({ state }: Upload): boolean {
 
 function startNext(): void {
   for (const it of queued) {
-    if (running.size >= SENDS_AT_ONCE) return;
+    if (running.size >= CONCURRENT_SENDS_MAX) return;
     queued.delete(it);
     run(it);
   }
@@ -120,19 +120,22 @@ async function run(it: Upload): Promise<void> {
   });
   if (signal.aborted && outcome !== "done") await discard(it);
   else it.state = outcome;
-  storedMore ||= hasEnded(it);
+  needsRefresh ||= hasEnded(it);
   running.delete(it);
   startNext();
 }
 
 async function discard(it: Upload): Promise<void> {
   it.state = await it.transfer.discard().catch((error) => {
-    it.problem = `What was sent may still be in the store: ${messageOf(error)}`;
+    it.problem = `Uploaded data may remain on the server: ${messageOf(error)}`;
     return "cancelled" as const;
   });
 }
 
-/** Tells the page now, and then at intervals for as long as something moves: there may be 100,000 files. */
+/**
+ * Publishes progress now and then periodically while uploads are active. Updates are batched because there can be
+ * 100,000 files.
+ */
 function publish(): void {
   const by: Progress["by"] = {
     conflict: [],
@@ -149,22 +152,22 @@ function publish(): void {
     bytes += transfer.file.size;
     sentBytes += state === "done" ? transfer.file.size : transfer.sentBytes;
   }
-  const moving = by.running.length + by.cancelling.length > 0;
-  if (!moving) samples = [];
+  const active = by.running.length + by.cancelling.length > 0;
+  if (!active) samples = [];
   progress.set(
-    uploads.length ? { by, bytes, sentBytes, bytesPerSecond: moving ? rate(sentBytes) : 0 } : undefined,
+    uploads.length ? { by, bytes, sentBytes, bytesPerSecond: active ? rate(sentBytes) : 0 } : undefined,
   );
-  if (storedMore && (!moving || performance.now() - storedAt.value >= REFRESH_MS)) {
-    storedMore = false;
-    storedAt.set(performance.now());
+  if (needsRefresh && (!active || performance.now() - lastUploadAt.value >= REFRESH_MS)) {
+    needsRefresh = false;
+    lastUploadAt.set(performance.now());
   }
   clearTimeout(tick);
-  if (moving) tick = setTimeout(publish, TICK_MS);
+  if (active) tick = setTimeout(publish, TICK_MS);
 }
 
 function rate(sentBytes: number): number {
   const at = performance.now();
-  // The count falls when an upload is cancelled or a part breaks off.
+  // The byte count decreases when an upload is cancelled or a part is interrupted.
   samples = samples.filter((old) => at - old.at < RATE_WINDOW_MS && old.sentBytes <= sentBytes);
   const first = samples[0];
   samples.push({ at, sentBytes });

@@ -1,44 +1,48 @@
-// Repeats the steps of an upload through lost connections, a busy store and new sign-ins.
+// Retries upload steps after lost connections, server overload and session expiry.
 
 import { ApiError } from "../../api/http";
 import { checkSession } from "../../api/session";
 import { hasStatus } from "../s3/errors";
 
-const PAUSE_MS_FIRST = 500;
-const PAUSE_MS_MAX = 10_000;
-/** Failures of one step while the gateway answers otherwise: about three minutes. Then the user decides. */
+const BACKOFF_MS_INITIAL = 500;
+const BACKOFF_MS_MAX = 10_000;
+/**
+ * The number of failures of one step, while the gateway is reachable, after which the upload fails. This takes
+ * about three minutes.
+ */
 const FAILURES_MAX = 20;
 
 /**
- * Runs `step` until it succeeds, is refused for good or `signal` aborts. A gateway that cannot be reached is waited for
- * without end. `waiting` is told of each failure that is waited out.
+ * Runs `step` until it succeeds, fails permanently or `signal` aborts. Retries indefinitely while the gateway is
+ * unreachable. Calls `onRetry` with each retryable error.
  */
 export async function retry<T>(
   step: () => Promise<T>,
   signal: AbortSignal,
-  waiting: (error: unknown) => void,
+  onRetry: (error: unknown) => void,
 ): Promise<T> {
   let failures = 0;
-  for (let pauseMs = PAUSE_MS_FIRST; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX)) {
+  for (let backoffMs = BACKOFF_MS_INITIAL; ; backoffMs = Math.min(2 * backoffMs, BACKOFF_MS_MAX)) {
     signal.throwIfAborted();
     try {
       return await step();
     } catch (error) {
-      if (signal.aborted || !mayPass(error)) throw error;
-      waiting(error);
-      // A 401 amid a body may reach the page as a broken connection: this finds out, and fetches a newer token too.
+      if (signal.aborted || !isRetryable(error)) throw error;
+      onRetry(error);
+      // A 401 during a request body can appear as a broken connection. Checking the session detects this and also
+      // refreshes the token.
       const reachable = await checkSession({ signal }).then(
         () => true,
         () => false,
       );
       if (reachable && ++failures >= FAILURES_MAX) throw error;
-      await pause(pauseMs, signal);
+      await sleep(backoffMs, signal);
     }
   }
 }
 
-function mayPass(error: unknown): boolean {
-  // The browser's own: an answer that broke off, or that did not come in time.
+function isRetryable(error: unknown): boolean {
+  // Browser errors for an interrupted response and for a timeout.
   if (error instanceof TypeError || (error instanceof DOMException && error.name === "TimeoutError"))
     return true;
   const codes = [
@@ -49,13 +53,13 @@ function mayPass(error: unknown): boolean {
     "ConditionalRequestConflict",
   ];
   if (error instanceof ApiError && codes.includes(error.code)) return true;
-  // A late refusal of a completion has no status of its own.
+  // A completion that fails after status 200 is always reported as 500, so check the error code.
   if (hasStatus(error, 500)) return /^(Http500|InternalError|SlowDown|ServiceUnavailable)$/.test(error.code);
   return hasStatus(error, 0, 401, 408, 429, 502, 503, 504);
 }
 
-/** Ends early when the network comes back. */
-function pause(ms: number, signal: AbortSignal): Promise<void> {
+/** Resolves early if the network comes back online or `signal` aborts. */
+function sleep(ms: number, signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const end = () => {
       clearTimeout(timer);

@@ -1,35 +1,35 @@
-// The upload of one file. It remembers its finished parts, so that running it again sends only the others.
+// Uploads one file. Completed parts are recorded, so a retry sends only the remaining ones.
 
 import { s3, s3Xml } from "../../api/client";
 import { ApiError } from "../../api/http";
 import { activeToken } from "../../api/session";
 import { text, type Xml } from "../../api/xml";
 import { crc32 } from "../s3/checksum";
-import { Tree } from "../s3/document";
-import { hasStatus, unless } from "../s3/errors";
+import { XmlNode } from "../s3/document";
+import { hasStatus, ignoreStatus } from "../s3/errors";
 import { headObject, type ObjectName } from "../s3/objects";
 import { contentTypeOf } from "./content-type";
 import { retry } from "./retry";
-import { STALL_MS, sendBytes } from "./send";
+import { STALL_TIMEOUT_MS, sendBytes } from "./send";
 
-/** The size of a part, unless a file needs larger ones. A file up to this size goes in one request. */
+/** The minimum part size. Files up to this size are sent in a single request. */
 const PART_BYTES = 8 * 1024 * 1024;
-/** S3's bound. */
+/** S3's limit. */
 const PARTS_MAX = 10_000;
-/** For a larger file it pays to ask first whether its key is taken. */
-const ASK_FIRST_BYTES = 64 * 1024;
-/** Bodies on their way, of all files together. Browsers open six connections to a host, and the pages need some. */
-export const SENDS_AT_ONCE = 4;
+/** Above this size, it is worth checking whether the key exists before uploading. */
+const PRECHECK_BYTES = 64 * 1024;
+/** Shared by all files. Browsers open up to six connections per host, and the pages need some of them. */
+export const CONCURRENT_SENDS_MAX = 4;
 
 export class Transfer {
-  /** Whether the user has agreed to replace an object of this key. */
+  /** Whether the user has agreed to overwrite an existing object. */
   replace = false;
-  /** The failure that is being waited out. */
-  trouble: unknown;
-  /** Whether a request that makes the object has left without a clear answer. */
-  private unsure = false;
+  /** The error that is currently being retried. */
+  retryingError: unknown;
+  /** Whether a request that creates the object was sent and its outcome is unknown. */
+  private outcomeUnknown = false;
   private uploadId?: string;
-  private readonly parts: Tree[] = [];
+  private readonly parts: XmlNode[] = [];
   private readonly sent = new Map<number, number>();
 
   constructor(
@@ -43,39 +43,44 @@ export class Transfer {
     return sum;
   }
 
-  /** Stores the file, unless its key is taken and may not be replaced. The store decides that with the write. */
+  /**
+   * Uploads the file. Returns "conflict" if the key exists and `replace` is not set. The server checks this
+   * atomically with the write.
+   */
   async run(signal: AbortSignal): Promise<"done" | "conflict"> {
     try {
-      const ask = !this.replace && !this.unsure && this.file.size > ASK_FIRST_BYTES;
-      if (ask && (await this.stored(signal))) return "conflict";
-      await (this.file.size > PART_BYTES ? this.sendParts(signal) : this.sendWhole(signal));
+      const precheck = !this.replace && !this.outcomeUnknown && this.file.size > PRECHECK_BYTES;
+      if (precheck && (await this.stored(signal))) return "conflict";
+      await (this.file.size > PART_BYTES ? this.sendParts(signal) : this.sendSingle(signal));
       return "done";
     } catch (error) {
       const code = error instanceof ApiError && error.code;
-      if (code === "PreconditionFailed") return (await this.hasArrived(signal)) ? "done" : "conflict";
+      if (code === "PreconditionFailed")
+        return (await this.matchesStoredObject(signal)) ? "done" : "conflict";
       if (code !== "NoSuchUpload") throw error;
-      this.forget();
-      throw new Error("The upload was aborted in the store. Retry begins it anew.");
+      this.reset();
+      throw new Error("The upload was aborted on the server. Retry to start it from the beginning.");
     }
   }
 
-  /** Frees the parts in the store. "done" if it is too late, because the object was made. */
+  /** Aborts the multipart upload. Returns "done" if the object has already been created. */
   async discard(): Promise<"done" | "cancelled"> {
     const { signal } = new AbortController();
     const { uploadId } = this;
-    if (!uploadId) return this.unsure && (await this.hasArrived(signal)) ? "done" : "cancelled";
+    if (!uploadId)
+      return this.outcomeUnknown && (await this.matchesStoredObject(signal)) ? "done" : "cancelled";
     const aborted = await this.call(signal, (init) =>
-      unless([404], s3("DELETE", { ...this.object, uploadId }, init)),
+      ignoreStatus([404], s3("DELETE", { ...this.object, uploadId }, init)),
     );
-    // It is gone, completed or aborted. Only in the first case does completing it again succeed.
-    if (!aborted && this.unsure && (await unless([404], this.complete(signal)))) return "done";
-    this.forget();
+    // The upload was either completed or aborted. Repeating the completion succeeds only in the first case.
+    if (!aborted && this.outcomeUnknown && (await ignoreStatus([404], this.complete(signal)))) return "done";
+    this.reset();
     return "cancelled";
   }
 
-  private async sendWhole(signal: AbortSignal): Promise<void> {
+  private async sendSingle(signal: AbortSignal): Promise<void> {
     const headers = { "content-type": await contentTypeOf(this.file), ...this.condition() };
-    await this.retry(signal, () => this.making(this.send(undefined, this.file, headers, signal)));
+    await this.retry(signal, () => this.trackOutcome(this.send(undefined, this.file, headers, signal)));
   }
 
   private async sendParts(signal: AbortSignal): Promise<void> {
@@ -93,18 +98,18 @@ export class Transfer {
 
   private complete(signal: AbortSignal): Promise<Xml> {
     const completion = {
-      body: String(new Tree("CompleteMultipartUpload", this.parts)),
+      body: String(new XmlNode("CompleteMultipartUpload", this.parts)),
       headers: { "x-amz-mp-object-size": String(this.file.size), ...this.condition() },
     };
     const upload = { ...this.object, uploadId: this.uploadId };
-    return this.call(signal, (init) => this.making(s3Xml("POST", upload, { ...init, ...completion })));
+    return this.call(signal, (init) => this.trackOutcome(s3Xml("POST", upload, { ...init, ...completion })));
   }
 
   private async sendMissingParts(signal: AbortSignal): Promise<void> {
     const partBytes = PART_BYTES * Math.ceil(this.file.size / PARTS_MAX / PART_BYTES);
     const failures: unknown[] = [];
     let next = 0;
-    const work = async () => {
+    const task = async () => {
       while (next * partBytes < this.file.size && !failures.length) {
         const index = next++;
         const body = this.file.slice(index * partBytes, (index + 1) * partBytes);
@@ -112,86 +117,87 @@ export class Transfer {
       }
     };
     await Promise.all(
-      Array.from({ length: SENDS_AT_ONCE }, () => work().catch((error) => failures.push(error))),
+      Array.from({ length: CONCURRENT_SENDS_MAX }, () => task().catch((error) => failures.push(error))),
     );
     if (failures.length) throw failures[0];
   }
 
-  /** Returns the part as a completion lists it. */
+  /** Returns the part's element for CompleteMultipartUpload. */
   private send(
     partNumber: number | undefined,
     body: Blob,
     headers: Record<string, string>,
     signal: AbortSignal,
-  ): Promise<Tree> {
-    return inTurn(async () => {
-      // Read at each attempt: while it is sent, a file that has changed looks like a lost connection.
+  ): Promise<XmlNode> {
+    return withSendSlot(async () => {
+      // Read the file on every attempt, because a file that changes during sending appears as a lost connection.
       const checksum = await crc32(body, signal).catch(() => {
-        throw new Error("The file cannot be read: it was changed, moved or deleted. Choose it again.");
+        throw new Error("The file cannot be read: it was changed, moved or deleted. Select it again.");
       });
-      const note = (bytes: number) => this.sent.set(partNumber ?? 0, bytes);
+      const recordProgress = (bytes: number) => this.sent.set(partNumber ?? 0, bytes);
       const ETag = await sendBytes({
         query: { ...this.object, uploadId: this.uploadId, partNumber },
         headers: { ...headers, "x-amz-checksum-crc32": checksum },
         body,
         signal,
         progress: (bytes) => {
-          if (bytes > 0) this.trouble = undefined;
-          note(bytes);
+          if (bytes > 0) this.retryingError = undefined;
+          recordProgress(bytes);
         },
       }).catch((error) => {
-        note(0);
+        recordProgress(0);
         throw error;
       });
-      note(body.size);
-      return Tree.of("Part", { PartNumber: partNumber?.toString(), ETag, ChecksumCRC32: checksum });
+      recordProgress(body.size);
+      return XmlNode.of("Part", { PartNumber: partNumber?.toString(), ETag, ChecksumCRC32: checksum });
     });
   }
 
-  /** Notes when a request that makes the object ends without telling whether it did. */
-  private making<T>(request: Promise<T>): Promise<T> {
+  /** Sets `outcomeUnknown` if a request that creates the object fails without a definite result. */
+  private trackOutcome<T>(request: Promise<T>): Promise<T> {
     return request.catch((error) => {
-      this.unsure ||=
+      this.outcomeUnknown ||=
         hasStatus(error, 0, 500, 502, 504) || error instanceof TypeError || error?.name === "TimeoutError";
       throw error;
     });
   }
 
   /**
-   * Whether the object is this file, as after a request whose answer was lost; browsers repeat those unasked. Bytes are
-   * compared, since all files that end in their own CRC32 have the same one. A repeated completion succeeds by itself.
+   * Returns whether the stored object equals this file. This happens if a response was lost, because browsers
+   * silently resend such requests. It compares bytes, because all files that end in their own CRC32 have the same
+   * checksum. Multipart uploads need no check, because completion is idempotent.
    */
-  private async hasArrived(signal: AbortSignal): Promise<boolean> {
+  private async matchesStoredObject(signal: AbortSignal): Promise<boolean> {
     const stored = this.file.size <= PART_BYTES ? await this.stored(signal) : undefined;
     if (stored?.get("content-length") !== String(this.file.size)) return false;
     const headers = { "if-match": stored.get("etag") ?? "" };
     const read = async (init: RequestInit) =>
       (await s3("GET", this.object, { ...init, headers })).arrayBuffer();
-    const theirs = await unless([403, 404, 412], this.call(signal, read));
-    const ours = new Uint8Array(await this.file.arrayBuffer());
-    return theirs !== undefined && new Uint8Array(theirs).every((byte, index) => byte === ours[index]);
+    const remote = await ignoreStatus([403, 404, 412], this.call(signal, read));
+    const local = new Uint8Array(await this.file.arrayBuffer());
+    return remote !== undefined && new Uint8Array(remote).every((byte, index) => byte === local[index]);
   }
 
-  /** A user may be allowed to write and not to read; an object with SSE-C answers 400. */
+  /** Ignores 403, because a user may have only write permission, and 400, which SSE-C objects return. */
   private stored(signal: AbortSignal): Promise<Headers | undefined> {
-    return this.call(signal, (init) => unless([400, 403, 404], headObject(this.object, init.signal)));
+    return this.call(signal, (init) => ignoreStatus([400, 403, 404], headObject(this.object, init.signal)));
   }
 
-  /** A short request. Cancelling waits for its answer, which tells what there is to clean up. */
+  /** Sends a short request. Cancellation waits for the response, which determines what must be cleaned up. */
   private call<T>(signal: AbortSignal, request: (init: { signal: AbortSignal }) => Promise<T>): Promise<T> {
     return this.retry(signal, async () => {
       await activeToken(signal);
-      return request({ signal: AbortSignal.timeout(STALL_MS) });
+      return request({ signal: AbortSignal.timeout(STALL_TIMEOUT_MS) });
     });
   }
 
   private async retry<T>(signal: AbortSignal, step: () => Promise<T>): Promise<T> {
     try {
       return await retry(step, signal, (error) => {
-        this.trouble = error;
+        this.retryingError = error;
       });
     } finally {
-      this.trouble = undefined;
+      this.retryingError = undefined;
     }
   }
 
@@ -199,9 +205,9 @@ export class Transfer {
     return this.replace ? {} : { "if-none-match": "*" };
   }
 
-  private forget(): void {
+  private reset(): void {
     this.uploadId = undefined;
-    this.unsure = false;
+    this.outcomeUnknown = false;
     this.parts.length = 0;
     this.sent.clear();
   }
@@ -210,12 +216,12 @@ export class Transfer {
 let sending = 0;
 const waiting: (() => void)[] = [];
 
-/** Runs at most SENDS_AT_ONCE at a time, in the order they came. */
-async function inTurn<T>(work: () => Promise<T>): Promise<T> {
-  if (sending < SENDS_AT_ONCE) sending++;
+/** Runs at most CONCURRENT_SENDS_MAX tasks at a time, in FIFO order. */
+async function withSendSlot<T>(task: () => Promise<T>): Promise<T> {
+  if (sending < CONCURRENT_SENDS_MAX) sending++;
   else await new Promise<void>((resolve) => waiting.push(resolve));
   try {
-    return await work();
+    return await task();
   } finally {
     const next = waiting.shift();
     if (next) next();

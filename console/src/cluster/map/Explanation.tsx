@@ -1,84 +1,87 @@
-// Why an object's copies are where they are, and what happened to them.
+// Shows an object's placement decisions and the history of its copies.
 
 import { admin } from "../../api/client";
-import type { Why } from "../../api-types";
+import { displayTerm } from "../../api/terms";
+import type { PlacementExplanation } from "../../api-types";
 import { formatCount, formatDate } from "../../format";
 import { useLoad } from "../../hooks";
 import { Card, Empty, Loaded, Name, Table, visibleName } from "../../ui";
 import type { ObjectName } from "../types";
 import { VendorLink } from "../VendorTable";
-import type { Episode } from "./history";
-import { type FollowedObject, useReloadOnChange } from "./useObject";
+import type { EventGroup } from "./history";
+import { type TrackedObject, useReloadOnChange } from "./useObject";
 
 const ROWS_SHOWN = 10;
-/** While the user slides over the chunks, none of them is asked about. */
-const SETTLE_MS = 250;
-/** The events of docs/using-s3/history.md; a vendor's name follows. */
+/** Avoids a request per chunk while the user drags the slider. */
+const DEBOUNCE_MS = 250;
+/** Labels for the events in docs/using-s3/history.md, keyed by display term. A vendor name follows each label. */
 const EVENTS: Record<string, string> = {
   copied: "Copied from",
-  dropped: "No longer needed at",
-  erased: "Erased at",
-  damaged: "Found damaged at",
-  lost: "Lost with a device of",
-  found: "Found again at",
-  leaving: "Drain began at",
-  staying: "Drain was ended at",
-  "given up": "Given up at",
-  back: "Back at",
+  dropped: "No longer needed on",
+  deleted: "Deleted from",
+  damaged: "Found damaged on",
+  lost: "Lost with a device on",
+  found: "Recovered on",
+  leaving: "Drain started on",
+  staying: "Drain cancelled on",
+  "declared lost": "Vendor declared lost:",
+  back: "Vendor back online:",
 };
 
-export function WhyCard({
+export function PlacementCard({
   name,
-  followed: { chunk, resource },
+  tracked: { chunk, resource },
 }: {
   name: ObjectName;
-  followed: FollowedObject;
+  tracked: TrackedObject;
 }) {
   const offset = chunk?.offset ?? 0;
-  const why = useLoad(
+  const explanation = useLoad(
     async (signal) => {
-      if (chunk) await new Promise((resolve) => setTimeout(resolve, SETTLE_MS));
+      if (chunk) await new Promise((resolve) => setTimeout(resolve, DEBOUNCE_MS));
       return admin("GET", "fat/why", { query: { ...name, offset }, signal });
     },
     [name, offset],
   );
-  useReloadOnChange(why, resource.data?.fingerprint);
+  useReloadOnChange(explanation, resource.data?.fingerprint);
   return (
     <Card
-      title={chunk ? "Why this chunk is there" : "Why the copies are there"}
-      description={why.data && visibleName(why.data.summary)}
+      title={chunk ? "Placement of this chunk" : "Placement decisions"}
+      description={explanation.data && visibleName(explanation.data.summary)}
     >
-      <Loaded resource={why}>
-        {(data) => (chunk ? <OfChunk why={data} offset={offset} /> : <OfObject why={data} />)}
+      <Loaded resource={explanation}>
+        {(data) =>
+          chunk ? <ChunkReasons explanation={data} offset={offset} /> : <ObjectReasons explanation={data} />
+        }
       </Loaded>
     </Card>
   );
 }
 
-function OfObject({ why }: { why: Why }) {
+function ObjectReasons({ explanation }: { explanation: PlacementExplanation }) {
   return (
     <>
       <Table
         label="Reasons"
-        rows={why.vendors}
+        rows={explanation.vendors}
         rowKey={(it) => it.vendor}
         pageSize={ROWS_SHOWN}
         columns={[
           { title: "Vendor", cell: (it) => <VendorLink vendor={it} /> },
           { title: "Chunks", kind: "number", cell: (it) => formatCount(it.copies) },
           {
-            title: "Why",
+            title: "Reason",
             cell: (it) => it.why.map((reason, line) => <p key={line}>{visibleName(reason)}</p>),
           },
         ]}
       />
-      {why.others.length > 0 && <p class="muted">{visibleName(why.others.join("; "))}</p>}
+      {explanation.others.length > 0 && <p class="muted">{visibleName(explanation.others.join("; "))}</p>}
     </>
   );
 }
 
-function OfChunk({ why, offset }: { why: Why; offset: number }) {
-  const selections = why.chunks.find((it) => it.offset === offset)?.selections ?? [];
+function ChunkReasons({ explanation, offset }: { explanation: PlacementExplanation; offset: number }) {
+  const selections = explanation.chunks.find((it) => it.offset === offset)?.selections ?? [];
   return (
     <Table
       label="Reasons"
@@ -86,44 +89,44 @@ function OfChunk({ why, offset }: { why: Why; offset: number }) {
         weighed.map((it) => ({ ...it, moved_to, step })),
       )}
       rowKey={(it) => `${it.step} ${it.vendor}`}
-      empty={<Empty title="It was stored before reasons were remembered" />}
+      empty={<Empty title="This chunk was written before placement decisions were recorded" />}
       columns={[
         { title: "Vendor", cell: (it) => <VendorLink vendor={it} /> },
         {
-          title: "Weighed for",
+          title: "Evaluated for",
           cell: (it) =>
             it.moved_to ? (
               <>
-                The move to <Name value={it.moved_to} />
+                Move to <Name value={it.moved_to} />
               </>
             ) : (
-              "The write"
+              "Initial write"
             ),
         },
-        { title: "Why", cell: (it) => visibleName(it.why) },
+        { title: "Reason", cell: (it) => visibleName(it.why) },
       ]}
     />
   );
 }
 
-export function HistoryCard({ followed: { chunk, history, episodes } }: { followed: FollowedObject }) {
+export function HistoryCard({ tracked: { chunk, history, eventGroups } }: { tracked: TrackedObject }) {
   return (
     <Card title={chunk ? "History of this chunk" : "History"}>
       <Loaded resource={history}>
         {() => (
           <Table
             label="History"
-            rows={episodes}
+            rows={eventGroups}
             rowKey={(it) => JSON.stringify([it.at, it.event, it.from, it.to, it.reason])}
             pageSize={ROWS_SHOWN}
             empty={
               <p class="muted">
-                No move or loss of a copy is remembered. The history goes back up to 14 days.
+                No moved or lost copies are recorded. History is retained for up to 14 days.
               </p>
             }
             columns={[
-              { title: "When", cell: (it) => formatDate(it.at) },
-              { title: "What", cell: (it) => <What episode={it} /> },
+              { title: "Time", cell: (it) => formatDate(it.at) },
+              { title: "Event", cell: (it) => <EventDescription group={it} /> },
               { title: "Chunks", kind: "number", cell: (it) => formatCount(it.chunks) },
             ]}
           />
@@ -133,17 +136,17 @@ export function HistoryCard({ followed: { chunk, history, episodes } }: { follow
   );
 }
 
-function What({ episode: { event, from, to, reason } }: { episode: Episode }) {
+function EventDescription({ group: { event, from, to, reason } }: { group: EventGroup }) {
   return (
     <>
-      {EVENTS[event] ?? event} <Name value={from || to} />
+      {EVENTS[displayTerm(event)] ?? event} <Name value={from || to} />
       {from && to && (
         <>
           {" "}
           to <Name value={to} />
         </>
       )}
-      {reason && ` (${reason})`}
+      {reason && ` (${displayTerm(reason)})`}
     </>
   );
 }

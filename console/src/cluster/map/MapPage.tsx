@@ -1,9 +1,10 @@
-// #/map: the FAT as a map. Its query names an object (bucket, key, version), the selected `vendor`, the vendors that are
-// supposed to leave (`without`) and the `view`, so that a link shows the same to somebody else.
+// #/map shows the FAT as a map. The query holds the object (`bucket`, `key`, `version`), the selected `vendor`, the
+// vendors whose removal is simulated (`without`) and the `view`, so links can be shared.
 
 import { useState } from "preact/hooks";
 import type { Query } from "../../api/http";
 import { useSession } from "../../api/session";
+import { spaceOf } from "../../api/terms";
 import type { Estimate } from "../../api-types";
 import { formatDuration } from "../../format";
 import { href, navigate, useRoute } from "../../router";
@@ -11,20 +12,20 @@ import { Card, Loaded, PageHeader, SearchField, Tabs } from "../../ui";
 import { type Cluster, useCluster, useWhatIf } from "../load";
 import { MovesCard } from "../Moves";
 import { PathTable } from "../Paths";
-import { RoomLegend } from "../Room";
+import { SpaceLegend } from "../Space";
 import type { ObjectName, Vendor } from "../types";
 import { VendorTable } from "../VendorTable";
-import { matching } from "../vendor";
-import { HistoryCard, WhyCard } from "./Explanation";
-import { type Arrow, RECENT_S, receivers, recentArrows, supposedArrows } from "./history";
+import { filterVendors } from "../vendor";
+import { HistoryCard, PlacementCard } from "./Explanation";
+import { type Arrow, RECENT_S, receivers, recentArrows, simulatedArrows } from "./history";
 import { ObjectCard } from "./ObjectCard";
 import { ObjectFinder } from "./ObjectFinder";
 import { OwnObject } from "./OwnObject";
 import { VendorPanel, WhatIfPanel } from "./Panels";
-import { cellOf, keptCopies } from "./placement";
+import { cellOf, liveCopies } from "./placement";
 import { Regions } from "./Regions";
-import { type Overlay, overlayInWords } from "./Tile";
-import { type FollowedObject, useObject } from "./useObject";
+import { describeOverlay, type Overlay } from "./Tile";
+import { type TrackedObject, useObject } from "./useObject";
 
 const VIEWS = [
   { view: undefined, label: "Regions" },
@@ -38,7 +39,7 @@ export function MapPage() {
   const name = bucket && key ? { bucket, key, version: version || undefined } : undefined;
   return (
     <>
-      <PageHeader title="Map" description="Where every byte lies, and why.">
+      <PageHeader title="Map" description="See where objects are stored and how they were placed.">
         <ObjectFinder />
       </PageHeader>
       {root ? <LiveMap name={name} /> : <OwnObject name={name} />}
@@ -57,22 +58,23 @@ function ClusterMap({ cluster, name }: { cluster: Cluster; name?: ObjectName }) 
   const without = new Set(query.without?.split(","));
   const leaving = vendors.filter((it) => without.has(String(it.vendor)));
   const whatIf = useWhatIf(leaving);
-  const followed = useObject(name, vendors);
-  const overlay = overlayOf(followed, leaving, whatIf.data);
-  const historyAge = (Date.now() - (followed.history.data?.readAt ?? 0)) / 1000;
+  const tracked = useObject(name, vendors);
+  const overlay = overlayOf(tracked, leaving, whatIf.data);
+  const historyAge = (Date.now() - (tracked.history.data?.readAt ?? 0)) / 1000;
   const arrows = whatIf.data
-    ? supposedArrows(leaving, whatIf.data)
-    : recentArrows(followed.episodes, historyAge, vendors);
-  const suppose = (those: Vendor[]) => change({ without: those.map((it) => it.vendor).join() || undefined });
+    ? simulatedArrows(leaving, whatIf.data)
+    : recentArrows(tracked.eventGroups, historyAge, vendors);
+  const simulateRemoval = (removed: Vendor[]) =>
+    change({ without: removed.map((it) => it.vendor).join() || undefined });
   const closeObject = () => navigate(linkWith({ bucket: undefined, key: undefined, version: undefined }));
   return (
     <>
-      {name && <ObjectCard name={name} followed={followed} onClose={closeObject} />}
+      {name && <ObjectCard name={name} tracked={tracked} onClose={closeObject} />}
       <div class="map-layout">
         <Views cluster={cluster} overlay={overlay} arrows={arrows} selected={selected} />
         <div class="stack map-side">
           {leaving.length > 0 && (
-            <WhatIfPanel leaving={leaving} whatIf={whatIf} onClose={() => suppose([])} />
+            <WhatIfPanel leaving={leaving} whatIf={whatIf} onClose={() => simulateRemoval([])} />
           )}
           {selected && (
             <VendorPanel
@@ -80,18 +82,18 @@ function ClusterMap({ cluster, name }: { cluster: Cluster; name?: ObjectName }) 
               vendor={selected}
               vendors={vendors}
               overlay={overlay}
-              onSuppose={suppose}
+              onSimulate={simulateRemoval}
             />
           )}
           <MovesCard cluster={cluster} />
           {!selected && !query.view && (
-            <p class="hint">Select a vendor to see its path, and what would move if it left.</p>
+            <p class="hint">Select a vendor to see its network path or to simulate its removal.</p>
           )}
         </div>
-        {name && followed.placement && (
+        {name && tracked.placement && (
           <div class="stack">
-            <WhyCard name={name} followed={followed} />
-            <HistoryCard followed={followed} />
+            <PlacementCard name={name} tracked={tracked} />
+            <HistoryCard tracked={tracked} />
           </div>
         )}
       </div>
@@ -110,9 +112,9 @@ function Views({
 }) {
   const { query, change, linkWith } = useQuery();
   const [filter, setFilter] = useState("");
-  const vendors = matching(cluster.vendors, filter);
+  const vendors = filterVendors(cluster.vendors, filter);
   const current = VIEWS.find((it) => it.view === query.view)?.view;
-  const copies = (vendor: Vendor) => overlayInWords(vendor, map.overlay).join("; ") || "–";
+  const copies = (vendor: Vendor) => describeOverlay(vendor, map.overlay).join("; ") || "–";
   return (
     <Card>
       <div class="row spread">
@@ -128,20 +130,20 @@ function Views({
       </div>
       {current === "table" && <VendorTable vendors={vendors} more={[{ title: "Copies", cell: copies }]} />}
       {current === "paths" && (
-        <p class="muted">Mean times from this gateway. Writes prefer paths with a high score.</p>
+        <p class="muted">Mean latencies from this gateway. Writes prefer paths with a high score.</p>
       )}
       {current === "paths" && <PathTable vendors={vendors} />}
       {!current && (
         <>
           <Regions {...map} vendors={vendors} onSelect={(it) => change({ vendor: it?.vendor })} />
           <div>
-            <RoomLegend room={cluster.status.room} />
+            <SpaceLegend space={spaceOf(cluster.status)} />
             <p class="hint">
-              {vendors.some((it) => it.path?.rtt_us) && "Times are round trips from this gateway."}
+              {vendors.some((it) => it.path?.rtt_us) && "Latencies are round-trip times from this gateway."}
               {map.arrows.length > 0 &&
-                (map.overlay.gains.size
-                  ? " Arrows show where copies would go."
-                  : ` Arrows show this object's moves of the last ${formatDuration(RECENT_S * 1000)}.`)}
+                (map.overlay.incomingBytes.size
+                  ? " Arrows show where copies would move."
+                  : ` Arrows show this object's moves in the last ${formatDuration(RECENT_S * 1000)}.`)}
             </p>
           </div>
         </>
@@ -151,18 +153,18 @@ function Views({
 }
 
 function overlayOf(
-  { resource, placement, chunk, index = 0 }: FollowedObject,
+  { resource, placement, chunk, index = 0 }: TrackedObject,
   leaving: Vendor[],
   whatIf?: Estimate | null,
 ): Overlay {
   return {
-    holdings: placement?.holdings,
+    byVendor: placement?.byVendor,
     chunk: chunk && {
       cell: cellOf(index, resource.data?.chunks.length ?? 1),
-      holders: keptCopies(chunk).map((it) => it.vendor),
+      holders: liveCopies(chunk).map((it) => it.vendor),
     },
     leaving,
-    gains: new Map(whatIf ? receivers(whatIf).map((it) => [it.vendor, it.moved]) : []),
+    incomingBytes: new Map(whatIf ? receivers(whatIf).map((it) => [it.vendor, it.moved]) : []),
   };
 }
 

@@ -1,34 +1,34 @@
-// The object that is lit up on the map, and the choice of one of its chunks.
+// Shows the object that is highlighted on the map, with a chunk selector.
 
 import { folderHref, objectHref } from "../../buckets/paths";
 import { formatBytes, formatCount, formatDate, plural } from "../../format";
 import { Button, Card, Loaded, Name, Notice } from "../../ui";
 import type { ObjectName } from "../types";
+import { ChunkStrip } from "./ChunkStrip";
 import { cellOf, type Placement } from "./placement";
-import { Strip } from "./Strip";
-import type { FollowedObject } from "./useObject";
+import type { TrackedObject } from "./useObject";
 
-const MEANINGS = [
-  ["good", "with all copies"],
+const LEGEND = [
+  ["good", "fully replicated"],
   ["leaving", "moving"],
-  ["short", "short of a copy"],
+  ["degraded", "under-replicated"],
   ["unreadable", "unreadable"],
 ] as const;
 
 export function ObjectCard({
   name,
-  followed,
+  tracked,
   onClose,
 }: {
   name: ObjectName;
-  followed: FollowedObject;
+  tracked: TrackedObject;
   onClose: () => void;
 }) {
-  const { resource, placement } = followed;
+  const { resource, placement } = tracked;
   const object = resource.data;
-  const facts = object && [
+  const details = object && [
     formatBytes(object.length),
-    placement && `${plural(object.chunks.length, "chunk")} at ${plural(placement.holdings.size, "vendor")}`,
+    placement && `${plural(object.chunks.length, "chunk")} on ${plural(placement.byVendor.size, "vendor")}`,
     `class ${object.class}`,
     `stored ${formatDate(object.stored)}`,
     name.version && `version ${name.version}`,
@@ -36,19 +36,19 @@ export function ObjectCard({
   return (
     <Card
       title={<ObjectTitle name={name} />}
-      description={facts?.filter(Boolean).join(" · ")}
+      description={details?.filter(Boolean).join(" · ")}
       actions={<Button kind="quiet" icon="close" label="Stop showing this object" onClick={onClose} />}
     >
       <Loaded resource={resource}>
         {({ chunks, length }) =>
           placement ? (
-            <Chunks followed={followed} placement={placement} count={chunks.length} />
+            <Chunks tracked={tracked} placement={placement} count={chunks.length} />
           ) : (
             <Notice>
               {length
-                ? "This object is so small that the metadata nodes keep it themselves."
+                ? "This object is small enough to be stored inline on the metadata nodes."
                 : "This object is empty."}{" "}
-              No vendor has a part of it.
+              It has no chunks on vendors.
             </Notice>
           )
         }
@@ -57,7 +57,7 @@ export function ObjectCard({
   );
 }
 
-/** With links to the bucket's page and the object's. */
+/** Links to the bucket's page and the object's page. */
 export function ObjectTitle({ name: { bucket, key, version } }: { name: ObjectName }) {
   return (
     <>
@@ -73,27 +73,27 @@ export function ObjectTitle({ name: { bucket, key, version } }: { name: ObjectNa
 }
 
 function Chunks({
-  followed,
+  tracked,
   placement,
   count,
 }: {
-  followed: FollowedObject;
+  tracked: TrackedObject;
   placement: Placement;
   count: number;
 }) {
-  const { index = 0, chunk, choose } = followed;
-  const chosen =
+  const { index = 0, chunk, choose } = tracked;
+  const selected =
     chunk &&
     `Chunk ${formatCount(index + 1)} of ${formatCount(count)}: ${formatBytes(chunk.length)} at offset ${formatBytes(chunk.offset)}`;
   const pick = (event: { currentTarget: HTMLInputElement }) => choose(event.currentTarget.valueAsNumber);
   return (
     <div>
       <div class="chunk-picker" style={{ "--chunks": String(count) }}>
-        <Strip cells={placement.cells} chosen={chunk && cellOf(index, count)} />
+        <ChunkStrip cells={placement.cells} selected={chunk && cellOf(index, count)} />
         <input
           type="range"
           aria-label="Chunk"
-          aria-valuetext={chosen ?? "All chunks"}
+          aria-valuetext={selected ?? "All chunks"}
           min={0}
           max={count - 1}
           value={index}
@@ -103,16 +103,16 @@ function Chunks({
       </div>
       <div class="row spread chunk-caption">
         <ul class="legend">
-          {MEANINGS.filter(([mark]) => placement.counts[mark] > 0).map(([mark, meaning]) => (
-            <li key={mark}>
-              <span class={`swatch mark-${mark}`} />
-              <strong>{formatCount(placement.counts[mark])}</strong> {meaning}
+          {LEGEND.filter(([status]) => placement.counts[status] > 0).map(([status, label]) => (
+            <li key={status}>
+              <span class={`swatch chunk-${status}`} />
+              <strong>{formatCount(placement.counts[status])}</strong> {label}
             </li>
           ))}
-          {count > placement.cells.length && <li>Each cell shows the worst of its chunks.</li>}
+          {count > placement.cells.length && <li>Each cell shows the worst status of its chunks.</li>}
         </ul>
         <div class="row hint">
-          {chosen ?? "Pick a chunk in the strip to follow it alone."}
+          {selected ?? "Select a chunk in the bar to inspect it."}
           {chunk && (
             <Button small onClick={() => choose(undefined)}>
               All chunks

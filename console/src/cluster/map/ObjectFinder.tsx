@@ -1,4 +1,4 @@
-// The field in which an object is named, with suggestions of buckets, folders and keys.
+// An object search field that suggests buckets, folders and keys.
 
 import { useId, useState } from "preact/hooks";
 import { s3Xml } from "../../api/client";
@@ -13,11 +13,11 @@ export function ObjectFinder() {
   const [typed, setTyped] = useState("");
   const list = useId();
   const path = typed.trimStart().replace(/^(s3:\/\/|\/)/, "");
-  // Half a name often names nothing; what is wrong with a whole one is said when it is looked up.
+  // Ignore errors, because partial input often matches nothing. Errors in the full name are reported on lookup.
   const { data: suggestions = [] } = useLoad((signal) => suggest(path, signal), [path]);
   const submit = (event: Event) => {
     event.preventDefault();
-    // Spaces at the end came with pasting, unless there is such a key.
+    // Treat trailing whitespace as a paste artifact unless such a key exists.
     navigate(href(["map"], split(suggestions.includes(path) ? path : path.trimEnd())));
     setTyped("");
   };
@@ -26,7 +26,7 @@ export function ObjectFinder() {
       <input
         aria-label="Object to show"
         placeholder="bucket/key"
-        title="A bucket, a slash and a key"
+        title="Enter the object as bucket/key"
         pattern="\s*(s3:\/\/|\/)?[^\/:]+\/.*\S.*"
         required
         autocomplete="off"
@@ -56,12 +56,12 @@ function split(path: string): { bucket: string; key: string } {
 async function suggest(path: string, signal: AbortSignal): Promise<string[]> {
   const { bucket, key } = split(path);
   if (!path.includes("/")) {
-    const answer = await s3Xml(
+    const response = await s3Xml(
       "GET",
       { prefix: bucket || undefined, "max-buckets": SUGGESTIONS },
       { signal },
     );
-    return children(child(answer, "Buckets"), "Bucket").map((it) => `${text(it, "Name")}/`);
+    return children(child(response, "Buckets"), "Bucket").map((it) => `${text(it, "Name")}/`);
   }
   const query = {
     bucket,
@@ -71,9 +71,9 @@ async function suggest(path: string, signal: AbortSignal): Promise<string[]> {
     "max-keys": SUGGESTIONS,
     "encoding-type": "url",
   };
-  const answer = await s3Xml("GET", query, { signal });
+  const response = await s3Xml("GET", query, { signal });
   return [
-    ...children(answer, "CommonPrefixes").map((it) => text(it, "Prefix")),
-    ...children(answer, "Contents").map((it) => text(it, "Key")),
+    ...children(response, "CommonPrefixes").map((it) => text(it, "Prefix")),
+    ...children(response, "Contents").map((it) => text(it, "Key")),
   ].map((encoded) => `${bucket}/${decodeURIComponent(encoded.replaceAll("+", " "))}`);
 }

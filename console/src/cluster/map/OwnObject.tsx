@@ -1,4 +1,4 @@
-// What the FAT tells a user who is not root: how the objects that this user stored are kept, but not by whom.
+// The map page for non-root users. It shows how their own objects are stored, but not on which vendors.
 
 import { admin } from "../../api/client";
 import { formatBytes } from "../../format";
@@ -7,15 +7,15 @@ import { Card, Empty, Loaded, Notice, Table } from "../../ui";
 import type { ObjectName } from "../types";
 import { ObjectTitle } from "./ObjectCard";
 
-/** Versions are listed newest first, so a listing that goes on after this one begins with the key's own. */
+/** Versions are listed newest first, so a listing that starts after this ID begins with the key's newest version. */
 const BEFORE_ALL_VERSIONS = "f".repeat(32);
 
 export function OwnObject({ name }: { name?: ObjectName }) {
   return (
     <>
       <Notice>
-        Only the store's root sees vendors and which copies they hold. You can look up how the objects that
-        you stored are kept.
+        Only the root user can see vendors and the copies on them. You can look up how the objects that you
+        uploaded are stored.
       </Notice>
       {name && <Versions name={name} />}
     </>
@@ -31,19 +31,19 @@ function Versions({ name }: { name: ObjectName }) {
       <Loaded resource={page}>
         {({ objects }) => (
           <Table
-            label="Versions that you stored"
+            label="Versions that you uploaded"
             rows={objects.filter(
               (it) => it.bucket === bucket && it.key === key && (!version || it.version === version),
             )}
             rowKey={(it) => it.version ?? ""}
-            empty={<Empty icon="lock" title="Not found among the objects that you stored" />}
+            empty={<Empty icon="lock" title="Not found among the objects that you uploaded" />}
             columns={[
               {
                 title: "Version",
                 cell: (it) => (it.version === "null" ? "Unversioned" : <code>{it.version}</code>),
               },
               { title: "Class", cell: (it) => it.class },
-              { title: "Kept", cell: (it) => placeInWords(it.place) },
+              { title: "Storage", cell: (it) => describeStorage(it.place) },
               { title: "Size", kind: "number", cell: (it) => formatBytes(it.length) },
             ]}
           />
@@ -53,8 +53,8 @@ function Versions({ name }: { name: ObjectName }) {
   );
 }
 
-function placeInWords(place: string): string {
-  if (place === "empty") return "Nowhere: it has no bytes";
-  if (place === "inline") return "By the metadata nodes";
-  return /^\d+ chunks?$/.test(place) ? `In ${place} at vendors` : "In several parts";
+function describeStorage(place: string): string {
+  if (place === "empty") return "None (empty object)";
+  if (place === "inline") return "Inline on the metadata nodes";
+  return /^\d+ chunks?$/.test(place) ? `${place} on vendors` : "Multiple parts";
 }

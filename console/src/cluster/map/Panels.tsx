@@ -1,17 +1,18 @@
-// What stands beside the map: the selected vendor, and what would be if vendors left.
+// The map's side panels: the selected vendor and the removal simulation.
 
 import { useEffect, useRef } from "preact/hooks";
+import { spaceOf } from "../../api/terms";
 import type { Estimate } from "../../api-types";
 import { formatBytes, plural } from "../../format";
 import type { Resource } from "../../hooks";
 import { Button, Card, Loaded, Name, Table } from "../../ui";
 import { WhatIfSummary } from "../Moves";
-import { PathFacts } from "../Paths";
-import { RoomLegend } from "../Room";
+import { PathDetails } from "../Paths";
+import { SpaceLegend } from "../Space";
 import type { Vendor } from "../types";
-import { ConditionBadge, Place, VendorLink } from "../VendorTable";
+import { ConditionBadge, VendorLink, VendorLocation } from "../VendorTable";
 import { receivers } from "./history";
-import { type Overlay, overlayInWords } from "./Tile";
+import { describeOverlay, type Overlay } from "./Tile";
 
 const RECEIVERS_SHOWN = 6;
 
@@ -19,38 +20,38 @@ interface VendorProps {
   vendor: Vendor;
   vendors: Vendor[];
   overlay: Overlay;
-  onSuppose: (leaving: Vendor[]) => void;
+  onSimulate: (leaving: Vendor[]) => void;
 }
 
-export function VendorPanel({ vendor, vendors, overlay, onSuppose }: VendorProps) {
+export function VendorPanel({ vendor, vendors, overlay, onSimulate }: VendorProps) {
   const zone = vendors.filter((it) => it.region === vendor.region && it.zone === vendor.zone);
-  const isAnother = overlay.leaving.length > 0 && !overlay.leaving.includes(vendor);
-  const words = overlayInWords(vendor, overlay).join(". ");
+  const canAddToSimulation = overlay.leaving.length > 0 && !overlay.leaving.includes(vendor);
+  const description = describeOverlay(vendor, overlay).join(". ");
   return (
-    <div ref={useScrolledTo()}>
+    <div ref={useScrollIntoView()}>
       <Card
         title={<VendorLink vendor={vendor} />}
         description={
           <>
-            <ConditionBadge vendor={vendor} /> <Place vendor={vendor} />
+            <ConditionBadge vendor={vendor} /> <VendorLocation vendor={vendor} />
           </>
         }
       >
-        {words && <p>{words}.</p>}
-        <RoomLegend room={vendor.room} />
-        <PathFacts path={vendor.path} />
+        {description && <p>{description}.</p>}
+        <SpaceLegend space={spaceOf(vendor)} />
+        <PathDetails path={vendor.path} />
         <div class="row">
-          <Button small onClick={() => onSuppose([vendor])}>
-            What if it leaves?
+          <Button small onClick={() => onSimulate([vendor])}>
+            Simulate removal
           </Button>
-          {isAnother && (
-            <Button small onClick={() => onSuppose([...overlay.leaving, vendor])}>
-              What if it leaves too?
+          {canAddToSimulation && (
+            <Button small onClick={() => onSimulate([...overlay.leaving, vendor])}>
+              Add to simulation
             </Button>
           )}
           {vendor.zone && zone.length > 1 && (
-            <Button small onClick={() => onSuppose(zone)}>
-              What if its zone leaves?
+            <Button small onClick={() => onSimulate(zone)}>
+              Simulate zone removal
             </Button>
           )}
         </div>
@@ -66,40 +67,42 @@ export function WhatIfPanel(props: {
 }) {
   const [first, second] = props.leaving;
   return (
-    <div ref={useScrolledTo()} aria-live="polite">
+    <div ref={useScrollIntoView()} aria-live="polite">
       <Card
         title={
           first && !second ? (
             <>
-              If <Name value={first.name} /> leaves
+              If <Name value={first.name} /> is removed
             </>
           ) : (
-            `If ${plural(props.leaving.length, "vendor")} leave`
+            `If ${plural(props.leaving.length, "vendor")} are removed`
           )
         }
-        description="A forecast, for all objects."
-        actions={<Button kind="quiet" small icon="close" label="Close the what-if" onClick={props.onClose} />}
+        description="An estimate for all objects. Nothing is changed."
+        actions={
+          <Button kind="quiet" small icon="close" label="Close the simulation" onClick={props.onClose} />
+        }
       >
-        <Loaded resource={props.whatIf}>{(whatIf) => whatIf && <Outcome whatIf={whatIf} />}</Loaded>
+        <Loaded resource={props.whatIf}>{(whatIf) => whatIf && <SimulationResult whatIf={whatIf} />}</Loaded>
       </Card>
     </div>
   );
 }
 
-function Outcome({ whatIf }: { whatIf: Estimate }) {
+function SimulationResult({ whatIf }: { whatIf: Estimate }) {
   const rows = receivers(whatIf);
   return (
     <>
       <WhatIfSummary whatIf={whatIf} />
       {rows.length > 0 && (
         <Table
-          label="Where copies would go"
+          label="Destination vendors"
           rows={rows}
           rowKey={(it) => it.vendor}
           pageSize={RECEIVERS_SHOWN}
           columns={[
             { title: "Vendor", cell: (it) => <VendorLink vendor={it} /> },
-            { title: "Would take", kind: "number", cell: (it) => formatBytes(it.moved) },
+            { title: "Would receive", kind: "number", cell: (it) => formatBytes(it.moved) },
           ]}
         />
       )}
@@ -107,8 +110,8 @@ function Outcome({ whatIf }: { whatIf: Estimate }) {
   );
 }
 
-/** A panel may open out of sight: below the map on a narrow screen, or beside the top of a long one. */
-function useScrolledTo() {
+/** Scrolls a panel into view. It can open off screen, below the map on a narrow display or at the top of a long map. */
+function useScrollIntoView() {
   const ref = useRef<HTMLDivElement>(null);
   useEffect(() => {
     ref.current?.scrollIntoView({ block: "nearest" });

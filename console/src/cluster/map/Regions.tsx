@@ -1,5 +1,6 @@
-// The map itself: vendors within zones within regions.
+// The map, which groups vendors by region and zone.
 
+import { spaceOf } from "../../api/terms";
 import { formatBytes, plural } from "../../format";
 import { Name } from "../../ui";
 import { sum } from "../progress";
@@ -10,9 +11,9 @@ import { Arrows } from "./Arrows";
 import type { Arrow } from "./history";
 import { type Overlay, Tile } from "./Tile";
 
-/** About a screen of tiles with text. Of more vendors only the casks are drawn. */
+/** About one screen of labelled tiles. With more vendors, only the gauges are drawn. */
 const LABELLED_MAX = 30;
-/** The width that a zone asks for, gap included. */
+/** The preferred width of a zone, including the gap. */
 const ZONE_PX = 232;
 
 interface Props {
@@ -56,8 +57,8 @@ export function Regions({ vendors, overlay, arrows, selected, onSelect }: Props)
     <>
       {isCompact && (
         <p class="hint">
-          Each cask is a vendor; arrow keys go from one to the next. Filter down to {LABELLED_MAX} to see
-          their names.
+          Each icon is a vendor. Use the arrow keys to move between them. Filter to at most {LABELLED_MAX}{" "}
+          vendors to see their names.
         </p>
       )}
       <div class={isCompact ? "map compact" : "map"}>
@@ -72,7 +73,8 @@ export function Regions({ vendors, overlay, arrows, selected, onSelect }: Props)
               <div class="row spread">
                 <h2>{name ? <Name value={name} /> : "No region"}</h2>
                 <span class="hint">
-                  {plural(members.length, "vendor")}, {formatBytes(sum(members, (it) => it.room.free))} free
+                  {plural(members.length, "vendor")}, {formatBytes(sum(members, (it) => spaceOf(it).free))}{" "}
+                  free
                 </span>
               </div>
               <div class="map-zones">{zones.map(zone)}</div>

@@ -1,21 +1,22 @@
-// One vendor on the map.
+// A vendor's tile on the map.
 
+import { spaceOf } from "../../api/terms";
 import type { Id } from "../../api-types";
 import { formatBytes, plural } from "../../format";
 import { Badge, Icon, Name, visibleName } from "../../ui";
-import { Cask, roomInWords } from "../Room";
+import { describeSpace, SpaceGauge } from "../Space";
 import type { Vendor } from "../types";
-import { conditionOf, formatMicroseconds, formatSpeed, formatUse, isSending } from "../vendor";
-import type { Holding } from "./placement";
-import { Strip } from "./Strip";
+import { conditionOf, formatMicroseconds, formatSpeed, formatUsage, isSending } from "../vendor";
+import { ChunkStrip } from "./ChunkStrip";
+import type { VendorChunks } from "./placement";
 
-/** What is laid over the vendors: an object, one of its chunks, a supposed departure. */
+/** The data drawn over the vendors: an object, one of its chunks, or a simulated removal. */
 export interface Overlay {
-  holdings?: Map<Id, Holding>;
+  byVendor?: Map<Id, VendorChunks>;
   chunk?: { cell: number; holders: Id[] };
   leaving: Vendor[];
-  /** Bytes that each vendor would take from those that leave. */
-  gains: Map<Id, number>;
+  /** The bytes that each vendor would receive from the removed vendors. */
+  incomingBytes: Map<Id, number>;
 }
 
 interface Props {
@@ -29,25 +30,25 @@ interface Props {
 
 export function Tile({ vendor, overlay, isCompact, isSelected, isTabStop, onClick }: Props) {
   const { label, tone } = conditionOf(vendor);
-  const holding = holdingOf(vendor, overlay);
-  const gain = overlay.gains.get(vendor.vendor);
-  const leaves = overlay.leaving.includes(vendor);
+  const stored = storedChunksOf(vendor, overlay);
+  const incoming = overlay.incomingBytes.get(vendor.vendor);
+  const isRemoved = overlay.leaving.includes(vendor);
   const roundTrip =
     vendor.state === "alive" && vendor.path?.rtt_us ? formatMicroseconds(vendor.path.rtt_us) : "";
-  const words = [
+  const phrases = [
     label,
-    roomInWords(vendor.room),
+    describeSpace(spaceOf(vendor)),
     roundTrip && `round trip ${roundTrip}`,
-    ...overlayInWords(vendor, overlay),
+    ...describeOverlay(vendor, overlay),
   ];
-  const description = `${visibleName(vendor.name)}: ${words.filter(Boolean).join("; ")}`;
+  const description = `${visibleName(vendor.name)}: ${phrases.filter(Boolean).join("; ")}`;
   const classes = [
     "tile",
     `tone-${tone}`,
-    holding && "lit",
-    leaves && "leaves",
-    gain && "gains",
-    vendor.state !== "alive" && "away",
+    stored && "highlighted",
+    isRemoved && "removed",
+    incoming && "receiving",
+    vendor.state !== "alive" && "offline",
   ];
   return (
     <button
@@ -61,7 +62,7 @@ export function Tile({ vendor, overlay, isCompact, isSelected, isTabStop, onClic
       onKeyDown={moveFocus}
     >
       <span class="sr-only">{description}</span>
-      <Cask room={vendor.room} />
+      <SpaceGauge space={spaceOf(vendor)} />
       {isCompact ? (
         tone !== "good" ? (
           <Icon name={tone === "info" ? "info" : "warning"} />
@@ -73,17 +74,17 @@ export function Tile({ vendor, overlay, isCompact, isSelected, isTabStop, onClic
           <strong>
             <Name value={vendor.name} />
           </strong>
-          <span class="hint">{formatUse(vendor.room)}</span>
+          <span class="hint">{formatUsage(spaceOf(vendor))}</span>
           <span class="row spread hint">
             <span>{roundTrip}</span>
-            {holding && <span class="tile-count">{plural(holding.copies, "chunk")}</span>}
+            {stored && <span class="tile-count">{plural(stored.copies, "chunk")}</span>}
           </span>
-          {holding && <Strip cells={holding.cells} chosen={overlay.chunk?.cell} />}
+          {stored && <ChunkStrip cells={stored.cells} selected={overlay.chunk?.cell} />}
           <span class="row tile-badges">
             {tone !== "good" && <Badge tone={tone}>{label}</Badge>}
-            {isSending(vendor) && <Badge tone="info">{sendingInWords(vendor)}</Badge>}
-            {leaves && <Badge tone="warn">If it leaves</Badge>}
-            {gain && <Badge tone="info">+{formatBytes(gain)}</Badge>}
+            {isSending(vendor) && <Badge tone="info">{describeTransfer(vendor)}</Badge>}
+            {isRemoved && <Badge tone="warn">Simulated removal</Badge>}
+            {incoming && <Badge tone="info">+{formatBytes(incoming)}</Badge>}
           </span>
         </span>
       )}
@@ -91,30 +92,32 @@ export function Tile({ vendor, overlay, isCompact, isSelected, isTabStop, onClic
   );
 }
 
-/** All that the map draws on a vendor beside its state and room. */
-export function overlayInWords(vendor: Vendor, overlay: Overlay): string[] {
-  const holding = holdingOf(vendor, overlay);
-  const gain = overlay.gains.get(vendor.vendor);
-  const words = [];
-  if (holding) words.push(overlay.chunk ? "Holds this chunk" : `Holds ${plural(holding.copies, "chunk")}`);
-  if (holding?.unreadable) words.push(`${plural(holding.unreadable, "copy", "copies")} unreadable here`);
-  if (isSending(vendor)) words.push(sendingInWords(vendor));
-  if (overlay.leaving.includes(vendor)) words.push("Leaves in this what-if");
-  if (gain) words.push(`Would take ${formatBytes(gain)}`);
-  return words;
+/** Returns a text description of the overlay on a vendor's tile. */
+export function describeOverlay(vendor: Vendor, overlay: Overlay): string[] {
+  const stored = storedChunksOf(vendor, overlay);
+  const incoming = overlay.incomingBytes.get(vendor.vendor);
+  const phrases = [];
+  if (stored) phrases.push(overlay.chunk ? "Stores this chunk" : `Stores ${plural(stored.copies, "chunk")}`);
+  if (stored?.unreadable) phrases.push(`${plural(stored.unreadable, "copy", "copies")} unreadable here`);
+  if (isSending(vendor)) phrases.push(describeTransfer(vendor));
+  if (overlay.leaving.includes(vendor)) phrases.push("Removed in this simulation");
+  if (incoming) phrases.push(`Would receive ${formatBytes(incoming)}`);
+  return phrases;
 }
 
-function holdingOf({ vendor }: Vendor, { holdings, chunk }: Overlay): Holding | undefined {
-  return !chunk || chunk.holders.includes(vendor) ? holdings?.get(vendor) : undefined;
+function storedChunksOf({ vendor }: Vendor, { byVendor, chunk }: Overlay): VendorChunks | undefined {
+  return !chunk || chunk.holders.includes(vendor) ? byVendor?.get(vendor) : undefined;
 }
 
-function sendingInWords({ upkeep, plan }: Vendor): string {
-  // A drained vendor's rate includes what others send in its place.
-  const verb = plan === "drain" ? "Sheds" : "Sends";
-  return upkeep?.bytes_per_second ? `${verb} ${formatSpeed(upkeep.bytes_per_second)}` : "Sends copies";
+function describeTransfer({ planStatus, plan }: Vendor): string {
+  // A draining vendor's rate includes copies that other vendors send on its behalf.
+  const verb = plan === "drain" ? "Draining at" : "Sending";
+  return planStatus?.bytes_per_second
+    ? `${verb} ${formatSpeed(planStatus.bytes_per_second)}`
+    : "Sending copies";
 }
 
-/** On a compact map Tab stops once in each zone; these keys reach every vendor. */
+/** On a compact map, Tab stops once per zone. The arrow keys, Home and End reach every vendor. */
 function moveFocus(event: KeyboardEvent & { currentTarget: HTMLElement }): void {
   if (event.altKey || event.ctrlKey || event.metaKey) return;
   const tiles = [...(event.currentTarget.closest(".map")?.querySelectorAll<HTMLElement>(".tile") ?? [])];

@@ -1,11 +1,11 @@
-// An object's history in few lines, and as arrows.
+// Condenses an object's history into table rows and map arrows.
 
 import type { Estimate, EstimatedVendor, HistoryEntry, Id } from "../../api-types";
 import type { Vendor } from "../types";
 
 /** How long a move stays on the map. */
 export const RECENT_S = 300;
-/** More would hide the map. */
+/** More arrows would obscure the map. */
 const ARROWS_MAX = 16;
 
 export interface Arrow {
@@ -13,42 +13,48 @@ export interface Arrow {
   to: Id;
 }
 
-export type Episode = HistoryEntry & { chunks: number };
+export type EventGroup = HistoryEntry & { chunks: number };
 
-/** Like events of the same minute as one, dated by the last of them. Takes the oldest first, gives the newest first. */
-export function episodesOf(events: HistoryEntry[]): Episode[] {
-  const episodes = new Map<string, Episode>();
+/**
+ * Groups identical events within the same minute, using the time of the latest. The input is sorted oldest first
+ * and the output newest first.
+ */
+export function groupEvents(events: HistoryEntry[]): EventGroup[] {
+  const eventGroups = new Map<string, EventGroup>();
   for (const event of [...events].reverse()) {
     const minute = Math.floor(Date.parse(event.at) / 60_000);
     const key = JSON.stringify([minute, event.event, event.from, event.to, event.reason]);
-    const episode = episodes.get(key) ?? { ...event, chunks: 0 };
-    episode.chunks++;
-    episodes.set(key, episode);
+    const group = eventGroups.get(key) ?? { ...event, chunks: 0 };
+    group.chunks++;
+    eventGroups.set(key, group);
   }
-  return [...episodes.values()];
+  return [...eventGroups.values()];
 }
 
-/** Between which vendors copies went lately. The history was read `ageSeconds` ago. */
-export function recentArrows(episodes: Episode[], ageSeconds: number, vendors: Vendor[]): Arrow[] {
+/** Returns arrows for recent moves. `ageSeconds` is the time since the history was fetched. */
+export function recentArrows(eventGroups: EventGroup[], ageSeconds: number, vendors: Vendor[]): Arrow[] {
   const ids = new Map(vendors.map((it) => [it.name, it.vendor]));
   const arrows = new Map<string, Arrow>();
-  for (const episode of episodes) {
-    const [from, to] = [ids.get(episode.from), ids.get(episode.to)];
+  for (const group of eventGroups) {
+    const [from, to] = [ids.get(group.from), ids.get(group.to)];
     if (from === undefined || to === undefined || from === to) continue;
-    if (episode.ago_s + ageSeconds < RECENT_S) arrows.set(`${from} ${to}`, { from, to });
+    if (group.ago_s + ageSeconds < RECENT_S) arrows.set(`${from} ${to}`, { from, to });
   }
   return [...arrows.values()].slice(0, ARROWS_MAX);
 }
 
-/** To those that would take most. None if several leave: the answer does not say whose copies go where. */
-export function supposedArrows([leaver, ...others]: Vendor[], whatIf: Estimate): Arrow[] {
-  if (!leaver || others.length) return [];
+/**
+ * Returns arrows to the vendors that would receive the most data. Returns none if several vendors are removed,
+ * because the response does not attribute moves to their sources.
+ */
+export function simulatedArrows([source, ...others]: Vendor[], whatIf: Estimate): Arrow[] {
+  if (!source || others.length) return [];
   return receivers(whatIf)
     .slice(0, ARROWS_MAX)
-    .map((it) => ({ from: leaver.vendor, to: it.vendor }));
+    .map((it) => ({ from: source.vendor, to: it.vendor }));
 }
 
-/** Those that would take most come first. */
+/** Returns the vendors that would receive data, largest amount first. */
 export function receivers(whatIf: Estimate): EstimatedVendor[] {
   return whatIf.vendors.filter((it) => it.moved > 0).sort((a, b) => b.moved - a.moved);
 }

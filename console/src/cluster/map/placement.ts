@@ -1,71 +1,72 @@
-// An object's chunks, summed up for drawing: however many there are, a strip has at most CELLS_MAX cells.
+// Aggregates an object's chunks for drawing. A strip has at most CELLS_MAX cells, regardless of the number of
+// chunks.
 
 import type { FatChunk, FatCopy, Id } from "../../api-types";
 
 export const CELLS_MAX = 64;
 
-/** From best to worst. A cell that stands for several chunks shows the worst of them. */
-export const MARKS = ["none", "good", "leaving", "short", "unreadable"] as const;
-export type Mark = (typeof MARKS)[number];
+/** Ordered from best to worst. A cell that covers several chunks shows the worst status. */
+export const CHUNK_STATUSES = ["none", "good", "leaving", "degraded", "unreadable"] as const;
+export type ChunkStatus = (typeof CHUNK_STATUSES)[number];
 
-/** What one vendor has of the object. */
-export interface Holding {
+/** The object's copies on one vendor. */
+export interface VendorChunks {
   copies: number;
   unreadable: number;
-  cells: Mark[];
+  cells: ChunkStatus[];
 }
 
 export interface Placement {
-  /** The object as a whole. */
-  cells: Mark[];
-  /** Numbers of chunks. */
-  counts: Record<Mark, number>;
-  holdings: Map<Id, Holding>;
+  /** The status across all vendors. */
+  cells: ChunkStatus[];
+  /** The number of chunks with each status. */
+  counts: Record<ChunkStatus, number>;
+  byVendor: Map<Id, VendorChunks>;
 }
 
-/** `wanted` is the number of copies that the class asks for; `alive` are the vendors that answer. */
-export function placementOf(chunks: FatChunk[], wanted: number, alive: Set<Id>): Placement {
-  const blank = () => Array<Mark>(Math.min(chunks.length, CELLS_MAX)).fill("none");
+/** `requiredCopies` is the class's replication factor, and `alive` is the set of online vendors. */
+export function placementOf(chunks: FatChunk[], requiredCopies: number, alive: Set<Id>): Placement {
+  const blank = () => Array<ChunkStatus>(Math.min(chunks.length, CELLS_MAX)).fill("none");
   const placement: Placement = {
     cells: blank(),
-    counts: { none: 0, good: 0, leaving: 0, short: 0, unreadable: 0 },
-    holdings: new Map(),
+    counts: { none: 0, good: 0, leaving: 0, degraded: 0, unreadable: 0 },
+    byVendor: new Map(),
   };
   for (const [index, chunk] of chunks.entries()) {
     const cell = cellOf(index, chunks.length);
-    const readable: Mark[] = [];
-    for (const { vendor, state } of keptCopies(chunk)) {
-      const mark = alive.has(vendor) && (state === "good" || state === "leaving") ? state : "unreadable";
-      const holding = placement.holdings.get(vendor) ?? { copies: 0, unreadable: 0, cells: blank() };
-      placement.holdings.set(vendor, holding);
-      holding.copies++;
-      worsen(holding.cells, cell, mark);
-      if (mark === "unreadable") holding.unreadable++;
-      else readable.push(mark);
+    const readable: ChunkStatus[] = [];
+    for (const { vendor, state } of liveCopies(chunk)) {
+      const status = alive.has(vendor) && (state === "good" || state === "leaving") ? state : "unreadable";
+      const stored = placement.byVendor.get(vendor) ?? { copies: 0, unreadable: 0, cells: blank() };
+      placement.byVendor.set(vendor, stored);
+      stored.copies++;
+      keepWorst(stored.cells, cell, status);
+      if (status === "unreadable") stored.unreadable++;
+      else readable.push(status);
     }
-    const mark = markOfChunk(readable, wanted);
-    placement.counts[mark]++;
-    worsen(placement.cells, cell, mark);
+    const status = statusOfChunk(readable, requiredCopies);
+    placement.counts[status]++;
+    keepWorst(placement.cells, cell, status);
   }
   return placement;
 }
 
-/** The copies that have not been given up for erasing. */
-export function keptCopies(chunk: FatChunk): FatCopy[] {
+/** Returns the copies that are not being deleted. */
+export function liveCopies(chunk: FatChunk): FatCopy[] {
   return chunk.copies.filter((copy) => copy.state !== "erasing");
 }
 
-/** The cell that shows the chunk at `index` of `count`. */
+/** Returns the cell for the chunk at `index` out of `count` chunks. */
 export function cellOf(index: number, count: number): number {
   return Math.floor((index * Math.min(count, CELLS_MAX)) / count);
 }
 
-function markOfChunk(readable: Mark[], wanted: number): Mark {
+function statusOfChunk(readable: ChunkStatus[], requiredCopies: number): ChunkStatus {
   if (!readable.length) return "unreadable";
-  if (readable.length < wanted) return "short";
+  if (readable.length < requiredCopies) return "degraded";
   return readable.includes("leaving") ? "leaving" : "good";
 }
 
-function worsen(cells: Mark[], cell: number, mark: Mark): void {
-  if (MARKS.indexOf(mark) > MARKS.indexOf(cells[cell] ?? "none")) cells[cell] = mark;
+function keepWorst(cells: ChunkStatus[], cell: number, status: ChunkStatus): void {
+  if (CHUNK_STATUSES.indexOf(status) > CHUNK_STATUSES.indexOf(cells[cell] ?? "none")) cells[cell] = status;
 }

@@ -1,4 +1,4 @@
-// Follows one object: where its chunks are, and what happened to them.
+// Polls the placement and history of one object.
 
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { admin } from "../../api/client";
@@ -6,39 +6,39 @@ import { ApiError } from "../../api/http";
 import { type Resource, useLoad } from "../../hooks";
 import { REFRESH_MS } from "../load";
 import type { ObjectName, Vendor } from "../types";
-import { episodesOf } from "./history";
+import { groupEvents } from "./history";
 import { placementOf } from "./placement";
 
-/** Each look walks all chunks, so long objects are looked at less often: 10,000 chunks every 20 s. */
+/** Each poll reads all chunks, so large objects are polled less often: every 20 s for 10,000 chunks. */
 const CHUNKS_PER_REFRESH = 1000;
 const RETRY_MS = 30_000;
 
-export type FollowedObject = ReturnType<typeof useObject>;
+export type TrackedObject = ReturnType<typeof useObject>;
 
-/** Loads nothing without a `name`. */
+/** Loads nothing if `name` is undefined. */
 export function useObject(name: ObjectName | undefined, vendors: Vendor[]) {
-  const everyMs = useRef(REFRESH_MS);
+  const intervalMs = useRef(REFRESH_MS);
   const resource = useLoad(
     async (signal) => {
       if (!name) return undefined;
       const object = await loadObject(name, signal);
-      everyMs.current = REFRESH_MS * Math.ceil((object.chunks.length || 1) / CHUNKS_PER_REFRESH);
+      intervalMs.current = REFRESH_MS * Math.ceil((object.chunks.length || 1) / CHUNKS_PER_REFRESH);
       return object;
     },
     [name],
-    { everyMs: name && everyMs.current },
+    { intervalMs: name && intervalMs.current },
   );
-  const isGone = resource.error instanceof ApiError && resource.error.status === 404;
-  const object = isGone ? undefined : resource.data;
+  const isNotFound = resource.error instanceof ApiError && resource.error.status === 404;
+  const object = isNotFound ? undefined : resource.data;
 
-  const [choice, setChoice] = useState<{ of?: string; index?: number }>({});
+  const [selection, setSelection] = useState<{ firstChunk?: string; index?: number }>({});
   const first = object?.chunks[0]?.chunk;
-  const index = choice.of === first ? choice.index : undefined;
+  const index = selection.firstChunk === first ? selection.index : undefined;
   const chunk = index === undefined ? undefined : object?.chunks[index];
 
   const placement = useMemo(() => {
     const alive = new Set(vendors.filter((it) => it.state === "alive").map((it) => it.vendor));
-    return object?.chunks.length ? placementOf(object.chunks, object.wanted, alive) : undefined;
+    return object?.chunks.length ? placementOf(object.chunks, object.requiredCopies, alive) : undefined;
   }, [object, vendors]);
 
   const history = useLoad(
@@ -49,23 +49,23 @@ export function useObject(name: ObjectName | undefined, vendors: Vendor[]) {
     [name, first],
   );
   useReloadOnChange(history, object?.fingerprint);
-  const episodes = useMemo(
-    () => episodesOf(history.data?.events.filter((it) => !chunk || it.chunk === chunk.chunk) ?? []),
+  const eventGroups = useMemo(
+    () => groupEvents(history.data?.events.filter((it) => !chunk || it.chunk === chunk.chunk) ?? []),
     [history.data, chunk],
   );
-  const choose = (index?: number) => setChoice({ of: first, index });
-  return { resource: { ...resource, data: object }, placement, index, chunk, choose, history, episodes };
+  const choose = (index?: number) => setSelection({ firstChunk: first, index });
+  return { resource: { ...resource, data: object }, placement, index, chunk, choose, history, eventGroups };
 }
 
-/** For what is dear to ask and changes only when copies do. After a failure it is asked again by itself. */
+/** Reloads an expensive resource when the object's copies change, and retries periodically after a failure. */
 export function useReloadOnChange(
   { reload, error }: Resource<unknown>,
   fingerprint: string | undefined,
 ): void {
-  const seen = useRef(fingerprint);
+  const previous = useRef(fingerprint);
   useEffect(() => {
-    if (seen.current && seen.current !== fingerprint) reload();
-    seen.current = fingerprint;
+    if (previous.current && previous.current !== fingerprint) reload();
+    previous.current = fingerprint;
   }, [fingerprint, reload]);
   useEffect(() => {
     if (!error) return;
@@ -79,11 +79,11 @@ async function loadObject(name: ObjectName, signal: AbortSignal) {
     admin("GET", "fat/object", { query: name, signal }),
     admin("GET", "classes", { signal }),
   ]);
-  const named = (className: string) => classes.find((it) => it.name === className);
+  const findClass = (className: string) => classes.find((it) => it.name === className);
   return {
     ...object,
     // Amazon's storage classes are placed like STANDARD until the operator defines them.
-    wanted: (named(object.class) ?? named("STANDARD"))?.copies ?? 1,
+    requiredCopies: (findClass(object.class) ?? findClass("STANDARD"))?.copies ?? 1,
     fingerprint: object.chunks
       .map((it) => [it.chunk, it.copies.map((copy) => copy.vendor + copy.state)])
       .join(),

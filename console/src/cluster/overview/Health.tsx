@@ -1,42 +1,43 @@
-// The first thing on the overview: whether somebody must act, and how.
+// The health summary at the top of the overview, with findings and their next steps.
 
 import { ApiError } from "../../api/http";
+import { useSession } from "../../api/session";
 import type { Finding, Id, Status } from "../../api-types";
 import { CopyBlock, Icon, visibleName } from "../../ui";
-import { withEndpoint } from "../command";
+import { runnableCommand } from "../command";
 import { VendorLink } from "../VendorTable";
 import { commandOf, toneOf, verdictOf } from "./findings";
 
 const FINDINGS_SHOWN = 12;
 
-/** After an `error`, `status` is outdated, and its "healthy" must not be shown. */
+/** If `error` is set, `status` is stale and must not be shown as healthy. */
 export function Health({ status, error }: { status?: Status; error: unknown }) {
   if (error instanceof ApiError && error.findings.length) {
     return (
       <Verdict tone="bad" title="Unavailable" findings={error.findings}>
-        Reads and writes fail. Figures below are the last that were known.
+        Reads and writes are failing. The figures below are the last known values.
       </Verdict>
     );
   }
   if (error) {
     return (
-      <Verdict tone="bad" title="No answer" findings={[]}>
-        Check that this gateway and a majority of the metadata nodes run. Figures below are the last that were
-        known.
+      <Verdict tone="bad" title="No response" findings={[]}>
+        Check that this gateway and a majority of the metadata nodes are running. The figures below are the
+        last known values.
       </Verdict>
     );
   }
   if (!status) return null;
   return (
     <Verdict {...verdictOf(status)} findings={status.findings ?? []}>
-      {sentenceOf(status)}
+      {summaryOf(status)}
     </Verdict>
   );
 }
 
-function sentenceOf({ summary, healthy, checking }: Status): string {
+function summaryOf({ summary, healthy, checking }: Status): string {
   if (!summary)
-    return "The leader does not report the store's health. An election or an upgrade may be under way.";
+    return "The metadata leader is not reporting health. An election or an upgrade may be under way.";
   // The title replaces the summary's verdict, and the findings below have its causes.
   if (!healthy && !checking) return "The store is unhealthy until the findings below are resolved.";
   return `${visibleName(summary.replace(/^healthy: |; warning: .*/gs, ""))}.`;
@@ -53,7 +54,7 @@ function Verdict(props: ReturnType<typeof verdictOf> & { findings: Finding[]; ch
         </div>
       </div>
       {props.findings.slice(0, FINDINGS_SHOWN).map((finding) => (
-        <Advice key={`${finding.code} ${finding.cause}`} finding={finding} />
+        <FindingRow key={`${finding.code} ${finding.cause}`} finding={finding} />
       ))}
       {props.findings.length > FINDINGS_SHOWN && (
         <div class="health-finding tone-info">
@@ -67,14 +68,15 @@ function Verdict(props: ReturnType<typeof verdictOf> & { findings: Finding[]; ch
   );
 }
 
-function Advice({ finding }: { finding: Finding }) {
+function FindingRow({ finding }: { finding: Finding }) {
   const { code, cause, next_step, subject } = finding;
   const tone = toneOf(finding);
   const command = commandOf(finding);
+  const session = useSession();
   return (
     <div class={`health-finding tone-${tone}`} data-code={code}>
       <Icon name={tone === "info" ? "info" : "warning"} />
-      <div class="row spread">
+      <div class="stack tight">
         <div>
           <h3>{visibleName(cause)}</h3>
           <p class="muted">
@@ -92,7 +94,15 @@ function Advice({ finding }: { finding: Finding }) {
             )}
           </p>
         </div>
-        {command && <CopyBlock text={withEndpoint(command, location.origin)} label="Copy command" />}
+        {command && (
+          <>
+            <CopyBlock text={runnableCommand(command, session, location.origin)} label="Copy command" />
+            <p class="hint">
+              The command prompts for your secret key. If a proxy forwards only the console, set{" "}
+              <code>--endpoint</code> to a gateway's admin address.
+            </p>
+          </>
+        )}
       </div>
     </div>
   );

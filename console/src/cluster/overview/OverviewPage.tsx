@@ -1,7 +1,6 @@
-// #/overview: the store at a glance.
-
 import { admin } from "../../api/client";
-import type { ChunkHealth, Member, Room } from "../../api-types";
+import { isDeclaredLost, spaceOf } from "../../api/terms";
+import type { ChunkHealth, Member, SpaceByState } from "../../api-types";
 import { formatBytes, formatCount, formatDate, formatDuration } from "../../format";
 import { useLoad } from "../../hooks";
 import { href } from "../../router";
@@ -9,7 +8,7 @@ import { Badge, Card, Loaded, Meter, Name, PageHeader, Table } from "../../ui";
 import { REFRESH_MS, useCluster } from "../load";
 import { MovesCard } from "../Moves";
 import { sum } from "../progress";
-import { RoomBar, RoomLegend } from "../Room";
+import { SpaceBar, SpaceLegend } from "../Space";
 import type { Vendor } from "../types";
 import { VendorTable } from "../VendorTable";
 import { compareNames, urgentFirst } from "../vendor";
@@ -17,13 +16,13 @@ import { Health } from "./Health";
 import { TrafficCard } from "./TrafficCard";
 
 const VENDORS_SHOWN = 8;
-/** About thirty of the leader's heartbeats, at their default interval. */
-const NODE_SILENT_MS = 5000;
+/** About thirty leader heartbeats at the default interval. */
+const NODE_TIMEOUT_MS = 5000;
 
 export function OverviewPage() {
   const resource = useCluster();
   const nodes = useLoad((signal) => admin("GET", "metad", { signal }), [], {
-    everyMs: REFRESH_MS,
+    intervalMs: REFRESH_MS,
   });
   return (
     <>
@@ -33,7 +32,7 @@ export function OverviewPage() {
         {(cluster) => (
           <>
             <div class="halves">
-              <RoomCard room={cluster.status.room} />
+              <CapacityCard space={spaceOf(cluster.status)} />
               {cluster.status.chunks && (
                 <ChunksCard chunks={cluster.status.chunks} vendors={cluster.vendors} />
               )}
@@ -67,25 +66,25 @@ export function OverviewPage() {
   );
 }
 
-function RoomCard({ room }: { room: Room }) {
+function CapacityCard({ space }: { space: SpaceByState }) {
   return (
-    <Card title="Room">
+    <Card title="Capacity">
       <p class="muted">
-        <span class="figure">{formatBytes(room.free)}</span> free of {formatBytes(room.capacity)}, for all
-        copies together
+        <span class="figure">{formatBytes(space.free)}</span> free of {formatBytes(space.capacity)} raw
+        capacity
       </p>
-      <RoomBar room={room} />
-      <RoomLegend room={room} />
+      <SpaceBar space={space} />
+      <SpaceLegend space={space} />
     </Card>
   );
 }
 
 function ChunksCard({ chunks, vendors }: { chunks: ChunkHealth; vendors: Vendor[] }) {
-  const countsOnSilent = vendors.some((it) => it.state !== "alive" && it.plan !== "given up");
+  const includesOffline = vendors.some((it) => it.state !== "alive" && !isDeclaredLost(it));
   const parts = [
-    { value: chunks.full, label: "with all copies", color: "var(--used)" },
-    { value: chunks.degraded, label: "short of a copy", color: "var(--leased)" },
-    { value: chunks.last, label: "on the last copy", color: "var(--erasing)" },
+    { value: chunks.full, label: "fully replicated", color: "var(--used)" },
+    { value: chunks.degraded, label: "under-replicated", color: "var(--leased)" },
+    { value: chunks.last, label: "with one copy left", color: "var(--deleting)" },
     { value: chunks.lost, label: "lost", color: "var(--text)" },
   ];
   const total = sum(parts, (it) => it.value);
@@ -93,10 +92,10 @@ function ChunksCard({ chunks, vendors }: { chunks: ChunkHealth; vendors: Vendor[
     <Card title="Chunks">
       <p class="muted">
         <span class="figure">{formatCount(total)}</span> stored
-        {countsOnSilent && "; copies at silent vendors still count here"}
-        {chunks.unreadable > 0 && `; at least ${formatCount(chunks.unreadable)} cannot be read now`}
+        {includesOffline && "; copies on unresponsive vendors are still counted"}
+        {chunks.unreadable > 0 && `; at least ${formatCount(chunks.unreadable)} currently unreadable`}
       </p>
-      <Meter label={`${chunks.full} of ${total} have all their copies`} max={total} parts={parts} />
+      <Meter label={`${chunks.full} of ${total} fully replicated`} max={total} parts={parts} />
       <ul class="legend">
         {parts.map(({ value, label, color }) => (
           <li key={label}>
@@ -111,10 +110,12 @@ function ChunksCard({ chunks, vendors }: { chunks: ChunkHealth; vendors: Vendor[
 
 function NodeTable({ nodes }: { nodes: Member[] }) {
   const state = (node: Member) =>
-    !node.leads && (node.silent_ms === null || node.silent_ms > NODE_SILENT_MS) ? (
-      <Badge tone="bad">Silent{node.silent_ms !== null && ` for ${formatDuration(node.silent_ms)}`}</Badge>
+    !node.leads && (node.silent_ms === null || node.silent_ms > NODE_TIMEOUT_MS) ? (
+      <Badge tone="bad">
+        Unresponsive{node.silent_ms !== null && ` for ${formatDuration(node.silent_ms)}`}
+      </Badge>
     ) : (
-      <Badge tone="good">Answering</Badge>
+      <Badge tone="good">Online</Badge>
     );
   return (
     <Table
@@ -122,9 +123,9 @@ function NodeTable({ nodes }: { nodes: Member[] }) {
       rows={[...nodes].sort((a, b) => compareNames(a.address, b.address))}
       rowKey={(it) => it.node}
       columns={[
-        { title: "Address", cell: (it) => <Name value={it.address || "In this process"} /> },
+        { title: "Address", cell: (it) => <Name value={it.address || "Embedded"} /> },
         { title: "Role", cell: (it) => (it.leads ? "Leader" : it.voter ? "Voter" : "Learner") },
-        { title: "State", cell: state },
+        { title: "Status", cell: state },
       ]}
     />
   );

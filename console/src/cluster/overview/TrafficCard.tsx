@@ -1,4 +1,4 @@
-// S3's traffic since the page was opened, in four small charts.
+// Charts of S3 traffic since the page was opened.
 
 import { useRef } from "preact/hooks";
 import { admin } from "../../api/client";
@@ -6,7 +6,7 @@ import { formatCount, formatDuration } from "../../format";
 import { useLoad } from "../../hooks";
 import { Card, Loaded } from "../../ui";
 import { formatSpeed } from "../vendor";
-import { NO_RATES, type Rates, type Traffic, withAnswer } from "./rates";
+import { addSample, NO_RATES, type Rates, type Traffic } from "./rates";
 
 const SAMPLE_MS = 1000;
 
@@ -17,18 +17,18 @@ export function TrafficCard() {
   const rates = useLoad(
     async (signal) => {
       const counters = await admin("GET", "rates", { signal });
-      history.current = withAnswer(history.current, counters, performance.now());
+      history.current = addSample(history.current, counters, performance.now());
       return history.current;
     },
     [],
-    { everyMs: SAMPLE_MS },
+    { intervalMs: SAMPLE_MS },
   );
   const { gateways, points } = rates.data ?? NO_RATES;
-  const where =
-    gateways.length > 1 ? `the ${gateways.length} gateways that answer this page` : "this gateway";
-  const when = points.length > 1 ? `, in the last ${formatDuration(spanMs(points))}` : "";
+  const source =
+    gateways.length > 1 ? `the ${gateways.length} gateways that serve this page` : "this gateway";
+  const period = points.length > 1 ? `, in the last ${formatDuration(spanMs(points))}` : "";
   return (
-    <Card title="Traffic" description={`S3 at ${where}${when}`}>
+    <Card title="Traffic" description={`S3 traffic on ${source}${period}`}>
       <Loaded resource={rates}>
         {() => (
           <div class="charts">

@@ -9,23 +9,26 @@ export function toneOf({ severity, unhealthy }: Finding): FindingTone {
   return severity === "critical" || unhealthy ? "bad" : "warn";
 }
 
-/** The state of the store in a word or two. */
+/** Returns the overall health as a short title. */
 export function verdictOf({ healthy, checking, findings = [] }: Status): {
   title: string;
   tone: FindingTone | "good";
 } {
-  if (healthy === undefined) return { title: "State unknown", tone: "warn" };
+  if (healthy === undefined) return { title: "Status unknown", tone: "warn" };
   if (findings.some((it) => it.code === "data_lost" || it.code === "data_unreadable"))
-    return { title: "Data cannot be read", tone: "bad" };
+    return { title: "Data unavailable", tone: "bad" };
   if (!healthy && !checking) return { title: "At risk", tone: "bad" };
   if (findings.some((it) => it.severity !== "info")) return { title: "Needs attention", tone: "warn" };
   return checking ? { title: "Checking copies", tone: "info" } : { title: "Healthy", tone: "good" };
 }
 
 /**
- * The command of the next step, to be offered for pasting into a shell. Only findings about the whole cluster have one: the
- * commands of others contain names that vendors choose.
+ * Returns the `ullage admin` command in a finding's next step, if it is safe to offer for pasting into a shell.
+ * Only cluster-wide findings qualify, because the commands of others contain names that vendors choose. Deleting
+ * quarantined copies is irreversible and requires `--yes`, which the operator must type.
  */
 export function commandOf({ subject, next_step }: Finding): string | undefined {
-  return subject.kind === "cluster" ? /`(ullage admin [\w ./-]+)`/.exec(next_step)?.[1] : undefined;
+  if (subject.kind !== "cluster") return undefined;
+  const command = /`(ullage admin [\w ./-]+)`/.exec(next_step)?.[1];
+  return command?.includes("-quarantined") ? undefined : command;
 }

@@ -1,4 +1,4 @@
-// Inviting a vendor: its settings, the command to paste on its server, and its arrival.
+// Invites a vendor: collects its settings, shows the join command, and waits for it to join.
 
 import { useRef, useState } from "preact/hooks";
 import { admin } from "../../api/client";
@@ -20,7 +20,7 @@ import type { Vendor } from "../types";
 import { VendorLink } from "../VendorTable";
 import { joinCommand, type NewVendor } from "./joinCommand";
 
-const LIVES = [
+const TTL_OPTIONS = [
   ["1h", "1 hour"],
   ["24h", "1 day"],
   ["7d", "7 days"],
@@ -45,12 +45,12 @@ type NamedInvitation = Invitation & { name: string; command: string };
 
 export function InviteDialog(props: Props) {
   const nodes = useLoad((signal) => admin("GET", "metad", { signal }), []);
-  // The one metadata node of a standalone store has no address that a vendor could call.
+  // A standalone store's embedded metadata node has no address that a vendor could connect to.
   if (!nodes.data || nodes.data.members.some((it) => it.address)) return <InviteForm {...props} />;
   return (
     <Dialog title="Invite vendor" onClose={props.onClose}>
       <Notice>
-        This is a standalone store: it has the vendors that it was started with. Other servers can join only a
+        This is a standalone store, so its vendors are fixed at startup. To add servers as vendors, deploy a
         cluster.
       </Notice>
     </Dialog>
@@ -59,16 +59,16 @@ export function InviteDialog(props: Props) {
 
 function InviteForm({ vendors, onClose }: Props) {
   const [vendor, setVendor] = useState(BLANK);
-  const [life, setLife] = useState("24h");
-  const made = useRef<NamedInvitation>();
-  const [shown, setShown] = useState<NamedInvitation>();
-  if (shown) return <Invited invitation={shown} vendors={vendors} onClose={onClose} />;
+  const [ttl, setTtl] = useState("24h");
+  const created = useRef<NamedInvitation>();
+  const [invitation, setInvitation] = useState<NamedInvitation>();
+  if (invitation) return <JoinInstructions invitation={invitation} vendors={vendors} onClose={onClose} />;
   const invite = async () => {
     const name = vendor.name.trim();
-    if (vendors.some((it) => it.name === name)) throw new Error("Another vendor has this name.");
+    if (vendors.some((it) => it.name === name)) throw new Error("A vendor with this name already exists.");
     const command = joinCommand(vendor);
-    const answer = await admin("POST", "invitations", { body: { life_ms: life } });
-    made.current = { ...answer, name, command: command(answer.token) };
+    const response = await admin("POST", "invitations", { body: { life_ms: ttl } });
+    created.current = { ...response, name, command: command(response.token) };
   };
   const field = (name: keyof NewVendor) => ({
     value: vendor[name],
@@ -80,48 +80,53 @@ function InviteForm({ vendors, onClose }: Props) {
       title="Invite vendor"
       action="Create invitation"
       onSubmit={invite}
-      onClose={() => (made.current ? setShown(made.current) : onClose())}
+      onClose={() => (created.current ? setInvitation(created.current) : onClose())}
     >
-      <p>Describe the new server, and you get a command to paste there.</p>
+      <p>Enter the new server's settings to generate its join command.</p>
       <div class="halves">
-        <TextField label="Name" hint="Unique in the cluster." required {...field("name")} />
+        <TextField label="Name" hint="Must be unique in the cluster." required {...field("name")} />
         <TextField
           label="Address"
-          hint="Where gateways reach it; port 9320 unless you name one."
+          hint="The address that gateways connect to. The default port is 9320."
           required
           {...field("address")}
         />
         <TextField label="Region" hint="Optional." {...field("region")} />
         <TextField
           label="Zone"
-          hint="Optional. Servers that fail together share a zone."
+          hint="Optional. Servers in the same failure domain share a zone."
           {...field("zone")}
         />
         <TextField
-          label="Folder for copies"
-          hint="Empty, best on a disk of its own."
+          label="Storage directory"
+          hint="An empty directory for chunks, ideally on a dedicated disk."
           required
           {...field("device")}
         />
         <TextField
-          label="Room to offer"
-          hint="Like 2 TiB; the whole file system if empty."
+          label="Capacity"
+          hint="For example, 2 TiB. Leave empty to use the whole file system."
           {...field("capacity")}
         />
-        <TextField label="Folder for its key and index" required {...field("data")} />
-        <SelectField label="Invitation lasts" options={LIVES} value={life} onChange={setLife} />
+        <TextField
+          label="Data directory"
+          hint="Contains the vendor's key and index."
+          required
+          {...field("data")}
+        />
+        <SelectField label="Invitation expires after" options={TTL_OPTIONS} value={ttl} onChange={setTtl} />
       </div>
     </FormDialog>
   );
 }
 
-function Invited({ invitation, vendors, onClose }: Props & { invitation: NamedInvitation }) {
+function JoinInstructions({ invitation, vendors, onClose }: Props & { invitation: NamedInvitation }) {
   const joined = vendors.find((it) => it.name === invitation.name);
   return (
     <Dialog wide title="Run this on the new server" onClose={onClose}>
       <p>
-        The token in it lets one vendor in, within {formatDuration(invitation.life_ms)}. It is not shown
-        again.
+        Run it as a user who can create these directories, such as root. The join token is valid for one
+        vendor and expires in {formatDuration(invitation.life_ms)}. It is not shown again.
       </p>
       <CopyBlock text={invitation.command} label="Copy command" />
       <p class="muted">
@@ -135,7 +140,7 @@ function Invited({ invitation, vendors, onClose }: Props & { invitation: NamedIn
           </Notice>
         ) : (
           <Notice tone="neutral">
-            Waiting for <Name value={invitation.name} /> to join. You need not keep this open.
+            Waiting for <Name value={invitation.name} /> to join. You can close this dialog.
           </Notice>
         )}
       </div>

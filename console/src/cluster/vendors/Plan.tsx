@@ -1,10 +1,11 @@
-// What an operator says of a vendor: drain, maintenance, removal, and that it stays after all.
+// Operator actions on a vendor: maintenance, drain, removal, and their cancellation.
 
 import { useState } from "preact/hooks";
 import { admin } from "../../api/client";
 import { ApiError } from "../../api/http";
-import type { Terms } from "../../api-types";
-import { formatDate, messageOf } from "../../format";
+import { isDeclaredLost } from "../../api/terms";
+import type { VendorPlanOptions } from "../../api-types";
+import { capitalize, formatDate, messageOf } from "../../format";
 import { useAction } from "../../hooks";
 import {
   Button,
@@ -52,42 +53,44 @@ export function PlanButtons(props: Props) {
   );
 }
 
-/** What is going on with the vendor, with the button that undoes it. */
+/** Describes the vendor's current condition, with a button to cancel any active plan. */
 export function PlanNotice({ isDistrusted, ...props }: Props & { isDistrusted?: boolean }) {
   const { busy, error, run } = useAction();
-  const { state, unreachable, plan, upkeep } = props.vendor;
+  const { state, unreachable, plan, planStatus } = props.vendor;
   if (state === "revoked") {
     return (
       <Notice tone="neutral">
-        It was removed. Its server can join again as a new vendor, with empty folders.
+        This vendor was removed. Its server can rejoin as a new vendor with empty directories.
       </Notice>
     );
   }
   const sentences = [
     unreachable
-      ? "It sends heartbeats, but no gateway can reach it, so its copies cannot be read."
-      : state !== "alive" && "It does not answer. Its copies can be read again as soon as its agent runs.",
-    plan === "given up" && "It was silent for so long that they are made again elsewhere.",
-    upkeep?.maintenance_until && `Maintenance lasts until ${formatDate(upkeep.maintenance_until)}.`,
-    plan === "drain" && "It is being drained.",
-    upkeep?.note && visibleName(messageOf(upkeep.note.replace(/^./, (first) => first.toUpperCase()))),
-    upkeep?.time_left && `That takes ${upkeep.time_left}.`,
+      ? "This vendor sends heartbeats, but no gateway can reach it, so its copies cannot be read."
+      : state !== "alive" &&
+        "This vendor is not responding. Its copies become readable again when its agent is running.",
+    isDeclaredLost(props.vendor) &&
+      "It has been declared lost, so its chunks are re-replicated to other vendors.",
+    planStatus?.maintenance_until && `Maintenance lasts until ${formatDate(planStatus.maintenance_until)}.`,
+    plan === "drain" && "This vendor is being drained.",
+    planStatus?.note && visibleName(messageOf(capitalize(planStatus.note))),
+    planStatus?.time_left && `Time remaining: ${planStatus.time_left}.`,
   ].filter(Boolean);
   if (!sentences.length) return null;
-  // One call ends all of these at once.
-  const ended = [plan === "drain" && "drain", upkeep?.maintenance_until && "maintenance"]
+  // A single `cancel` call ends all of these.
+  const activePlans = [plan === "drain" && "drain", planStatus?.maintenance_until && "maintenance"]
     .filter(Boolean)
     .join(" and ");
-  const undo = isDistrusted ? "Trust it again" : ended && `End ${ended}`;
-  const cancel = () => run(() => tell(props, "cancel", {}, "The vendor stays in service."));
+  const cancelLabel = isDistrusted ? "Trust vendor again" : activePlans && `End ${activePlans}`;
+  const cancel = () => run(() => submitPlan(props, "cancel", {}, "The vendor remains in service."));
   return (
     <>
       <Notice
         tone={conditionOf(props.vendor).tone === "info" ? "info" : "warn"}
         action={
-          undo && (
+          cancelLabel && (
             <Button small busy={busy} onClick={cancel}>
-              {undo}
+              {cancelLabel}
             </Button>
           )
         }
@@ -100,33 +103,34 @@ export function PlanNotice({ isDistrusted, ...props }: Props & { isDistrusted?: 
 }
 
 function MaintenanceDialog({ onClose, ...props }: DialogProps) {
-  const [time, setTime] = useState("2h");
-  const announce = () => {
-    // The API would take a bare number for milliseconds.
-    if (!/[a-z]/i.test(time)) throw new Error("Give the duration a unit, like 30 min, 2h or 3d.");
-    return tell(props, "maintenance", { for_ms: time.trim() }, "Maintenance is announced.");
+  const [duration, setDuration] = useState("2h");
+  const start = () => {
+    // The API would interpret a number without a unit as milliseconds.
+    if (!/[a-z]/i.test(duration))
+      throw new Error("Enter the duration with a unit, such as 30 min, 2h or 3d.");
+    return submitPlan(props, "maintenance", { for_ms: duration.trim() }, "Maintenance started.");
   };
   return (
     <FormDialog
       title={
         <>
-          Maintenance of <Name value={props.vendor.name} />
+          Maintenance for <Name value={props.vendor.name} />
         </>
       }
-      action="Announce"
-      onSubmit={announce}
+      action="Start maintenance"
+      onSubmit={start}
       onClose={onClose}
     >
       <p>
-        The vendor may be away for this long without its copies being made again elsewhere. While it is away,
-        its chunks have one copy less.
+        The vendor can be offline for this long before its chunks are re-replicated. While it is offline, they
+        have one fewer copy.
       </p>
       <TextField
         label="Duration"
-        hint="Like 30 min, 2h or 3d; at most 30 days."
+        hint="For example, 30 min, 2h or 3d. The maximum is 30 days."
         required
-        value={time}
-        onChange={setTime}
+        value={duration}
+        onChange={setDuration}
       />
     </FormDialog>
   );
@@ -143,17 +147,17 @@ function DrainDialog({ onClose, ...props }: DialogProps) {
       }
       action="Start drain"
       danger={forced}
-      onSubmit={() => tell(props, "drain", { forced }, "The drain has begun.")}
+      onSubmit={() => submitPlan(props, "drain", { forced }, "Drain started.")}
       onClose={onClose}
     >
       <p>
-        Its copies go to other vendors, and it gets no new ones. Objects stay readable, and you can end the
-        drain at any time.
+        The vendor's copies are moved to other vendors, and it receives no new ones. Objects stay readable,
+        and you can end the drain at any time.
       </p>
-      <Consequences vendor={props.vendor} />
+      <RemovalEstimate vendor={props.vendor} />
       <Checkbox
         label="Force the drain"
-        hint="Empties it even if chunks are left with fewer copies than their class wants."
+        hint="Drains the vendor even if chunks are left with fewer copies than their class requires."
         value={forced}
         onChange={setForced}
       />
@@ -161,14 +165,14 @@ function DrainDialog({ onClose, ...props }: DialogProps) {
   );
 }
 
-/** Force is offered only after the store has said why it refuses. */
+/** Offers the force option only after the server has rejected the removal and given a reason. */
 function RemoveDialog({ onClose, ...props }: DialogProps) {
-  const [wasRefused, setWasRefused] = useState(false);
+  const [wasRejected, setWasRejected] = useState(false);
   const [forced, setForced] = useState(false);
   const { name } = props.vendor;
   const remove = () =>
-    tell(props, "remove", { forced }, "The vendor is removed.").catch((error) => {
-      if (error instanceof ApiError && error.status === 409) setWasRefused(true);
+    submitPlan(props, "remove", { forced }, "Vendor removed.").catch((error) => {
+      if (error instanceof ApiError && error.status === 409) setWasRejected(true);
       throw error;
     });
   return (
@@ -178,20 +182,20 @@ function RemoveDialog({ onClose, ...props }: DialogProps) {
           Remove <Name value={name} />
         </>
       }
-      action="Remove for good"
-      // Not every name can be typed on every keyboard.
-      typed={/^[\w.-]{1,40}$/.test(name) ? name : "remove"}
+      action="Remove permanently"
+      // Some names cannot be typed on every keyboard.
+      confirmText={/^[\w.-]{1,40}$/.test(name) ? name : "remove"}
       onSubmit={remove}
       onClose={onClose}
     >
       <p>
-        The vendor is shut out, and the copies that it still has never count again. This cannot be undone.
+        The vendor's access is revoked, and its remaining copies are never used again. This cannot be undone.
       </p>
-      <Consequences vendor={props.vendor} />
-      {wasRefused && (
+      <RemovalEstimate vendor={props.vendor} />
+      {wasRejected && (
         <Checkbox
           label="Force the removal"
-          hint="Chunks that have no other copy are lost for good."
+          hint="Chunks that have no other copy are permanently lost."
           value={forced}
           onChange={setForced}
         />
@@ -200,19 +204,19 @@ function RemoveDialog({ onClose, ...props }: DialogProps) {
   );
 }
 
-function Consequences({ vendor }: { vendor: Vendor }) {
+function RemovalEstimate({ vendor }: { vendor: Vendor }) {
   return (
     <Loaded resource={useWhatIf([vendor])}>{(whatIf) => whatIf && <WhatIfSummary whatIf={whatIf} />}</Loaded>
   );
 }
 
-async function tell(
+async function submitPlan(
   { vendor, onChange }: Props,
-  word: "cancel" | "drain" | "maintenance" | "remove",
-  body: Terms,
-  done: string,
+  action: "cancel" | "drain" | "maintenance" | "remove",
+  body: VendorPlanOptions,
+  message: string,
 ): Promise<void> {
-  await admin("POST", `vendors/${vendor.vendor}/${word}`, { body });
-  toast(done);
+  await admin("POST", `vendors/${vendor.vendor}/${action}`, { body });
+  toast(message);
   onChange();
 }

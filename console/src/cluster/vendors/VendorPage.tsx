@@ -1,20 +1,21 @@
-// One vendor: its room, devices, path and audits.
+// Shows a vendor's capacity, devices, network path and audits.
 
 import { admin } from "../../api/client";
+import { spaceOf } from "../../api/terms";
 import { formatBytes, formatCount, formatDuration } from "../../format";
 import { useLoad } from "../../hooks";
 import { href } from "../../router";
-import { Badge, Card, Empty, ErrorNotice, Facts, Loaded, Name, PageHeader, Table } from "../../ui";
+import { Badge, Card, Empty, ErrorNotice, KeyValueList, Loaded, Name, PageHeader, Table } from "../../ui";
 import { useCluster } from "../load";
-import { PathFacts } from "../Paths";
-import { RoomBar, RoomLegend } from "../Room";
+import { PathDetails } from "../Paths";
+import { SpaceBar, SpaceLegend } from "../Space";
 import type { Vendor } from "../types";
-import { ConditionBadge, Place } from "../VendorTable";
+import { ConditionBadge, VendorLocation } from "../VendorTable";
 import { PlanButtons, PlanNotice } from "./Plan";
 
 const AUDITS_REFRESH_MS = 30_000;
 const PRICE = new Intl.NumberFormat("en", { maximumFractionDigits: 6 });
-const DEVICE_STATES: Record<string, string> = { ready: "Ready", "read-only": "Read-only", gone: "Gone" };
+const DEVICE_STATES: Record<string, string> = { ready: "Ready", "read-only": "Read-only", gone: "Missing" };
 
 export function VendorPage({ id }: { id: string }) {
   const cluster = useCluster();
@@ -41,7 +42,7 @@ export function VendorPage({ id }: { id: string }) {
               {vendor.state === "revoked" ? <About vendor={vendor} /> : <Details vendor={vendor} />}
             </>
           ) : (
-            <Empty icon="search" title="There is no vendor with this number" />
+            <Empty icon="search" title="No vendor has this ID" />
           )
         }
       </Loaded>
@@ -53,22 +54,22 @@ function Details({ vendor }: { vendor: Vendor }) {
   return (
     <>
       <Card
-        title="Room"
+        title="Capacity"
         actions={
           <a class="button small" href={href(["map"], { vendor: vendor.vendor })}>
             Show on the map
           </a>
         }
       >
-        <RoomBar room={vendor.room} />
-        <RoomLegend room={vendor.room} />
+        <SpaceBar space={spaceOf(vendor)} />
+        <SpaceLegend space={spaceOf(vendor)} />
       </Card>
       <div class="halves">
         <About vendor={vendor} />
-        <Card title="Path from this gateway">
-          <PathFacts path={vendor.path} />
+        <Card title="Network path from this gateway">
+          <PathDetails path={vendor.path} />
         </Card>
-        <Checks vendor={vendor} />
+        <IntegrityChecks vendor={vendor} />
       </div>
       <Devices vendor={vendor} />
     </>
@@ -79,44 +80,44 @@ function About({ vendor }: { vendor: Vendor }) {
   const optional = (value: string) => (value ? <Name value={value} /> : undefined);
   return (
     <Card title="About">
-      <Facts
-        facts={{
-          Number: vendor.vendor,
+      <KeyValueList
+        items={{
+          ID: vendor.vendor,
           Address: optional(vendor.address),
-          "Region / zone": <Place vendor={vendor} />,
+          "Region / zone": <VendorLocation vendor={vendor} />,
           Rack: optional(vendor.rack),
           Owner: optional(vendor.owner),
           Probation: vendor.probation
             ? `${formatCount(vendor.probation.passed)} of ${formatCount(vendor.probation.required)} audits passed`
             : undefined,
-          Price: vendor.price ? `${PRICE.format(vendor.price / 1e6)} per GiB and month` : "None",
-          Release: optional(vendor.version),
+          Price: vendor.price ? `${PRICE.format(vendor.price / 1e6)} per GiB per month` : "None",
+          Version: optional(vendor.version),
         }}
       />
     </Card>
   );
 }
 
-function Checks({ vendor }: { vendor: Vendor }) {
+function IntegrityChecks({ vendor }: { vendor: Vendor }) {
   const audits = useLoad((signal) => admin("GET", "audits", { signal }), [], {
-    everyMs: AUDITS_REFRESH_MS,
+    intervalMs: AUDITS_REFRESH_MS,
   });
-  const own = audits.data?.find((it) => it.vendor === vendor.vendor);
-  const scrubbed = vendor.upkeep?.scrubbed_ago_s ?? null;
+  const counts = audits.data?.find((it) => it.vendor === vendor.vendor);
+  const scrubbed = vendor.planStatus?.scrubbed_ago_s ?? null;
   return (
-    <Card title="Checks of its copies">
+    <Card title="Integrity checks">
       <Loaded resource={audits}>
         {() => (
-          <Facts
-            facts={{
+          <KeyValueList
+            items={{
               "Last scrub":
                 scrubbed === null
-                  ? "None finished yet"
+                  ? "None completed yet"
                   : `${formatDuration(Math.max(1, scrubbed) * 1000)} ago`,
-              "Audits passed": own && formatCount(own.passed),
-              Wrong: own && formatCount(own.wrong),
-              "Too slow": own && formatCount(own.slow),
-              Unanswered: own && formatCount(own.offline + own.cannot_tell),
+              "Audits passed": counts && formatCount(counts.passed),
+              "Audits failed": counts && formatCount(counts.wrong),
+              "Late responses": counts && formatCount(counts.slow),
+              "Offline or inconclusive": counts && formatCount(counts.offline + counts.cannot_tell),
             }}
           />
         )}
@@ -126,26 +127,26 @@ function Checks({ vendor }: { vendor: Vendor }) {
 }
 
 function Devices({ vendor }: { vendor: Vendor }) {
-  // Only the vendor knows its folders, so they are asked for when its devices change, and not with every refresh.
-  const asked = useLoad(
+  // Device paths must be fetched from the vendor itself, so load them only when its devices change.
+  const withPaths = useLoad(
     (signal) => admin("GET", "vendors", { signal }),
     [vendor.state === "alive", vendor.devices.map((it) => it.device)],
   );
-  const folders = new Map(
-    asked.data?.find((it) => it.vendor === vendor.vendor)?.devices.map((it) => [it.device, it.path]),
+  const paths = new Map(
+    withPaths.data?.find((it) => it.vendor === vendor.vendor)?.devices.map((it) => [it.device, it.path]),
   );
   return (
-    <Card title="Devices" description={vendor.state !== "alive" && "As the vendor last reported them."}>
-      <ErrorNotice error={asked.error} retry={asked.reload} />
+    <Card title="Devices" description={vendor.state !== "alive" && "As last reported by the vendor."}>
+      <ErrorNotice error={withPaths.error} retry={withPaths.reload} />
       <Table
         label="Devices"
         rows={vendor.devices}
         rowKey={(it) => it.device}
-        empty={<Empty title="It has reported no devices" />}
+        empty={<Empty title="The vendor has not reported any devices" />}
         columns={[
-          { title: "Device", cell: (it) => <Name value={folders.get(it.device) || `Number ${it.device}`} /> },
+          { title: "Device", cell: (it) => <Name value={paths.get(it.device) || `Device ${it.device}`} /> },
           {
-            title: "State",
+            title: "Status",
             cell: (it) => (
               <Badge tone={it.state === "ready" ? "good" : "bad"}>{DEVICE_STATES[it.state]}</Badge>
             ),

@@ -1,11 +1,11 @@
-// #/vendors and #/vendors/NUMBER.
+// The routes #/vendors and #/vendors/ID.
 
 import { useState } from "preact/hooks";
 import { useRoute } from "../../router";
 import { Button, Card, Checkbox, Loaded, Name, PageHeader, SearchField } from "../../ui";
 import { useCluster } from "../load";
 import { VendorTable } from "../VendorTable";
-import { matching } from "../vendor";
+import { filterVendors } from "../vendor";
 import { InviteDialog } from "./InviteDialog";
 import { VendorPage } from "./VendorPage";
 
@@ -21,7 +21,10 @@ function VendorList() {
   const [inviting, setInviting] = useState(false);
   return (
     <>
-      <PageHeader title="Vendors" description="The servers that offer room and keep the copies.">
+      <PageHeader
+        title="Vendors"
+        description="Vendors are the storage nodes that provide capacity and store the data."
+      >
         <Button kind="primary" icon="plus" disabled={!cluster.data} onClick={() => setInviting(true)}>
           Invite vendor
         </Button>
@@ -36,8 +39,8 @@ function VendorList() {
               )}
             </div>
             <VendorTable
-              vendors={matching(withRemoved ? [...vendors, ...removed] : vendors, filter)}
-              more={[{ title: "Release", kind: "number", cell: (it) => <Name value={it.version || "–"} /> }]}
+              vendors={filterVendors(withRemoved ? [...vendors, ...removed] : vendors, filter)}
+              more={[{ title: "Version", kind: "number", cell: (it) => <Name value={it.version || "–"} /> }]}
             />
             {inviting && <InviteDialog vendors={vendors} onClose={() => setInviting(false)} />}
           </Card>

@@ -1,23 +1,26 @@
-// The shell command by which an invited server joins.
+// Builds the shell command that joins an invited server to the cluster.
 
 import { parseBytes } from "../../format";
 import { quoted } from "../command";
 
 const DEFAULT_PORT = "9320";
 
-/** As typed. `region`, `zone` and `capacity` may be empty. */
+/** Raw form input. `region`, `zone` and `capacity` may be empty. */
 export type NewVendor = Record<
   "name" | "address" | "region" | "zone" | "data" | "device" | "capacity",
   string
 >;
 
-/** Throws if the settings cannot work, so before a token is made for them. The result gives the command for a token. */
+/**
+ * Returns a function that builds the command for a token. Throws on invalid settings, so call it before creating
+ * the token.
+ */
 export function joinCommand(vendor: NewVendor): (token: string) => string {
-  const [data, device] = [folder(vendor.data), folder(vendor.device)];
-  if (!vendor.name.trim()) throw new Error("Give the vendor a name.");
+  const [data, device] = [absolutePath(vendor.data), absolutePath(vendor.device)];
+  if (!vendor.name.trim()) throw new Error("Enter a name for the vendor.");
   if (/[,;]/.test(device))
-    throw new Error("The folder for copies cannot have a comma or semicolon in its path.");
-  // Beside the folder: a new agent refuses one that has files.
+    throw new Error("The path of the storage directory cannot contain a comma or semicolon.");
+  // The token file is outside the data directory, because a new agent requires that directory to be empty.
   const tokenFile = `${data}.join-token`;
   const flags = Object.entries({
     name: vendor.name.trim(),
@@ -36,20 +39,23 @@ export function joinCommand(vendor: NewVendor): (token: string) => string {
     ].join(" &&\n");
 }
 
-function folder(typed: string): string {
-  const path = typed.trim().replace(/\/+$/, "");
-  if (!path.startsWith("/")) throw new Error(`“${typed}” is not a folder's full path, like /srv/ullage.`);
+function absolutePath(input: string): string {
+  const path = input.trim().replace(/\/+$/, "");
+  if (!path.startsWith("/"))
+    throw new Error(`“${input}” is not an absolute path. Enter a path such as /srv/ullage.`);
   return path;
 }
 
-function addresses(typed: string): { advertise: string; listen: string } {
-  const isBareIpv6 = /^[\da-f]*(:[\da-f]*){2,}$/i.test(typed);
+function addresses(input: string): { advertise: string; listen: string } {
+  const isBareIpv6 = /^[\da-f]*(:[\da-f]*){2,}$/i.test(input);
   const match = /^(?:https:\/\/)?([\w.-]+|\[[\da-f:.]+\])(?::(\d+))?\/?$/i.exec(
-    isBareIpv6 ? `[${typed}]` : typed,
+    isBareIpv6 ? `[${input}]` : input,
   );
   const [, host, port = DEFAULT_PORT] = match ?? [];
   if (!host || Number(port) < 1 || Number(port) > 65535) {
-    throw new Error(`“${typed}” is not an address. Write it like store-5.example.org or 10.0.0.5:9320.`);
+    throw new Error(
+      `“${input}” is not a valid address. Enter an address such as store-5.example.org or 10.0.0.5:9320.`,
+    );
   }
   const listen = `${host.startsWith("[") ? "[::]" : "0.0.0.0"}:${port}`;
   return { advertise: `${host}:${port}`, listen: listen === `0.0.0.0:${DEFAULT_PORT}` ? "" : listen };

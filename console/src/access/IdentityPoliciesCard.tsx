@@ -1,4 +1,4 @@
-// The policies of a user or group: attached ones, and those written inline.
+// The attached and inline policies of a user or group.
 
 import { useState } from "preact/hooks";
 import { iam } from "../api/client";
@@ -6,80 +6,86 @@ import { useSession } from "../api/session";
 import { requireUnchanged } from "../api/unchanged";
 import { useLoad } from "../hooks";
 import { Button, Card, Confirm, Loaded, Notice, Table, toastError } from "../ui";
-import { ChooseDialog } from "./ChooseDialog";
 import {
   BASE_POLICY,
-  type HeldPolicy,
-  type Holder,
+  type Identity,
+  type IdentityPolicy,
   inlineDocument,
-  listHeldPolicies,
+  listIdentityPolicies,
   listPolicies,
-  named,
+  nameParameter,
   removePolicy,
   requireNewInline,
 } from "./iam";
 import { policyHref } from "./links";
 import { NEW_POLICY, PolicyDialog, type PolicyDraft } from "./PolicyDialog";
+import { SelectDialog } from "./SelectDialog";
 
-export function HeldPoliciesCard(holder: Holder) {
+export function IdentityPoliciesCard(identity: Identity) {
   const { root } = useSession();
-  const held = useLoad(() => listHeldPolicies(holder), [holder.name]);
+  const policies = useLoad(() => listIdentityPolicies(identity), [identity.name]);
   const [attaching, setAttaching] = useState(false);
   const [draft, setDraft] = useState<PolicyDraft>();
-  const [removing, setRemoving] = useState<HeldPolicy>();
+  const [removing, setRemoving] = useState<IdentityPolicy>();
   const attach = (arn: string) =>
-    iam(`Attach${holder.kind}Policy`, { ...named(holder), PolicyArn: arn }).finally(held.reload);
-  const edit = ({ name }: HeldPolicy) =>
-    inlineDocument(holder, name).then((document) => setDraft({ name, document }), toastError);
+    iam(`Attach${identity.kind}Policy`, { ...nameParameter(identity), PolicyArn: arn }).finally(
+      policies.reload,
+    );
+  const edit = ({ name }: IdentityPolicy) =>
+    inlineDocument(identity, name).then((document) => setDraft({ name, document }), toastError);
   const save = async ({ name, document }: PolicyDraft) => {
-    if (draft === NEW_POLICY) await requireNewInline(holder, name);
-    else requireUnchanged("the policy", draft?.document, await inlineDocument(holder, name));
-    await iam(`Put${holder.kind}Policy`, { ...named(holder), PolicyName: name, PolicyDocument: document });
-    held.reload();
+    if (draft === NEW_POLICY) await requireNewInline(identity, name);
+    else requireUnchanged("the policy", draft?.document, await inlineDocument(identity, name));
+    await iam(`Put${identity.kind}Policy`, {
+      ...nameParameter(identity),
+      PolicyName: name,
+      PolicyDocument: document,
+    });
+    policies.reload();
   };
-  // The store's root has a card of its own for it.
-  const isShown = ({ name, arn }: HeldPolicy) =>
-    !(root && holder.kind === "User" && !arn && name === BASE_POLICY);
+  // The root user sees the base access policy in a separate card.
+  const isShown = ({ name, arn }: IdentityPolicy) =>
+    !(root && identity.kind === "User" && !arn && name === BASE_POLICY);
   const actions = (
     <>
       <Button small onClick={() => setAttaching(true)}>
         Attach policy
       </Button>
       <Button small onClick={() => setDraft(NEW_POLICY)}>
-        Write inline policy
+        Create inline policy
       </Button>
     </>
   );
   return (
-    <Card title="Policies" actions={held.data && actions}>
-      <Loaded resource={held}>
+    <Card title="Policies" actions={policies.data && actions}>
+      <Loaded resource={policies}>
         {(rows) => <PolicyTable rows={rows.filter(isShown)} onEdit={edit} onRemove={setRemoving} />}
       </Loaded>
       {attaching && (
-        <ChooseDialog
+        <SelectDialog
           title="Attach policy"
           label="Policy"
           action="Attach"
-          load={() => attachable(held.data)}
+          load={() => attachable(policies.data)}
           onChoose={attach}
           onClose={() => setAttaching(false)}
         />
       )}
       {draft && (
         <PolicyDialog draft={draft} onSave={save} onClose={() => setDraft(undefined)}>
-          {draft.name === BASE_POLICY && <Notice>Only the store's root can change this policy.</Notice>}
+          {draft.name === BASE_POLICY && <Notice>Only the root user can change this policy.</Notice>}
         </PolicyDialog>
       )}
       {removing && (
         <Confirm
           title={`Remove ${removing.name}?`}
           action="Remove"
-          onSubmit={() => removePolicy(holder, removing).finally(held.reload)}
+          onSubmit={() => removePolicy(identity, removing).finally(policies.reload)}
           onClose={() => setRemoving(undefined)}
         >
           <p>
-            What it allows or denies no longer applies here.{" "}
-            {removing.arn ? "The policy itself stays." : "Its text is deleted."}
+            The policy no longer applies to this {identity.kind.toLowerCase()}.{" "}
+            {removing.arn ? "It is detached, but not deleted." : "The inline policy is permanently deleted."}
           </p>
         </Confirm>
       )}
@@ -92,11 +98,11 @@ function PolicyTable({
   onEdit,
   onRemove,
 }: {
-  rows: HeldPolicy[];
-  onEdit: (policy: HeldPolicy) => void;
-  onRemove: (policy: HeldPolicy) => void;
+  rows: IdentityPolicy[];
+  onEdit: (policy: IdentityPolicy) => void;
+  onRemove: (policy: IdentityPolicy) => void;
 }) {
-  const actions = (policy: HeldPolicy) => (
+  const actions = (policy: IdentityPolicy) => (
     <>
       {!policy.arn && (
         <Button small label={`Edit ${policy.name}`} onClick={() => onEdit(policy)}>
@@ -116,15 +122,15 @@ function PolicyTable({
       empty={<p class="muted">No policies.</p>}
       columns={[
         { title: "Name", cell: ({ name, arn }) => (arn ? <a href={policyHref(arn)}>{name}</a> : name) },
-        { title: "Kind", cell: ({ arn }) => (arn ? "Attached" : "Inline") },
+        { title: "Type", cell: ({ arn }) => (arn ? "Attached" : "Inline") },
         { title: "Actions", kind: "actions", cell: actions },
       ]}
     />
   );
 }
 
-async function attachable(held: HeldPolicy[] = []): Promise<[string, string][]> {
+async function attachable(policies: IdentityPolicy[] = []): Promise<[string, string][]> {
   return (await listPolicies())
-    .filter(({ arn }) => !held.some((policy) => policy.arn === arn))
+    .filter(({ arn }) => !policies.some((policy) => policy.arn === arn))
     .map(({ arn, name, builtIn }) => [arn, builtIn ? `${name} (built in)` : name]);
 }

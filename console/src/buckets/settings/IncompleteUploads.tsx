@@ -1,4 +1,4 @@
-// Uploads in parts that were begun and not completed, as a closed tab leaves them.
+// Incomplete multipart uploads, such as those left by a closed browser tab.
 
 import { useState } from "preact/hooks";
 import { s3, s3Xml } from "../../api/client";
@@ -16,10 +16,10 @@ const PAGE_UPLOADS = 20;
 interface Upload {
   key: string;
   uploadId: string;
-  begun: string;
+  initiated: string;
 }
 
-export function Unfinished({ bucket, onFreed }: { bucket: string; onFreed: () => void }) {
+export function IncompleteUploads({ bucket, onFreed }: { bucket: string; onFreed: () => void }) {
   const paging = usePaging();
   const page = useLoad((signal) => list({ bucket, ...paging.from }, signal), [paging.from]);
   const [aborting, setAborting] = useState<Upload>();
@@ -29,7 +29,7 @@ export function Unfinished({ bucket, onFreed }: { bucket: string; onFreed: () =>
   };
   const columns: Column<Upload>[] = [
     { title: "Key", cell: (it) => <KeyPart value={it.key} /> },
-    { title: "Begun", cell: (it) => formatDate(it.begun) },
+    { title: "Initiated", cell: (it) => formatDate(it.initiated) },
     {
       title: "Actions",
       kind: "actions",
@@ -43,18 +43,18 @@ export function Unfinished({ bucket, onFreed }: { bucket: string; onFreed: () =>
   return (
     <SettingCard
       error={page.error}
-      title="Unfinished uploads"
-      description="Their parts take room until they are completed or aborted."
+      title="Incomplete multipart uploads"
+      description="Uploaded parts use space until the upload is completed or aborted."
       actions={<Pager paging={paging} page={page.data} />}
     >
       <Loaded resource={page}>
         {({ uploads }) => (
           <Table
-            label="Unfinished uploads"
+            label="Incomplete multipart uploads"
             columns={columns}
             rows={uploads}
             rowKey={(it) => it.uploadId}
-            empty={<p class="muted">No unfinished uploads.</p>}
+            empty={<p class="muted">No incomplete uploads.</p>}
           />
         )}
       </Loaded>
@@ -66,8 +66,8 @@ export function Unfinished({ bucket, onFreed }: { bucket: string; onFreed: () =>
           onClose={() => setAborting(undefined)}
         >
           <p>
-            The parts of <KeyPart value={aborting.key} /> are deleted. If somebody is still sending it, that
-            fails.
+            The uploaded parts of <KeyPart value={aborting.key} /> are deleted. If a client is still uploading
+            it, the upload fails.
           </p>
         </Confirm>
       )}
@@ -89,7 +89,7 @@ async function list(query: Query, signal: AbortSignal): Promise<{ uploads: Uploa
     uploads: children(xml, "Upload").map((it) => ({
       key: keyAt(it, "Key"),
       uploadId: text(it, "UploadId"),
-      begun: text(it, "Initiated"),
+      initiated: text(it, "Initiated"),
     })),
     next: text(xml, "IsTruncated") === "true" ? next : undefined,
   };

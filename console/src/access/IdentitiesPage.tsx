@@ -1,15 +1,15 @@
-// The users or the groups of the caller's account, as IAM lists them.
+// Lists the IAM users or groups of the signed-in user's account.
 
 import { useState } from "preact/hooks";
 import { iam } from "../api/client";
 import { useLoad } from "../hooks";
 import { navigate } from "../router";
 import { FormDialog, TextField } from "../ui";
-import { type Holder, listGroups, listUsers, NAME_HINT, named } from "./iam";
+import { type Identity, listGroups, listUsers, NAME_HINT, nameParameter } from "./iam";
 import { ListPage } from "./ListPage";
-import { HolderLink, holderHref } from "./links";
+import { IdentityLink, identityHref } from "./links";
 
-export function HoldersPage({ kind }: { kind: "User" | "Group" }) {
+export function IdentitiesPage({ kind }: { kind: "User" | "Group" }) {
   const names = useLoad(() => (kind === "User" ? listUsers() : listGroups()), [kind]);
   const [draft, setDraft] = useState<string>();
   return (
@@ -17,9 +17,9 @@ export function HoldersPage({ kind }: { kind: "User" | "Group" }) {
       <ListPage
         list={kind === "User" ? "users" : "groups"}
         resource={names}
-        words={(name) => name}
+        searchText={(name) => name}
         onCreate={() => setDraft("")}
-        columns={[{ title: "Name", cell: (name) => <HolderLink kind={kind} name={name} /> }]}
+        columns={[{ title: "Name", cell: (name) => <IdentityLink kind={kind} name={name} /> }]}
       />
       {draft !== undefined && (
         <FormDialog
@@ -35,7 +35,7 @@ export function HoldersPage({ kind }: { kind: "User" | "Group" }) {
   );
 }
 
-async function create(holder: Holder): Promise<void> {
-  await iam(`Create${holder.kind}`, named(holder));
-  navigate(holderHref(holder));
+async function create(identity: Identity): Promise<void> {
+  await iam(`Create${identity.kind}`, nameParameter(identity));
+  navigate(identityHref(identity));
 }

@@ -1,4 +1,4 @@
-// Choosing one user, group or policy out of those that there are.
+// A dialog for selecting an existing user, group or policy.
 
 import { useState } from "preact/hooks";
 import { useLoad } from "../hooks";
@@ -8,13 +8,13 @@ interface Props {
   title: string;
   label: string;
   action: string;
-  /** Pairs of value and text. */
+  /** Returns the options as [value, label] pairs. */
   load: () => Promise<[string, string][]>;
   onChoose: (value: string) => Promise<unknown>;
   onClose: () => void;
 }
 
-export function ChooseDialog({ label, load, onChoose, ...dialog }: Props) {
+export function SelectDialog({ label, load, onChoose, ...dialog }: Props) {
   const { data, error, reload } = useLoad(load, []);
   const [value, setValue] = useState("");
   return (
@@ -24,7 +24,7 @@ export function ChooseDialog({ label, load, onChoose, ...dialog }: Props) {
         value={value}
         onChange={setValue}
         options={[["", data || error ? "Choose…" : "Loading…"], ...(data ?? [])]}
-        hint={data?.length === 0 && `There is no ${label.toLowerCase()} left to choose. Create one first.`}
+        hint={data?.length === 0 && `No ${label.toLowerCase()} is available. Create one first.`}
       />
       <ErrorNotice error={error} retry={reload} />
     </FormDialog>
