@@ -1,8 +1,8 @@
-# What promtool checks of alerts.yaml: each alert fires on its fault, and on nothing else; where the fault ends, it clears.
+# promtool unit tests for alerts.yaml. Each alert must fire on its own fault and on no other, and clear when the fault ends.
 rule_files: [alerts.yaml]
 evaluation_interval: 1m
 tests:
-  # Chunks that cannot be read.
+  # Chunks have no readable copy.
   - interval: 1m
     input_series:
       - {series: 'ullage_metad_chunks{copies="lost",instance="a"}', values: '0x9 3x19 0x10'}
@@ -14,7 +14,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageDataLost", severity="critical"}', value: 1}
       - {expr: *firing, eval_time: 35m, exp_samples: []}
-  # Chunks on their last copy.
+  # Chunks have only one copy left.
   - interval: 1m
     input_series:
       - {series: 'ullage_metad_chunks{copies="last",instance="a"}', values: '0x9 3x29 0x10'}
@@ -25,7 +25,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageDataOnLastCopy", severity="critical"}', value: 1}
       - {expr: *firing, eval_time: 45m, exp_samples: []}
-  # Copies that are not made again.
+  # Under-replicated chunks are not repaired.
   - interval: 1m
     input_series:
       - {series: 'ullage_metad_oldest_short_chunk_seconds{instance="a"}', values: '0+60x120 0x10'}
@@ -36,7 +36,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageRepairStalled", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 125m, exp_samples: []}
-  # Damaged copies.
+  # A vendor finds damaged copies.
   - interval: 1m
     input_series:
       - {series: 'ullage_agent_damaged_copies_total{instance="a"}', values: '0x9 2x100'}
@@ -47,7 +47,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageCopiesDamaged", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 80m, exp_samples: []}
-  # A vendor that fails its audits, until an operator trusts it again.
+  # A vendor fails its audits, and an operator later trusts it again.
   - interval: 1m
     input_series:
       - {series: 'ullage_metad_vendor_distrusted{vendor="v1",instance="a"}', values: '0x9 1x19 0x10'}
@@ -59,7 +59,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageVendorDistrusted", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 35m, exp_samples: []}
-  # A vendor that has not erased what it signed for.
+  # A vendor serves a copy after signing its deletion receipt.
   - interval: 1m
     input_series:
       - {series: 'ullage_gateway_erased_copies_served_total{instance="a"}', values: '0x9 1x100'}
@@ -70,7 +70,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageErasedCopyServed", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 80m, exp_samples: []}
-  # Receipts that do not verify.
+  # Receipts fail verification.
   - interval: 1m
     input_series:
       - {series: 'ullage_gateway_receipts_refused_total{instance="a"}', values: '0x9 1x60'}
@@ -81,7 +81,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageReceiptsRefused", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 40m, exp_samples: []}
-  # A vendor that verifies nothing.
+  # A vendor does not complete its scrubs.
   - interval: 4m
     input_series:
       - {series: 'ullage_metad_scrub_age_seconds{vendor="v1",instance="a"}', values: '2588400+240x60 0x30'}
@@ -93,7 +93,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageScrubOld", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 5h, exp_samples: []}
-  # No backup is made for a while. A store that has never had one fires no alert.
+  # Backups stop temporarily. A store that has never been backed up fires no alert.
   - interval: 4m
     input_series:
       - {series: 'ullage_health_finding{code="backup_old",severity="warning",instance="a"}', values: '0x405 1x120 0x150'}
@@ -105,7 +105,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageBackupOld", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 40h, exp_samples: []}
-  # Nobody leads for a while.
+  # There is temporarily no leader.
   - interval: 15s
     input_series:
       - {series: 'ullage_metad_leads{instance="a"}', values: '1x19 0x19 1x20'}
@@ -117,7 +117,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageMetadataNoLeader", severity="critical"}', value: 1}
       - {expr: *firing, eval_time: 12m, exp_samples: []}
-  # All metadata nodes are gone.
+  # All metadata nodes are down.
   - interval: 15s
     input_series:
       - {series: 'ullage_metad_leads{instance="a"}', values: '1x19 stale _x19 1x20'}
@@ -131,7 +131,7 @@ tests:
           - {labels: '{alertname="UllageMetadataAbsent", severity="critical"}', value: 1}
           - {labels: '{alertname="UllageMetadataNoLeader", severity="critical"}', value: 1}
       - {expr: *firing, eval_time: 13m, exp_samples: []}
-  # The leader is left alone, and goes on believing that it leads.
+  # The leader loses its followers, but still reports that it is the leader.
   - interval: 15s
     input_series:
       - {series: 'ullage_metad_leads{instance="a"}', values: '1x60'}
@@ -146,7 +146,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageMetadataNoLeader", severity="critical"}', value: 1}
       - {expr: *firing, eval_time: 13m, exp_samples: []}
-  # One metadata node of three is away.
+  # One of three metadata nodes is offline.
   - interval: 1m
     input_series:
       - {series: 'ullage_metad_raft_spare_voters{instance="a"}', values: '1x9 0x29 1x10'}
@@ -159,14 +159,14 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageMetadataQuorumAtRisk", severity="critical"}', value: 1}
       - {expr: *firing, eval_time: 45m, exp_samples: []}
-  # A single metadata node has none to spare.
+  # A single-node metadata service has no spare voter, which fires no alert.
   - interval: 1m
     input_series:
       - {series: 'ullage_metad_raft_spare_voters{instance="a"}', values: '0x60'}
       - {series: 'ullage_metad_members{role="voter",instance="a"}', values: '1x60'}
     promql_expr_test:
       - {expr: *firing, eval_time: 45m, exp_samples: []}
-  # The metadata's disk is full.
+  # A metadata disk is full.
   - interval: 1m
     input_series:
       - {series: 'ullage_metad_disk_low{instance="a"}', values: '0x9 1x9 0x10'}
@@ -177,7 +177,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageMetadataDiskFull", severity="critical"}', value: 1}
       - {expr: *firing, eval_time: 25m, exp_samples: []}
-  # The metadata's disk fills up.
+  # A metadata disk is filling up.
   - interval: 4m
     input_series:
       - {series: 'ullage_metad_disk_free_bytes{instance="a"}', values: '40000-100x40 90000x60'}
@@ -191,7 +191,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageMetadataDiskFilling", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 3h, exp_samples: []}
-  # Slow syncs of the log.
+  # Raft log syncs are slow.
   - interval: 1m
     input_series:
       - {series: 'ullage_metad_raft_sync_seconds_bucket{instance="a",le="0.1"}', values: '0+100x90'}
@@ -204,7 +204,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageRaftSyncSlow", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 75m, exp_samples: []}
-  # Leaders change again and again.
+  # The leader changes repeatedly.
   - interval: 1m
     input_series:
       - {series: 'ullage_metad_raft_leader_changes_total{instance="a"}', values: '0x9 0+1x15 15x40'}
@@ -215,7 +215,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageRaftLeaderChanges", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 60m, exp_samples: []}
-  # Calls are turned away.
+  # The metadata service rejects calls because of overload.
   - interval: 1m
     input_series:
       - {series: 'ullage_metad_proposals_refused_total{instance="a"}', values: '0x60'}
@@ -227,7 +227,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageMetadataOverloaded", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 45m, exp_samples: []}
-  # One request in fifty fails.
+  # 2 % of requests fail.
   - interval: 1m
     input_series:
       - {series: 'ullage_gateway_requests_total{operation="GetObject",status="200"}', values: '0+98x500'}
@@ -239,14 +239,14 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageS3ErrorBudget", severity="critical"}', value: 1}
       - {expr: *firing, eval_time: 8h, exp_samples: []}
-  # One request in a thousand fails.
+  # 0.1 % of requests fail.
   - interval: 1m
     input_series:
       - {series: 'ullage_gateway_requests_total{operation="GetObject",status="200"}', values: '0+999x120'}
       - {series: 'ullage_gateway_requests_total{operation="GetObject",status="500"}', values: '0+1x120'}
     promql_expr_test:
       - {expr: *firing, eval_time: 2h, exp_samples: []}
-  # Clients are told to come again later.
+  # Requests return 503.
   - interval: 1m
     input_series:
       - {series: 'ullage_gateway_requests_total{operation="PutObject",status="200"}', values: '0+90x500'}
@@ -262,7 +262,7 @@ tests:
           - {labels: '{alertname="UllageS3ErrorBudget", severity="critical"}', value: 1}
           - {labels: '{alertname="UllageS3SlowDown", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 8h, exp_samples: []}
-  # A bucket is full.
+  # A bucket reaches its quota.
   - interval: 1m
     input_series:
       - {series: 'ullage_metad_buckets{quota="full",instance="a"}', values: '0x9 1x30 0x10'}
@@ -284,7 +284,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageAccountNearQuota", severity="info"}', value: 1}
       - {expr: *firing, eval_time: 45m, exp_samples: []}
-  # Room runs out.
+  # Free space runs out.
   - interval: 4m
     input_series:
       - {series: 'ullage_metad_room_bytes{vendor="v1",device_class="ssd",state="free",instance="a"}', values: '48-0.5x90 3x30 90x400'}
@@ -303,21 +303,21 @@ tests:
           - {labels: '{alertname="UllageRoomLow", severity="critical"}', value: 1}
           - {labels: '{alertname="UllageRoomLow", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 9h, exp_samples: []}
-  # An empty store that is filled.
+  # An empty store starts to fill.
   - interval: 4m
     input_series:
       - {series: 'ullage_metad_room_bytes{vendor="v1",device_class="ssd",state="free",instance="a"}', values: '100-1x45'}
       - {series: 'ullage_metad_capacity_bytes{vendor="v1",device_class="ssd",instance="a"}', values: '100x45'}
     promql_expr_test:
       - {expr: *firing, eval_time: 3h, exp_samples: []}
-  # Room that stays.
+  # Free space stays constant.
   - interval: 4m
     input_series:
       - {series: 'ullage_metad_room_bytes{vendor="v1",device_class="ssd",state="free",instance="a"}', values: '50x50'}
       - {series: 'ullage_metad_capacity_bytes{vendor="v1",device_class="ssd",instance="a"}', values: '100x50'}
     promql_expr_test:
       - {expr: *firing, eval_time: 3h, exp_samples: []}
-  # A silent vendor.
+  # A vendor is unresponsive.
   - interval: 1m
     input_series:
       - {series: 'ullage_metad_vendor_state{vendor="v1",state="dead",instance="a"}', values: '0x9 1x20 0x10'}
@@ -351,7 +351,7 @@ tests:
           - {labels: '{alertname="UllageHealthFinding", severity="warning"}', value: 1}
           - {labels: '{alertname="UllageRepairStalled", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 125m, exp_samples: []}
-  # Such a vendor hides neither another offline vendor nor other chunks that lack copies.
+  # Such a vendor does not mask another offline vendor or other under-replicated chunks.
   - interval: 1m
     input_series:
       - {series: 'ullage_metad_vendor_expected_back{vendor="v1",instance="a"}', values: '1x40'}
@@ -367,7 +367,7 @@ tests:
           - {labels: '{alertname="UllageHealthFinding", code="vendor_offline"}', value: 1}
           - {labels: '{alertname="UllageHealthFinding", code="data_under_replicated"}', value: 1}
       - {expr: *firing, eval_time: 35m, exp_samples: []}
-  # A device that is gone.
+  # A device is missing.
   - interval: 1m
     input_series:
       - {series: 'ullage_agent_device_state{device="1",state="gone",instance="a"}', values: '0x9 1x20 0x10'}
@@ -379,7 +379,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageDeviceFailed", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 35m, exp_samples: []}
-  # A certificate of the cluster is not renewed.
+  # A cluster certificate is not renewed.
   - interval: 4m
     input_series:
       - {series: 'ullage_agent_certificate_expiry_timestamp_seconds{use="cluster",instance="a"}', values: '262800x50 36000000x30'}
@@ -391,7 +391,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageCertificateExpiring", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 4h, exp_samples: []}
-  # A certificate of the cluster is about to end.
+  # A cluster certificate is about to expire.
   - interval: 4m
     input_series:
       - {series: 'ullage_metad_certificate_expiry_timestamp_seconds{use="cluster",instance="a"}', values: '90000x50 36000000x30'}
@@ -403,7 +403,7 @@ tests:
           - {labels: '{alertname="UllageCertificateExpiring", severity="critical"}', value: 1}
           - {labels: '{alertname="UllageCertificateExpiring", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 4h, exp_samples: []}
-  # A certificate of the S3 port is not renewed.
+  # The certificate of the S3 port is not renewed.
   - interval: 4m
     input_series:
       - {series: 'ullage_gateway_certificate_expiry_timestamp_seconds{use="s3",instance="a"}', values: '1213200x50 36000000x30'}
@@ -414,7 +414,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageCertificateExpiring", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 4h, exp_samples: []}
-  # A target that does not answer.
+  # A scrape target does not respond.
   - interval: 1m
     input_series:
       - {series: 'up{job="ullage-metad",instance="a"}', values: '1x9 0x20 1x10'}
@@ -426,7 +426,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageTargetDown", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 35m, exp_samples: []}
-  # An error in the log.
+  # A service logs an error.
   - interval: 1m
     input_series:
       - {series: 'ullage_agent_log_errors_total{instance="a"}', values: '0x9 1x40'}
@@ -438,7 +438,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageErrorLogged", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 30m, exp_samples: []}
-  # An upgrade that stands still.
+  # A rolling upgrade stalls.
   - interval: 4m
     input_series:
       - {series: 'ullage_metad_build_info{version="0.2.0",instance="a"}', values: '1x59 stale'}
@@ -453,7 +453,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageVersionsMixed", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 5h, exp_samples: []}
-  # A webhook is away until its queue is full. Every gateway tells of it.
+  # A webhook is offline until its queue is full. Every gateway reports it.
   - interval: 1m
     input_series:
       - {series: 'ullage_gateway_outbox_failing_targets{kind="notification",instance="a"}', values: '0x9 1x39 0x10'}
@@ -471,7 +471,7 @@ tests:
           - {labels: '{alertname="UllageDeliveriesStuck", severity="critical"}', value: 1}
           - {labels: '{alertname="UllageDeliveriesStuck", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 55m, exp_samples: []}
-  # A destination refuses a replica.
+  # A replication destination rejects a version.
   - interval: 1m
     input_series:
       - {series: 'ullage_gateway_outbox_deliveries_total{kind="replication",outcome="failed",instance="a"}', values: '0x9 1x80'}
@@ -483,7 +483,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageReplicasFailed", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 80m, exp_samples: []}
-  # Lifecycle rules do not get through their work. Chunks that copies share may wait for ever.
+  # Lifecycle rules have a backlog. Pending transitions fire no alert, because chunks shared by object copies may wait indefinitely.
   - interval: 4m
     input_series:
       - {series: 'ullage_metad_lifecycle_backlog{of="due",instance="a"}', values: '10000x194 0x20'}
@@ -495,7 +495,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageLifecycleBehind", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 13h30m, exp_samples: []}
-  # The leader's clock jumps a day ahead, and is set right.
+  # The leader's clock jumps forward by a day, and is then corrected.
   - interval: 1m
     input_series:
       - {series: 'ullage_metad_lifecycle_clock_behind_seconds{instance="a"}', values: '0x9 82800-540x19 0x10'}
@@ -506,7 +506,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageLifecycleClockBehind", severity="critical"}', value: 1}
       - {expr: *firing, eval_time: 35m, exp_samples: []}
-  # Findings without an alert of their own, including an unknown code. The leader changes meanwhile. Advice fires nothing.
+  # Findings without a dedicated alert, including an unknown code, across a leader change. Info findings fire no alert.
   - interval: 1m
     input_series:
       - {series: 'ullage_health_finding{code="class_unwritable",severity="critical",instance="a"}', values: '0x9 1x5 stale'}
@@ -525,7 +525,7 @@ tests:
           - {labels: '{alertname="UllageHealthFinding", code="class_unwritable", severity="critical"}', value: 1}
           - {labels: '{alertname="UllageHealthFinding", code="of_a_later_release", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 35m, exp_samples: []}
-  # A finding and the series that names the vendor fire one alert, with that name.
+  # A finding and the per-vendor series together fire one alert, which names the vendor.
   - interval: 1m
     input_series:
       - {series: 'ullage_health_finding{code="vendor_lost",severity="warning",instance="a"}', values: '0x11 1x17 0x10'}
@@ -536,7 +536,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageVendorDead", vendor="v1"}', value: 1}
       - {expr: *firing, eval_time: 35m, exp_samples: []}
-  # One metadata node of five is cut off. It reports that it has no leader, but the others have one.
+  # One of five metadata nodes is partitioned. It reports that it has no leader, but the others have one.
   - interval: 1m
     input_series:
       - {series: 'ullage_health_finding{code="metadata_no_quorum",severity="critical",instance="b"}', values: '0x9 1x19 0x10'}
@@ -562,7 +562,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageMetadataNoLeader", severity="critical"}', value: 1}
       - {expr: *firing, eval_time: 35m, exp_samples: []}
-  # The only gateway of one of two clusters stops. The job has a name that does not mention Ullage.
+  # The only gateway of one of two clusters stops. The job name does not mention Ullage.
   - interval: 1m
     input_series:
       - {series: 'ullage_gateway_build_info{cluster="one",job="kubernetes-pods",instance="g"}', values: '1x9 stale _x19 1x10'}
@@ -581,7 +581,7 @@ tests:
           - {labels: '{alertname="UllageGatewayAbsent", cluster="one"}', value: 1}
           - {labels: '{alertname="UllageTargetDown", cluster="one", instance="g"}', value: 1}
       - {expr: *firing, eval_time: 35m, exp_samples: []}
-  # All Pods of one of two clusters disappear, and their targets with them.
+  # All Pods of one of two clusters disappear, together with their scrape targets.
   - interval: 1m
     input_series:
       - {series: 'ullage_metad_build_info{namespace="one",job="kubernetes-pods",instance="metad"}', values: '1x9 stale _x19 1x10'}

@@ -1,10 +1,10 @@
-# Alert rules of Ullage for Prometheus. README.md beside this file says how to have them loaded; each alert has its page in
-# docs/runbooks. Labels `cluster` and `namespace` tell stores apart where scrapes set them.
-# critical wakes somebody, warning is for working hours, info is good to know.
+# Prometheus alert rules for Ullage. README.md in this directory explains how to load them, and each alert has a runbook in
+# docs/runbooks. If the scrape configuration sets the labels `cluster` and `namespace`, they distinguish several stores.
+# Severities: critical should page the on-call engineer, warning can wait for working hours, and info is informational.
 #
-# The metadata leader evaluates health and exports `ullage_health_finding` (docs/operating/health.md). That metric does not name machines,
-# and a leader of an earlier release does not export it. So a rule of the form `SERIES or on (cluster, namespace) FINDING` prefers
-# the series that has the labels or the count, and otherwise fires on the finding.
+# The metadata leader evaluates health and exports `ullage_health_finding` (docs/operating/health.md). That metric does not
+# identify machines, and a leader that runs an earlier release does not export it. Several rules therefore have the form
+# `SERIES or on (cluster, namespace) FINDING`: they prefer the series, which has the labels or the count, and fall back to the finding.
 groups:
   - name: ullage-shares
     rules:
@@ -41,7 +41,7 @@ groups:
           )
   - name: ullage-health
     rules:
-      # Present while every chunk that lacks a copy waits for a vendor within its `--lost-after` time.
+      # Present while every under-replicated chunk is waiting for a vendor that is within its `--lost-after` time.
       - record: ullage:repair_postponed
         expr: |
           (max by (cluster, namespace) (ullage_metad_postponed_chunks) > 0)
@@ -49,7 +49,7 @@ groups:
           sum by (cluster, namespace) (
             max by (cluster, namespace, copies) (ullage_metad_chunks{copies=~"degraded|last|lost"})
           )
-      # Every code that has no alert of its own, including the codes of later releases.
+      # Covers every code without a dedicated alert, including codes that later releases add.
       - alert: UllageHealthFinding
         expr: |
           max by (cluster, namespace, code) (ullage_health_finding{
@@ -59,8 +59,8 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "The store reports {{ $labels.code }}"
-          description: "`ullage admin status` shows the cause, the machine and the next step."
+          summary: "The store reports the health finding {{ $labels.code }}"
+          description: "Run `ullage admin status` to see the cause, the affected machine and the next step."
           runbook_url: https://docs.example.org/ullage/runbooks/HealthFinding.md
       - alert: UllageHealthFinding
         expr: |
@@ -83,8 +83,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The store reports {{ $labels.code }}"
-          description: "`ullage admin status` shows the cause, the machine and the next step."
+          summary: "The store reports the health finding {{ $labels.code }}"
+          description: "Run `ullage admin status` to see the cause, the affected machine and the next step."
           runbook_url: https://docs.example.org/ullage/runbooks/HealthFinding.md
   - name: ullage-data
     rules:
@@ -96,8 +96,8 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Chunks have no readable copy left"
-          description: "No copy of them can be read now: what they belong to answers errors until a vendor is back."
+          summary: "Chunks have no readable copy"
+          description: "Reads of the affected objects fail until a vendor with a copy is back online."
           runbook_url: https://docs.example.org/ullage/runbooks/DataLost.md
       - alert: UllageDataOnLastCopy
         expr: |
@@ -107,8 +107,8 @@ groups:
         for: 15m
         labels: {severity: critical}
         annotations:
-          summary: "Chunks are down to their last copy"
-          description: "They should have more, and are lost if the vendor that has it is."
+          summary: "Chunks have only one copy left"
+          description: "These chunks are under-replicated, and will be lost if the vendor with the last copy fails."
           runbook_url: https://docs.example.org/ullage/runbooks/DataOnLastCopy.md
       - alert: UllageRepairStalled
         expr: |
@@ -118,8 +118,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "A chunk has lacked a copy for {{ $value | humanizeDuration }}"
-          description: "Missing copies are not made again, or very slowly."
+          summary: "A chunk has been under-replicated for {{ $value | humanizeDuration }}"
+          description: "Repair is blocked or very slow. Run `ullage admin status` to see why."
           runbook_url: https://docs.example.org/ullage/runbooks/RepairStalled.md
       - alert: UllageCopiesDamaged
         expr: |
@@ -130,7 +130,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ or $labels.instance "A vendor" }} has found damaged copies'
-          description: "They are made again from others; the device that had them should be looked at."
+          description: "The damaged copies are re-replicated from intact ones. Check the disk that stored them."
           runbook_url: https://docs.example.org/ullage/runbooks/CopiesDamaged.md
       - alert: UllageVendorDistrusted
         expr: |
@@ -140,8 +140,8 @@ groups:
         for: 0m
         labels: {severity: warning}
         annotations:
-          summary: '{{ or $labels.vendor "A vendor" }} has failed its audits'
-          description: "It could not show, again and again, that it has what it is to have. Its copies are made again elsewhere, unless a class could not be kept without it."
+          summary: '{{ or $labels.vendor "A vendor" }} has failed repeated storage audits'
+          description: "The vendor could not prove that it stores its copies. They are being moved to other vendors, unless a storage class cannot be satisfied without it."
           runbook_url: https://docs.example.org/ullage/runbooks/VendorDistrusted.md
       - alert: UllageErasedCopyServed
         expr: |
@@ -149,8 +149,8 @@ groups:
         for: 0m
         labels: {severity: warning}
         annotations:
-          summary: "A vendor still has copies that it has signed as erased"
-          description: "Somebody took an object back, and a vendor's receipt for it is not true."
+          summary: "A vendor served a copy after signing its deletion receipt"
+          description: "A user checked out an object, but a vendor still has a copy that it confirmed as deleted. The gateway's log names the vendor."
           runbook_url: https://docs.example.org/ullage/runbooks/ErasedCopyServed.md
       - alert: UllageReceiptsRefused
         expr: |
@@ -158,8 +158,8 @@ groups:
         for: 0m
         labels: {severity: warning}
         annotations:
-          summary: "Gateways refuse receipts of a vendor"
-          description: "A vendor confirms what it was not sent: it is broken, or it lies."
+          summary: "Gateways are rejecting invalid receipts from a vendor"
+          description: "A receipt has an invalid signature or does not match the chunk that was sent. The vendor is faulty or dishonest."
           runbook_url: https://docs.example.org/ullage/runbooks/ReceiptsRefused.md
       - alert: UllageScrubOld
         expr: |
@@ -167,8 +167,8 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.vendor }} last verified all its copies {{ $value | humanizeDuration }} ago"
-          description: "Bytes that rot are found late."
+          summary: "{{ $labels.vendor }} last completed a scrub {{ $value | humanizeDuration }} ago"
+          description: "Without regular scrubs, bit rot is detected late."
           runbook_url: https://docs.example.org/ullage/runbooks/ScrubOld.md
       - alert: UllageBackupOld
         expr: |
@@ -176,12 +176,12 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The last backup of the metadata is more than a day old"
-          description: "If all metadata nodes were lost, everything stored since would be."
+          summary: "The last metadata backup is more than a day old"
+          description: "If all metadata nodes were lost, everything stored since that backup would be lost too."
           runbook_url: https://docs.example.org/ullage/runbooks/BackupOld.md
   - name: ullage-metadata
     rules:
-      # A single node that is cut off also reports metadata_no_quorum, so the finding counts only while no other node leads.
+      # A single node that is cut off also reports metadata_no_quorum, so the finding counts only if no other node is the leader.
       - alert: UllageMetadataNoLeader
         expr: |
           max by (cluster, namespace) (ullage_metad_leads) < 1
@@ -210,8 +210,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No metadata node leads"
-          description: "Nothing can be written, and little read."
+          summary: "The metadata service has no leader"
+          description: "All writes and most reads fail."
           runbook_url: https://docs.example.org/ullage/runbooks/MetadataNoLeader.md
       - alert: UllageMetadataQuorumAtRisk
         expr: |
@@ -230,8 +230,8 @@ groups:
         for: 15m
         labels: {severity: critical}
         annotations:
-          summary: "The loss of one more metadata node stops the store"
-          description: "As many metadata nodes are away as may be."
+          summary: "One more metadata node failure will lose the quorum"
+          description: "The store will stop serving requests if another voter fails."
           runbook_url: https://docs.example.org/ullage/runbooks/MetadataQuorumAtRisk.md
       - alert: UllageMetadataDiskFull
         expr: |
@@ -242,7 +242,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The disk of {{ with $labels.instance }}metadata node {{ . }}{{ else }}a metadata node{{ end }} is full'
-          description: "While that node leads, commands that add data are rejected; deletes still work."
+          description: "While that node is the leader, commands that add data are rejected. Deletes still work."
           runbook_url: https://docs.example.org/ullage/runbooks/MetadataDiskFull.md
       - alert: UllageMetadataDiskFilling
         expr: |
@@ -252,8 +252,8 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The disk of metadata node {{ $labels.instance }} is full within four days"
-          description: "As it went in the last six hours."
+          summary: "The disk of metadata node {{ $labels.instance }} will be full within four days"
+          description: "The prediction is based on the growth of the last six hours."
           runbook_url: https://docs.example.org/ullage/runbooks/MetadataDiskFilling.md
       - alert: UllageRaftSyncSlow
         expr: |
@@ -261,8 +261,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of metadata node {{ $labels.instance }} is slow: one sync in a hundred takes {{ $value | humanizeDuration }}"
-          description: "Every write waits for it; at half a second, elections begin."
+          summary: "The disk of metadata node {{ $labels.instance }} is slow: p99 sync latency is {{ $value | humanizeDuration }}"
+          description: "Every write waits for the Raft log to be synced. Syncs of half a second cause leader elections."
           runbook_url: https://docs.example.org/ullage/runbooks/RaftSyncSlow.md
       - alert: UllageRaftLeaderChanges
         expr: |
@@ -270,8 +270,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The leadership of the metadata nodes changes often"
-          description: "Each change holds up writes for a moment."
+          summary: "The metadata leader changes frequently"
+          description: "Each leader change briefly delays writes."
           runbook_url: https://docs.example.org/ullage/runbooks/RaftLeaderChanges.md
       - alert: UllageMetadataOverloaded
         expr: |
@@ -281,8 +281,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Metadata nodes turn calls away"
-          description: "More is asked of them than they can do; clients are told to slow down."
+          summary: "The metadata service is overloaded"
+          description: "Metadata nodes are rejecting calls, and S3 clients receive 503 SlowDown."
           runbook_url: https://docs.example.org/ullage/runbooks/MetadataOverloaded.md
   - name: ullage-s3
     rules:
@@ -298,8 +298,8 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of S3 requests fail"
-          description: "At this rate, the errors that 99.9 % a month allows are used up in days."
+          summary: "{{ $value | humanizePercentage }} of S3 requests are failing"
+          description: "At this rate, the monthly error budget for 99.9 % availability will be exhausted within days."
           runbook_url: https://docs.example.org/ullage/runbooks/S3ErrorBudget.md
       - alert: UllageS3SlowDown
         expr: |
@@ -310,8 +310,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of S3 requests are told to come again later"
-          description: "Something is too small or away; the refusals say what."
+          summary: "{{ $value | humanizePercentage }} of S3 requests return 503"
+          description: "A component is overloaded or offline. The label `reason` of ullage_gateway_refusals_total shows which one."
           runbook_url: https://docs.example.org/ullage/runbooks/S3SlowDown.md
       - alert: UllageQuotaFull
         expr: |
@@ -319,8 +319,8 @@ groups:
         for: 15m
         labels: {severity: info}
         annotations:
-          summary: "{{ $value }} buckets have used up their quotas"
-          description: "Writes to them are refused."
+          summary: "{{ $value }} buckets have reached their quotas"
+          description: "Writes to these buckets are rejected."
           runbook_url: https://docs.example.org/ullage/runbooks/QuotaFull.md
       - alert: UllageAccountNearQuota
         expr: |
@@ -328,7 +328,7 @@ groups:
         for: 15m
         labels: {severity: info}
         annotations:
-          summary: "{{ $value }} accounts have used 90 % of their quotas or more"
+          summary: "{{ $value }} accounts use 90 % or more of their quotas"
           description: "Writes that would exceed a quota are rejected."
           runbook_url: https://docs.example.org/ullage/runbooks/AccountNearQuota.md
   - name: ullage-bucket-rules
@@ -341,8 +341,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: 'Deliveries to targets of {{ or $labels.kind "notifications or replication" }} fail'
-          description: "It waits in their queues, and is tried again."
+          summary: 'Deliveries to {{ or $labels.kind "notification or replication" }} targets are failing'
+          description: "The entries remain queued and are being retried."
           runbook_url: https://docs.example.org/ullage/runbooks/DeliveriesStuck.md
       - alert: UllageDeliveriesStuck
         expr: |
@@ -350,8 +350,8 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The queues of {{ $value }} targets of {{ $labels.kind }} are full"
-          description: "Changes that would make an event are refused; new versions are not replicated."
+          summary: "The queues of {{ $value }} {{ $labels.kind }} targets are full"
+          description: "Changes that would generate an event are rejected, and new versions are not replicated."
           runbook_url: https://docs.example.org/ullage/runbooks/DeliveriesStuck.md
       - alert: UllageReplicasFailed
         expr: |
@@ -359,8 +359,8 @@ groups:
         for: 0m
         labels: {severity: warning}
         annotations:
-          summary: "Replicas were given up"
-          description: "Their destination lacks these versions until a resync."
+          summary: "Bucket replication of object versions has failed permanently"
+          description: "The destination lacks these versions until you resync the bucket."
           runbook_url: https://docs.example.org/ullage/runbooks/ReplicasFailed.md
       - alert: UllageLifecycleBehind
         expr: |
@@ -369,7 +369,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Lifecycle rules have had a backlog ({{ $labels.of }}) for 12 hours"
-          description: "Objects expire and change their class late."
+          description: "Objects expire and transition to other storage classes late."
           runbook_url: https://docs.example.org/ullage/runbooks/LifecycleBehind.md
       - alert: UllageLifecycleClockBehind
         expr: |
@@ -378,7 +378,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The leader's clock is {{ $value | humanizeDuration }} ahead of lifecycle rules"
-          description: "They are catching up. If that clock is wrong, objects expire early."
+          description: "Lifecycle rules are catching up. If the leader's clock is wrong, objects expire early."
           runbook_url: https://docs.example.org/ullage/runbooks/LifecycleClockBehind.md
   - name: ullage-vendors
     rules:
@@ -390,8 +390,8 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "Little room is left"
-          description: "Less than 15 % is free, or less than half and nothing within five days."
+          summary: "Free space is low"
+          description: "Less than 15 % of the capacity is free, or less than half is free and it is predicted to run out within five days."
           runbook_url: https://docs.example.org/ullage/runbooks/RoomLow.md
       - alert: UllageRoomLow
         expr: |
@@ -399,8 +399,8 @@ groups:
         for: 30m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the room is left"
-          description: "Writes are about to be refused, and lost copies cannot be made again."
+          summary: "Only {{ $value | humanizePercentage }} of the capacity is free"
+          description: "Writes will soon be rejected, and lost copies cannot be re-replicated."
           runbook_url: https://docs.example.org/ullage/runbooks/RoomLow.md
       - alert: UllageVendorDead
         expr: |
@@ -415,7 +415,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ with $labels.vendor }}Vendor {{ . }}{{ else }}A vendor{{ end }} is unresponsive'
-          description: "After ten minutes its copies are made again elsewhere."
+          description: "After ten minutes, the vendor is declared lost and its chunks are re-replicated."
           runbook_url: https://docs.example.org/ullage/runbooks/VendorDead.md
       - alert: UllageDeviceFailed
         expr: |
@@ -426,7 +426,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ if $labels.device }}Device {{ $labels.device }} of {{ $labels.instance }} is {{ $labels.state }}{{ else }}A device has failed{{ end }}"
-          description: "Nothing is stored on it; if it is gone, its copies are made again elsewhere."
+          description: "The device accepts no new data. If its state is gone, its copies are re-replicated elsewhere."
           runbook_url: https://docs.example.org/ullage/runbooks/DeviceFailed.md
   - name: ullage-services
     rules:
@@ -442,7 +442,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The certificate ({{ $labels.use }}) of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+          summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "It should have been renewed by now."
           runbook_url: https://docs.example.org/ullage/runbooks/CertificateExpiring.md
       - alert: UllageCertificateExpiring
@@ -455,8 +455,8 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The certificate ({{ $labels.use }}) of {{ $labels.instance }} ends within a day"
-          description: "After that, others refuse to speak with it."
+          summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} expires within a day"
+          description: "After it expires, other services or S3 clients refuse to connect."
           runbook_url: https://docs.example.org/ullage/runbooks/CertificateExpiring.md
       - alert: UllageGatewayAbsent
         expr: |
@@ -471,7 +471,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No gateway is running"
-          description: "No S3 request is served."
+          description: "All S3 requests fail."
           runbook_url: https://docs.example.org/ullage/runbooks/GatewayAbsent.md
       - alert: UllageMetadataAbsent
         expr: |
@@ -485,10 +485,10 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "No metadata node responds to Prometheus"
+          summary: "Prometheus cannot scrape any metadata node"
           description: "The store is probably down, and its health findings are unavailable."
           runbook_url: https://docs.example.org/ullage/runbooks/MetadataAbsent.md
-      # The targets that have exported Ullage's metrics, whatever their job is called. They are remembered while they are down.
+      # Targets that have exported Ullage's metrics, regardless of the job name. The series persists while a target is down.
       - record: ullage:target
         expr: |
           group by (cluster, namespace, job, instance, pod) (
@@ -496,7 +496,7 @@ groups:
           )
           or
           (last_over_time(ullage:target[1d]) and on (cluster, namespace, job, instance, pod) up == 0)
-      # The job's name identifies targets that have never responded.
+      # Targets that have never responded are identified by their job name.
       - alert: UllageTargetDown
         expr: |
           (up == 0 and on (cluster, namespace, job, instance, pod) ullage:target)
@@ -505,8 +505,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer Prometheus"
-          description: "It is down, or cannot be reached from there."
+          summary: "Prometheus cannot scrape {{ $labels.instance }}"
+          description: "The service is down, or is unreachable from Prometheus."
           runbook_url: https://docs.example.org/ullage/runbooks/TargetDown.md
       - alert: UllageErrorLogged
         expr: |
@@ -518,7 +518,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has logged an error"
-          description: "A line of level ERROR means that a person must look."
+          description: "Messages at level ERROR need an operator's attention. Read the service's log."
           runbook_url: https://docs.example.org/ullage/runbooks/ErrorLogged.md
       - alert: UllageVersionsMixed
         expr: |
@@ -530,6 +530,6 @@ groups:
         for: 2h
         labels: {severity: warning}
         annotations:
-          summary: "Services of {{ $value }} releases run side by side"
-          description: "An upgrade stands still."
+          summary: "Services are running {{ $value }} different releases"
+          description: "A rolling upgrade appears to have stalled."
           runbook_url: https://docs.example.org/ullage/runbooks/VersionsMixed.md

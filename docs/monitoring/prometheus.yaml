@@ -1,5 +1,5 @@
-# A Prometheus that watches the cluster of docs/examples/cluster on one machine. Put your own addresses in. Jobs can have
-# any name; with ullage in it, the alert TargetDown also fires for a target that has never responded.
+# Example Prometheus configuration for the single-machine cluster in docs/examples/cluster. Replace the addresses with your own.
+# Jobs can have any name. If the name contains "ullage", UllageTargetDown also fires for a target that has never responded.
 global:
   scrape_interval: 30s
   evaluation_interval: 30s
@@ -15,7 +15,7 @@ scrape_configs:
   - job_name: ullage-agent
     static_configs:
       - targets: ["127.0.0.1:9321"]
-  # What each bucket holds, for gateways with the setting metrics_buckets. All show the same: one is enough.
+  # Per-bucket usage; requires the gateway setting metrics_buckets. All gateways report the same values, so scrape only one.
   # - job_name: ullage-buckets
   #   metrics_path: /metrics/buckets
   #   scrape_interval: 5m

@@ -1,5 +1,8 @@
-"""Holds dashboards against Grafana's own model of them: check_dashboards.py FILE... A field that the model does not know, or
-that has another type there, is gone when the model has read and written it."""
+"""Validates dashboards against Grafana's dashboard model. Usage: check_dashboards.py FILE...
+
+Each dashboard is parsed into the model and serialized again. A field that is unknown or has the wrong type does not survive
+this round trip.
+"""
 
 import json
 import sys
@@ -11,34 +14,34 @@ from grafana_foundation_sdk.cog.encoder import JSONEncoder
 from grafana_foundation_sdk.cog.plugins import register_default_plugins
 from grafana_foundation_sdk.models.dashboard import Dashboard
 
-# Fields that Grafana writes itself, and its model lacks: of the Prometheus data source's annotations, and of variables.
-BESIDE_THE_MODEL = {"step", "titleFormat", "definition"}
+# Fields of Prometheus annotations and of variables that Grafana writes, but that its model does not include.
+UNMODELLED_FIELDS = {"step", "titleFormat", "definition"}
 
 
-def lost(before: Any, after: Any, place: str) -> Iterator[str]:
-    """Where `after` lacks something of `before`, or has something else."""
+def differences(before: Any, after: Any, path: str) -> Iterator[str]:
+    """Yields a message for each value of `before` that is missing or different in `after`."""
     if isinstance(before, dict) and isinstance(after, dict):
         for name, value in before.items():
             if name in after:
-                yield from lost(value, after[name], f"{place}.{name}")
-            elif name not in BESIDE_THE_MODEL:
-                yield f"{place}.{name} is no field of Grafana's"
+                yield from differences(value, after[name], f"{path}.{name}")
+            elif name not in UNMODELLED_FIELDS:
+                yield f"{path}.{name} is not a field of Grafana's dashboard model"
     elif isinstance(before, list) and isinstance(after, list) and len(before) == len(after):
-        for index, (one, other) in enumerate(zip(before, after, strict=True)):
-            yield from lost(one, other, f"{place}[{index}]")
+        for index, (original, result) in enumerate(zip(before, after, strict=True)):
+            yield from differences(original, result, f"{path}[{index}]")
     elif before != after:
-        yield f"{place} is {before!r}, and Grafana makes {after!r} of it"
+        yield f"{path} is {before!r}, but Grafana reads it as {after!r}"
 
 
 def main() -> None:
     register_default_plugins()
-    wrong = []
+    problems = []
     for file in map(Path, sys.argv[1:]):
         dashboard = json.loads(file.read_text(encoding="utf-8"))
-        read = json.loads(JSONEncoder().encode(Dashboard.from_json(dashboard)))
-        wrong += [f"{file.name}: {complaint}" for complaint in lost(dashboard, read, "")]
-    if wrong:
-        sys.exit("\n".join(wrong))
+        round_tripped = json.loads(JSONEncoder().encode(Dashboard.from_json(dashboard)))
+        problems += [f"{file.name}: {difference}" for difference in differences(dashboard, round_tripped, "")]
+    if problems:
+        sys.exit("\n".join(problems))
 
 
 if __name__ == "__main__":
