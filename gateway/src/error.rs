@@ -83,6 +83,8 @@ pub enum Error {
 
 impl From<Rejection> for Error {
     fn from(rejection: Rejection) -> Self {
+        // Rendered here, so that the rest of the gateway treats the rejections of all format levels alike.
+        let rejection = rejection.rendered();
         match rejection {
             Rejection::StaleSettings => Self::StaleSettings,
             Rejection::SessionGone => Self::SessionLost,

@@ -149,6 +149,7 @@ fn from_rejection(rejection: &Rejection) -> S3Error {
         Rejection::Limit(problem) => problem.into(),
         Rejection::Lock(problem) => problem.into(),
         Rejection::Edit(problem) => problem.into(),
+        Rejection::Reason(reason) => from_rejection(&reason.render()),
         Rejection::StaleSettings => s3_error(Error::StaleSettings),
         Rejection::Cluster(_)
         | Rejection::Invalid(_)

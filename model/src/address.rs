@@ -14,7 +14,7 @@ pub fn parse_tls(address: &str) -> Result<&str, String> {
     match split_scheme(address) {
         ("" | "https", address) => Ok(address),
         ("http", _) => Err(format!(
-            "{address} asks for plain HTTP, but services reach each other under TLS only: leave http:// away"
+            "{address} specifies plain HTTP, but services connect to each other only over TLS. Remove http://"
         )),
         _ => Err(unknown_scheme_error(address)),
     }
@@ -28,7 +28,8 @@ pub fn parse_plain(address: &str) -> Result<&str, String> {
     match split_scheme(address) {
         ("" | "http", address) => Ok(address),
         ("https", _) => Err(format!(
-            "{address} asks for TLS, but plain HTTP is served there: leave https:// away, and put a TLS proxy in front"
+            "{address} specifies TLS, but this endpoint serves only plain HTTP. Remove https://, and put \
+             a TLS proxy in front of it"
         )),
         _ => Err(unknown_scheme_error(address)),
     }
@@ -64,7 +65,7 @@ fn split_scheme(address: &str) -> (&'static str, &str) {
 }
 
 fn unknown_scheme_error(address: &str) -> String {
-    format!("{address} has a scheme that is not known here: give HOST:PORT")
+    format!("{address} has an unsupported scheme. Use HOST:PORT")
 }
 
 /// Returns whether two HOST:PORT strings are the same address, ignoring case, a trailing dot in the host

@@ -45,10 +45,10 @@ pub trait Versioned: Serialize + DeserializeOwned {
 /// The bytes are not a valid encoding of the expected type and version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    #[error("cannot decode {0}: no bytes")]
+    #[error("cannot decode {0}: the input is empty")]
     Empty(&'static str),
     /// This build does not support the layout in the leading byte.
-    #[error("cannot decode {name}: layout {found}, this build knows {known}")]
+    #[error("cannot decode {name}: it has layout version {found}, but this build supports {known}")]
     Version {
         name: &'static str,
         found: u8,
@@ -146,7 +146,7 @@ pub fn decode<T: Versioned>(bytes: &[u8]) -> Result<T, DecodeError> {
         Ok((value, [])) => Ok(value),
         Ok((_, tail)) => Err(DecodeError::Layout {
             name: T::NAME,
-            reason: format!("{} bytes are left over", tail.len()),
+            reason: format!("{} trailing bytes", tail.len()),
         }),
         Err(error) => Err(DecodeError::Layout {
             name: T::NAME,

@@ -33,7 +33,7 @@ pub use session::SessionCommand;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(
     clippy::large_enum_variant,
-    reason = "nearly all commands are those of sessions, the largest"
+    reason = "nearly all commands are session commands, which are the largest variant"
 )]
 pub enum Command {
     /// The first command of a cluster. Rejected if the cluster is already initialised.

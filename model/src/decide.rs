@@ -48,7 +48,7 @@ pub fn decide(rows: &dyn Read, at: LogPosition, command: &Command) -> Result<Dec
         }
         Err(TransitionError::Rejected(rejection)) => Ok(Decision {
             changes: Vec::new(),
-            reply: Reply::Refused(rejection),
+            reply: Reply::Refused(rejection.at_level(level)),
         }),
         Err(TransitionError::Store(error)) => Err(error),
     }

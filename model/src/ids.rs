@@ -24,7 +24,7 @@ impl Epoch {
     /// Panics if `counter` has reached 2^48, which means that the epoch has run out of ids.
     #[must_use]
     pub fn id(self, counter: u64) -> u64 {
-        assert!(counter < 1 << COUNTER_BITS, "the ids of one epoch are used up");
+        assert!(counter < 1 << COUNTER_BITS, "all ids of this epoch are used");
         (u64::from(self.0) << COUNTER_BITS) | counter
     }
 

@@ -241,11 +241,11 @@ const _: () = assert!(INLINE_BYTES_DEFAULT <= INLINE_BYTES_MAX);
 const _: () = assert!(
     QUERIES_PER_BATCH as u64 * INLINE_BYTES_MAX <= 16 * 1024 * 1024
         && QUERIES_PER_BATCH * 2 * BUCKET_DOCUMENT_BYTES_MAX <= 32 * 1024 * 1024,
-    "answers that travel together are held in memory, be they objects or buckets with the documents they are judged by"
+    "the responses of one batch are held in memory, including inline objects and bucket documents"
 );
 const _: () = assert!(
     CHUNK_BYTES_MAX * 2 <= SEGMENT_BYTES,
-    "a whole chunk must fit a segment"
+    "a whole chunk must fit in a segment"
 );
 const _: () = assert!(INLINE_BYTES_MAX * 2 < COMMAND_BYTES_MAX as u64);
 const _: () = assert!(BUCKET_DOCUMENT_BYTES_MAX * 2 < COMMAND_BYTES_MAX);
@@ -255,21 +255,22 @@ const _: () = assert!(PARTS_PER_UPLOAD as usize * 4 == EXTENTS_PER_VERSION);
 const _: () = assert!(PART_BYTES_MAX.div_ceil(PART_BYTES_MIN) + 1 == EXTENTS_PER_PART as u64);
 const _: () = assert!(
     EXTENTS_PER_PART * 3 + 16 <= ROWS_PER_COMMAND,
-    "a part is copied over one as long, whose blobs are released"
+    "a copied part may replace a part of the same length, whose blobs become garbage"
 );
 const _: () = assert!(
     CHUNKS_PER_SLICE * (COPIES_MAX as usize * 2 + 3) + EXTENTS_PER_PART * 2 + 16 <= ROWS_PER_COMMAND,
-    "a part is sent over one that was copied, whose blobs are released"
+    "an uploaded part may replace a copied part, whose blobs become garbage"
 );
 const _: () = assert!((EXTENTS_PER_PAGE + EXTENTS_PER_PART) * 2 + EXTENTS_PER_PAGE <= ROWS_PER_COMMAND);
 const _: () = assert!(
     LIST_PAGE_KEYS_MAX < LIST_SCAN_ROWS_MAX,
-    "a page is always within the bound: each row looked at gives a key or a common prefix"
+    "a page must fit in the scan limit: each scanned row yields a key or a common prefix"
 );
 const _: () = assert!(CHUNKS_PER_GC_STEP * (COPIES_MAX as usize + 3) <= ROWS_PER_COMMAND);
 const _: () = assert!(
     CHUNKS_PER_SCAN_STEP * (COPIES_MAX as usize * 2 + 5) + 16 <= ROWS_PER_COMMAND,
-    "a chunk's row, event and place in the queue, and for each copy an erase order, or an index row and a room"
+    "each chunk changes its row, event and queue entry, and each copy a deletion order, or an index row \
+     and a space row"
 );
 const _: () = assert!(OUTCOMES_PER_RENEWAL < ROWS_PER_COMMAND);
 const _: () = assert!(
@@ -280,7 +281,7 @@ const _: () = assert!((DEVICE_BYTES_MAX as u128) * (DEVICES_PER_VENDOR as u128) 
 const _: () = assert!(COPIES_PER_BATCH * 5 <= ROWS_PER_COMMAND);
 const _: () = assert!(
     CHECKOUT_COPIES_PER_BATCH * 9 + 16 <= ROWS_PER_COMMAND && COPIES_PER_BATCH * 7 + 16 <= ROWS_PER_COMMAND,
-    "each copy may be the last of an object that its user took back"
+    "each copy may be the last one of an object that was checked out"
 );
 const _: () = assert!(EXTENTS_PER_PAGE * 6 + PARTS_ROWS_PER_GC_STEP + 16 <= ROWS_PER_COMMAND);
 const _: () = assert!(COPIES_PER_BATCH <= u16::MAX as usize);

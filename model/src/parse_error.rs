@@ -44,7 +44,7 @@ pub fn describe_type(expected: &str) -> String {
         "u8" => "a whole number from 0 to 255",
         "u16" => "a whole number from 0 to 65535",
         "u32" => "a whole number from 0 to 4294967295",
-        "u64" | "usize" => "a whole number that is not negative",
+        "u64" | "usize" => "a non-negative whole number",
         "i32" | "i64" => "a whole number",
         "f32" | "f64" => "a number",
         "struct" => {

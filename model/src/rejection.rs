@@ -1,17 +1,40 @@
 //! The reasons why a command is rejected. A rejected command changes nothing. The gateway either returns the
 //! matching S3 error or retries.
 
+mod cluster;
+mod features;
+mod field;
+mod identity;
+mod legacy;
+mod objects;
+mod placement;
 mod problems;
+mod reason;
+mod vendors;
 
 use crate::ids::{BlobId, BucketId, LeaseId, ReservationId, UserId, VendorId};
 use serde::{Deserialize, Serialize};
 
+pub use cluster::{ClassReason, ClusterReason, ClusterState};
+pub use features::{FeatureReason, TargetUse};
+pub use field::{Field, FieldReason};
+pub use identity::{Dependency, Entity, EntityKind, IdentityReason, PolicyKind, Quota};
+pub use objects::{BlobReason, InlineReason, ObjectReason, SizeReason, UploadReason};
+pub use placement::{ExclusionReason, PlacementLimit, PlacementReason, Violation};
 pub use problems::{
     AdminProblem, ClassUse, EditProblem, EncryptionProblem, IdentityProblem, LifecycleProblem, LimitProblem,
     LockProblem, OutboxProblem, ReportsProblem,
 };
+pub use reason::Reason;
+pub use vendors::{BadCopyState, ChunkReason, LeaseReason, VendorReason};
+
+/// The format level from which `decide` returns and stores [`Rejection::Reason`] instead of text.
+pub const REASONS_LEVEL: u32 = 7;
 
 /// A replicated rejection.
+///
+/// Call [`Rejection::rendered`] before matching on a variant that holds a message, such as `Invalid` or
+/// `Placement`: from [`REASONS_LEVEL`] on, `decide` returns `Reason` in their place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Rejection {
     /// The cluster is already initialised, or is not initialised yet.
@@ -33,17 +56,17 @@ pub enum Rejection {
     #[error("the session's window is full")]
     WindowFull,
     /// The settings that the gateway relied on have changed. It must reload them and decide again.
-    #[error("settings have changed")]
+    #[error("the settings have changed since the request was prepared")]
     StaleSettings,
-    #[error("no {0}")]
+    #[error("{0} does not exist")]
     NoSuchVendor(VendorId),
     /// Another vendor has this name.
-    #[error("a vendor named {0} exists already under another key")]
+    #[error("a vendor named {0} is already registered with a different key")]
     VendorNameTaken(String),
-    #[error("no class named {0}")]
+    #[error("no storage class named {0}")]
     NoSuchClass(String),
     /// A vendor has too little free space.
-    #[error("{vendor} has {free} bytes free, not {asked}")]
+    #[error("{vendor} has only {free} bytes free, but {asked} were requested")]
     NoRoom {
         vendor: VendorId,
         /// The vendor's free space in bytes.
@@ -55,7 +78,7 @@ pub enum Rejection {
     #[error("{0} is closed")]
     LeaseClosed(LeaseId),
     /// The command would commit more space than the lease has locked.
-    #[error("{lease} has not {asked} bytes left at {vendor}")]
+    #[error("{lease} has less than {asked} bytes left on {vendor}")]
     LeaseExceeded {
         lease: LeaseId,
         vendor: VendorId,
@@ -63,10 +86,10 @@ pub enum Rejection {
         asked: u64,
     },
     /// The placement of the copies violates the class.
-    #[error("placement: {0}")]
+    #[error("placement rejected: {0}")]
     Placement(String),
     /// Inlining is off, or its size limit or budget is exceeded. The gateway must store the data on vendors.
-    #[error("not inlined: {0}")]
+    #[error("cannot store the object inline: {0}")]
     NotInlined(String),
     /// The building blob belongs to another session, or a slice is out of order.
     #[error("{0}: {1}")]
@@ -74,7 +97,7 @@ pub enum Rejection {
     #[error("no such bucket")]
     NoSuchBucket,
     /// The bucket name is taken.
-    #[error("the bucket exists")]
+    #[error("the bucket already exists")]
     BucketExists { bucket: BucketId, creator: UserId },
     /// The bucket contains objects or open uploads.
     #[error("the bucket is not empty")]
@@ -89,22 +112,22 @@ pub enum Rejection {
     #[error("no such upload")]
     NoSuchUpload,
     /// A listed part is missing or does not match.
-    #[error("part {0} is not as listed")]
+    #[error("part {0} is missing or does not match the list of parts")]
     InvalidPart(u32),
     /// The listed parts are not in ascending order.
-    #[error("parts are not in rising order")]
+    #[error("the parts are not in ascending order")]
     InvalidPartOrder,
     /// A part other than the last is too small.
-    #[error("part {number} has {bytes} bytes, too few for a part that is not the last")]
+    #[error("part {number} has {bytes} bytes, which is below the minimum for any part but the last")]
     PartTooSmall { number: u32, bytes: u64 },
     /// Parts changed while the upload's manifest was being built. The gateway must restart the completion.
-    #[error("parts changed during the complete")]
+    #[error("parts changed while the upload was being completed")]
     PartsChanged,
     /// The object is too large, or its length differs from what the client declared.
-    #[error("size: {0}")]
+    #[error("invalid size: {0}")]
     Size(String),
     /// A user with this name, or this access key, already exists.
-    #[error("{0} exists already")]
+    #[error("the user name or access key {0} already exists")]
     UserExists(String),
     #[error("no such user")]
     NoSuchUser,
@@ -114,7 +137,7 @@ pub enum Rejection {
     #[error("too many buckets")]
     TooManyBuckets,
     /// An unregistered vendor presented no invitation, or one that was used or has expired.
-    #[error("no such invitation, or it was used, or has expired")]
+    #[error("the invitation does not exist, was already used, or has expired")]
     NotInvited,
     /// The vendor was revoked.
     #[error("{0} is revoked")]
@@ -133,7 +156,7 @@ pub enum Rejection {
     #[error("too many extents")]
     TooManyExtents,
     /// The bucket would exceed its quota.
-    #[error("the bucket's quota is used up")]
+    #[error("the bucket's quota is exceeded")]
     QuotaExceeded,
     /// The data already has `limits::REFERENCES_MAX` references from copies.
     #[error("too many references")]
@@ -171,28 +194,54 @@ pub enum Rejection {
     /// An operator's change to a price, class or user was rejected.
     #[error(transparent)]
     Admin(AdminProblem),
+    /// The typed form of a rejection that holds a message at lower levels. From format level 7 on.
+    #[error("{}", .0.render())]
+    Reason(Box<Reason>),
+}
+
+impl Rejection {
+    /// Returns the form in which a cluster at format `level` stores and returns this rejection.
+    #[must_use]
+    pub fn at_level(self, level: u32) -> Self {
+        match self {
+            Self::Reason(reason) if level < REASONS_LEVEL => {
+                legacy::rejection(&reason).unwrap_or_else(|| reason.render())
+            }
+            other => other,
+        }
+    }
+
+    /// Replaces a typed reason by the variant for its category, so that the caller can treat the rejections
+    /// of all format levels alike. The result must not be stored, because its text may change.
+    #[must_use]
+    pub fn rendered(self) -> Self {
+        match self {
+            Self::Reason(reason) => reason.render(),
+            other => other,
+        }
+    }
 }
 
 /// Why a reservation cannot be used. Each message includes the next step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ReservationProblem {
     /// The reservation never existed, or ended long ago.
-    #[error("is not known: it was never made, or ended more than a week ago. Make a new one")]
+    #[error("is unknown: it never existed, or ended more than a week ago. Create a new reservation")]
     Unknown,
     /// It belongs to another user.
-    #[error("is another user's: name one of your own, or none")]
+    #[error("belongs to another user. Specify one of your own reservations, or none")]
     Foreign,
     /// It has expired.
-    #[error("has expired: make a new one, or name none")]
+    #[error("has expired. Create a new reservation, or write without one")]
     Expired,
     /// It was returned.
-    #[error("was returned: make a new one, or name none")]
+    #[error("was returned. Create a new reservation, or write without one")]
     Returned,
     /// It reserves space for another class.
-    #[error("is for the storage class {0}: store with that class, or name no reservation")]
+    #[error("is for the storage class {0}. Use that class, or write without a reservation")]
     OfClass(String),
     /// All its space has been used.
-    #[error("is used up: make a new one, or name none")]
+    #[error("is used up. Create a new reservation, or write without one")]
     UsedUp,
     /// It is not used up, but no vendors can hold the rest. From format level 7 on.
     #[error(
@@ -212,13 +261,12 @@ impl ReservationProblem {
     }
 }
 
-/// Rejects a feature of format level `needed` in a cluster at a lower `level`, with `Rejection::Invalid`.
+/// Rejects a feature of format level `needed` in a cluster at a lower `level`. Services also call this outside
+/// `decide`, so the rejection already has the form for `level`.
 pub fn check_level(level: u32, needed: u32) -> Result<(), Rejection> {
     if level >= needed {
         Ok(())
     } else {
-        Err(Rejection::Invalid(format!(
-            "the cluster is at format level {level}, this needs {needed}: `ullage admin upgrade finalize`"
-        )))
+        Err(Rejection::from(ClusterReason::NeedsLevel { level, needed }).at_level(level))
     }
 }

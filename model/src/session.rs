@@ -22,7 +22,7 @@ use crate::fat::{close, keys, query};
 use crate::ids::SessionId;
 use crate::limits::{OUTCOME_KEPT_MS, OUTCOMES_PER_RENEWAL, ROWS_PER_TICK, SESSION_WINDOW};
 use crate::namespace;
-use crate::rejection::Rejection;
+use crate::rejection::{ClusterReason, Rejection};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
@@ -82,7 +82,7 @@ pub fn renew(
 /// Rejected while the session is live.
 pub fn abandon_step(step: &mut Step<'_>, session: SessionId) -> Result<Reply, TransitionError> {
     if is_live(step, session)? {
-        return Err(Rejection::Invalid(format!("{session} lives")).into());
+        return Err(ClusterReason::SessionLive { session }.into());
     }
     let blobs = namespace::blob::building_of_session(step, session, BLOBS_PER_STEP)?;
     let more_blobs = blobs.len() == BLOBS_PER_STEP;
@@ -123,7 +123,7 @@ pub fn decide_once(
         Ok(reply) => reply,
         Err(TransitionError::Rejected(rejection)) => {
             step.discard();
-            Reply::Refused(rejection)
+            Reply::Refused(rejection.at_level(step.level))
         }
         Err(TransitionError::Store(error)) => return Err(error.into()),
     };
@@ -211,7 +211,7 @@ fn delete_outcomes(step: &mut Step<'_>, range: &KeyRange, limit: usize) -> Resul
     for key in found {
         step.delete(Column::Outcomes, key);
     }
-    let invalid_key = || StoreError::Inconsistent("an outcome's key is not one".to_owned());
+    let invalid_key = || StoreError::Inconsistent("an outcome's key is malformed".to_owned());
     last.map(|key| {
         keys::tail::<8>(&key)
             .map(u64::from_be_bytes)

@@ -4,8 +4,10 @@ use crate::cluster_time::ClusterTime;
 use crate::codec::{Versioned, decode, encode_at};
 use crate::origin::Origin;
 use crate::rejection::{
-    AdminProblem, EditProblem, EncryptionProblem, IdentityProblem, LifecycleProblem, LimitProblem,
-    LockProblem, OutboxProblem, Rejection,
+    AdminProblem, ChunkReason, ClusterReason, ClusterState, EditProblem, EncryptionProblem, FeatureReason,
+    FieldReason, IdentityReason, InlineReason, LeaseReason, LifecycleProblem, LimitProblem, LockProblem,
+    ObjectReason, OutboxProblem, PlacementReason, Reason, Rejection, SizeReason, TargetUse, UploadReason,
+    VendorReason,
 };
 use crate::store::{Change, Column, Direction, KeyRange, Overlay, Read, StoreError, Visit};
 use bytes::Bytes;
@@ -176,50 +178,38 @@ pub fn decode_row<T: Versioned>(column: Column, bytes: &[u8]) -> Result<T, Store
     })
 }
 
-impl From<LockProblem> for TransitionError {
-    fn from(problem: LockProblem) -> Self {
-        Rejection::Lock(problem).into()
-    }
+/// Lets a transition return each of these types as a rejection.
+macro_rules! rejects_with {
+    ($($problem:ty => $convert:path),* $(,)?) => {$(
+        impl From<$problem> for TransitionError {
+            fn from(problem: $problem) -> Self {
+                Self::Rejected($convert(problem))
+            }
+        }
+    )*};
 }
 
-impl From<EditProblem> for TransitionError {
-    fn from(problem: EditProblem) -> Self {
-        Rejection::Edit(problem).into()
-    }
-}
-
-impl From<IdentityProblem> for TransitionError {
-    fn from(problem: IdentityProblem) -> Self {
-        Rejection::Identity(problem).into()
-    }
-}
-
-impl From<EncryptionProblem> for TransitionError {
-    fn from(problem: EncryptionProblem) -> Self {
-        Rejection::Encryption(problem).into()
-    }
-}
-
-impl From<LifecycleProblem> for TransitionError {
-    fn from(problem: LifecycleProblem) -> Self {
-        Rejection::Lifecycle(problem).into()
-    }
-}
-
-impl From<OutboxProblem> for TransitionError {
-    fn from(problem: OutboxProblem) -> Self {
-        Rejection::Outbox(problem).into()
-    }
-}
-
-impl From<LimitProblem> for TransitionError {
-    fn from(problem: LimitProblem) -> Self {
-        Rejection::Limit(problem).into()
-    }
-}
-
-impl From<AdminProblem> for TransitionError {
-    fn from(problem: AdminProblem) -> Self {
-        Rejection::Admin(problem).into()
-    }
-}
+rejects_with!(
+    LockProblem => Rejection::Lock,
+    EditProblem => Rejection::Edit,
+    EncryptionProblem => Rejection::Encryption,
+    LifecycleProblem => Rejection::Lifecycle,
+    OutboxProblem => Rejection::Outbox,
+    LimitProblem => Rejection::Limit,
+    AdminProblem => Rejection::Admin,
+    Reason => Rejection::from,
+    ClusterState => Rejection::from,
+    ClusterReason => Rejection::from,
+    FieldReason => Rejection::from,
+    VendorReason => Rejection::from,
+    LeaseReason => Rejection::from,
+    ChunkReason => Rejection::from,
+    PlacementReason => Rejection::from,
+    ObjectReason => Rejection::from,
+    UploadReason => Rejection::from,
+    InlineReason => Rejection::from,
+    SizeReason => Rejection::from,
+    FeatureReason => Rejection::from,
+    TargetUse => Rejection::from,
+    IdentityReason => Rejection::from,
+);

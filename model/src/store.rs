@@ -128,7 +128,7 @@ const _: () = {
     while place < Column::ALL.len() {
         assert!(
             Column::ALL[place] as usize == place,
-            "all columns, as they are declared"
+            "Column::ALL must list all columns in declaration order"
         );
         place += 1;
     }
@@ -148,7 +148,7 @@ pub enum StoreError {
         source: crate::codec::DecodeError,
     },
     /// Rows contradict each other because of corruption or a bug. The replica must stop.
-    #[error("the table contradicts itself: {0}")]
+    #[error("the metadata is inconsistent: {0}")]
     Inconsistent(String),
 }
 

@@ -10,17 +10,17 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodingError {
     /// The byte order mark indicates UTF-32.
-    #[error("it is UTF-32: save it as UTF-8")]
+    #[error("it is encoded as UTF-32. Save it as UTF-8")]
     Utf32,
     /// The text has an incomplete code unit or an unpaired surrogate.
-    #[error("it is UTF-16 by its byte order mark, but damaged: save it as UTF-8")]
+    #[error("it has a UTF-16 byte order mark, but is not valid UTF-16. Save it as UTF-8")]
     DamagedUtf16,
     /// The text contains zero bytes.
-    #[error("it is UTF-16 without a byte order mark, or no text at all: save it as UTF-8")]
+    #[error("it is UTF-16 without a byte order mark, or is not a text file. Save it as UTF-8")]
     ZeroBytes,
     /// The text probably uses a single-byte code page, as Windows and old editors do. There is no way to
     /// detect which one.
-    #[error("line {line} is not UTF-8, perhaps Windows-1252 or Latin-1: save it as UTF-8")]
+    #[error("line {line} is not UTF-8 (it may be Windows-1252 or Latin-1). Save it as UTF-8")]
     CodePage {
         /// Counted from 1.
         line: usize,

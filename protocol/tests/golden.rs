@@ -44,6 +44,8 @@ mod outbox;
 mod owner;
 #[path = "golden/past.rs"]
 mod past;
+#[path = "golden/reasons.rs"]
+mod reasons;
 #[path = "golden/reports.rs"]
 mod reports;
 #[path = "../../model/tests/support/mod.rs"]

@@ -14,7 +14,7 @@ use ullage_model::namespace::encryption::kek::KekHistory;
 use ullage_model::namespace::encryption::{EncryptionCommand, EncryptionQuery, EncryptionResponse};
 use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::Rejection;
-use ullage_protocol::metad::{MetadError, OpenSessionReply, OpenSessionRequest};
+use ullage_protocol::metad::{OpenSessionReply, OpenSessionRequest};
 
 /// Opens a session with the first key in the KEK file that the cluster accepts, and returns that key's id
 /// with the reply.
@@ -32,8 +32,10 @@ pub(super) async fn open_session(
         match context.metad.open_session(request).await {
             Ok(opened) if opened.kek_value == kek_value => return Ok((opened, kek)),
             Ok(opened) => context.metad.end_session(opened.session).await?,
-            Err(rejected @ MetadError::Refused(Rejection::Invalid(_))) => last_error = rejected.into(),
-            Err(error) => return Err(error.into()),
+            Err(error) => match Error::from(error) {
+                rejected @ Error::Rejected(Rejection::Invalid(_)) => last_error = rejected,
+                error => return Err(error),
+            },
         }
     }
     Err(last_error)

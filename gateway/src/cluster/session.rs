@@ -558,7 +558,10 @@ impl Session {
 /// and its command. The leader chooses only what the rules allow, so these rejections have no other cause. A
 /// retry under a new sequence makes it choose again.
 fn is_outdated_choice(rejection: &Rejection) -> bool {
-    matches!(rejection, Rejection::Placement(_) | Rejection::NoRoom { .. })
+    matches!(
+        rejection.clone().rendered(),
+        Rejection::Placement(_) | Rejection::NoRoom { .. }
+    )
 }
 
 /// Extends the `reason` why `class` has no space with the number of vendors that were excluded as too

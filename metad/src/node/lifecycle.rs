@@ -195,7 +195,9 @@ impl Metad {
                 self.bootstrapped_cluster.store(true, Ordering::Relaxed);
                 Ok(())
             }
-            Reply::Refused(Rejection::Cluster(_)) => Ok(()),
+            Reply::Refused(rejection) if matches!(rejection.clone().rendered(), Rejection::Cluster(_)) => {
+                Ok(())
+            }
             other => Err(Error::Setting {
                 key: "initial cluster settings",
                 reason: format!("{other:?}"),

@@ -306,7 +306,8 @@ pub(super) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
                 };
                 let is_deleted = existing.insert(class.clone()) && query::class(rows, &class)?.is_none();
                 if is_deleted || scans.iter().any(was_missed) {
-                    let message = format!("a row of {table:?} uses class {class}, which counts as unused");
+                    let message =
+                        format!("a row of {table:?} uses class {class}, which is recorded as unused");
                     return Err(StoreError::Inconsistent(message));
                 }
             }

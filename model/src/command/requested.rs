@@ -5,7 +5,7 @@ use crate::codec::{decode, encode};
 use crate::command::SessionCommand;
 use crate::namespace::outbox::{CommandWithOrigin, OutboxCommand};
 use crate::origin::Origin;
-use crate::rejection::Rejection;
+use crate::rejection::{ClusterReason, Rejection};
 
 impl CommandWithOrigin {
     /// Wraps `command`, which must not itself be an outbox command.
@@ -19,9 +19,7 @@ impl CommandWithOrigin {
 
     pub(crate) fn command(&self) -> Result<SessionCommand, Rejection> {
         match decode(&self.command) {
-            Ok(SessionCommand::Outbox(_)) | Err(_) => {
-                Err(Rejection::Invalid("not a command of a request".to_owned()))
-            }
+            Ok(SessionCommand::Outbox(_)) | Err(_) => Err(ClusterReason::WrappedCommand.into()),
             Ok(command) => Ok(command),
         }
     }

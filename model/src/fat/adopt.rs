@@ -14,7 +14,7 @@ use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::{chunks, cluster, epoch, keys, query, vendor};
 use crate::ids::{CopyId, Digest, Epoch, VendorId};
 use crate::limits::{CHUNKS_PER_SCAN_STEP, PIECES_MAX};
-use crate::rejection::Rejection;
+use crate::rejection::{ChunkReason, PlacementReason};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
@@ -48,12 +48,12 @@ pub fn adopt(
 ) -> Result<Reply, TransitionError> {
     epoch::check_level(step)?;
     if offered.len() > CHUNKS_PER_SCAN_STEP {
-        return Err(Rejection::Invalid(format!("more than {CHUNKS_PER_SCAN_STEP} copies")).into());
+        return Err(ChunkReason::TooManyOffered.into());
     }
     let row = vendor::require_admitted(step, vendor)?;
     let state = query::vendor_plan(step, vendor)?.copy_state(&row);
     if row.state == VendorState::Dead || !state.is_readable() {
-        return Err(Rejection::Placement(format!("{vendor} is away")).into());
+        return Err(PlacementReason::VendorOffline { vendor }.into());
     }
     // Copies from earlier epochs than these are being deleted.
     let quarantined = query::quarantine_ends(step)?..cluster::epoch(step)?;

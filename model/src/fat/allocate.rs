@@ -16,7 +16,7 @@ use crate::fat::{cluster, keys, placement, query, session, vendor};
 use crate::ids::{LeaseId, SessionId, VendorId};
 use crate::limits::{LEASE_MS_MAX, LEASES_PER_SESSION, VENDORS_PER_LEASE};
 use crate::planted::{Defect, is_planted};
-use crate::rejection::Rejection;
+use crate::rejection::{LeaseReason, PlacementReason, Rejection, Violation};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read};
@@ -51,16 +51,16 @@ pub(crate) fn lease(
 ) -> Result<Reply, TransitionError> {
     let deadline = deadline(step.at.cluster_time, duration_ms)?;
     if rows.len() > VENDORS_PER_LEASE {
-        return Err(Rejection::Placement(format!("more than {VENDORS_PER_LEASE} vendors")).into());
+        return Err(PlacementReason::TooManyVendors.into());
     }
     if query::count_session_leases(step, session, LEASES_PER_SESSION)? >= LEASES_PER_SESSION {
-        return Err(Rejection::Invalid(format!("more than {LEASES_PER_SESSION} leases")).into());
+        return Err(LeaseReason::TooManyLeases.into());
     }
     let mut vendors: Vec<VendorRow> = Vec::with_capacity(rows.len());
     let mut spaces = SpaceBatch::default();
     for row in rows {
         if vendors.iter().any(|vendor| vendor.vendor == row.0) {
-            return Err(Rejection::Placement(format!("{} is named twice", row.0)).into());
+            return Err(PlacementReason::DuplicateVendor { vendor: row.0 }.into());
         }
         vendors.push(lock(step, &mut spaces, &class, row, (from, Holder::Leased))?);
     }
@@ -135,11 +135,21 @@ pub(crate) fn lock(
     placement::check_row(class, &row, device_class)?;
     // Reserved space stays usable even if the vendor's availability drops.
     if from != Holder::Reserved {
-        placement::check_availability(step, class, *id)?
-            .map_err(|unfit| placement::violation(class, format_args!("no room of {id}: {unfit}")))?;
+        placement::check_availability(step, class, *id)?.map_err(|unfit| {
+            placement::violation(
+                class,
+                Violation::Unreliable {
+                    vendor: *id,
+                    reason: unfit,
+                },
+            )
+        })?;
     }
     if step.level >= REPAIR_LEVEL && query::vendor_plan(step, *id)?.drain.is_some() {
-        return Err(Rejection::Placement(format!("{} is being emptied", row.name)).into());
+        return Err(PlacementReason::VendorDraining {
+            name: row.name.clone(),
+        }
+        .into());
     }
     let free = spaces
         .get(step, *id, device_class)?
@@ -161,9 +171,7 @@ pub(crate) fn lock(
 
 fn deadline(now: ClusterTime, duration_ms: u64) -> Result<ClusterTime, Rejection> {
     if !(1..=LEASE_MS_MAX).contains(&duration_ms) {
-        return Err(Rejection::Invalid(format!(
-            "a lease lives 1 to {LEASE_MS_MAX} ms, not {duration_ms}"
-        )));
+        return Err(LeaseReason::Ttl { duration_ms }.into());
     }
     Ok(now.plus(duration_ms))
 }

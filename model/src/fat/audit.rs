@@ -15,7 +15,7 @@ use crate::fat::damage::DamagedCopy;
 use crate::fat::rows::{AuditOutcome, ChunkLocation, CopyRow, CopyState, OutstandingChallenge, StandingRow};
 use crate::fat::{chunks, damage, keys, ledger, plan, query, trust, vendor};
 use crate::ids::{CopyId, VendorId};
-use crate::rejection::Rejection;
+use crate::rejection::ClusterReason;
 use crate::reply::Reply;
 use crate::step::{ReadRows as _, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
@@ -55,9 +55,7 @@ pub fn record(
     outcome: AuditOutcome,
 ) -> Result<Reply, TransitionError> {
     if step.level < AUDITS_LEVEL {
-        return Err(
-            Rejection::Invalid(format!("copies are audited from format level {AUDITS_LEVEL} on")).into(),
-        );
+        return Err(ClusterReason::AuditsNeedLevel { needed: AUDITS_LEVEL }.into());
     }
     vendor::require_admitted(step, vendor)?;
     let Some(device_class) = expected_device_class(step, vendor, copy)? else {

@@ -44,7 +44,7 @@ fn change_counts(
 ) -> Result<(), StoreError> {
     let mut row = counts(step)?;
     change(&mut row).ok_or_else(|| {
-        StoreError::Inconsistent("more is forgotten of checkouts than was counted".to_owned())
+        StoreError::Inconsistent("more checkout rows were pruned than were counted".to_owned())
     })?;
     step.put(Column::System, Bytes::from_static(keys::CHECKOUTS), &row);
     Ok(())
@@ -329,7 +329,7 @@ fn oldest_due(rows: &dyn Read, now: ClusterTime) -> Result<Option<(Bytes, Checko
     let Some(key) = key else { return Ok(None) };
     let since = key.get(2..10).and_then(|bytes| bytes.try_into().ok());
     let since = since.map(u64::from_be_bytes).map(ClusterTime);
-    let since = since.ok_or_else(|| StoreError::Inconsistent("a checkout without a time".to_owned()))?;
+    let since = since.ok_or_else(|| StoreError::Inconsistent("a checkout has no timestamp".to_owned()))?;
     let id = parse_id(&key)?;
     Ok(is_expired(since, now).then_some((key, id)))
 }

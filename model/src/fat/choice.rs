@@ -306,8 +306,13 @@ fn eligible(
         }
         if let Err(unfit) = placement::check_vendor(class, &row) {
             left_out.count(&unfit);
-            all.offline
-                .extend(matches!(unfit, ExclusionReason::State(_)).then_some(row));
+            all.offline.extend(
+                matches!(
+                    unfit,
+                    ExclusionReason::Stale | ExclusionReason::Dead | ExclusionReason::Revoked
+                )
+                .then_some(row),
+            );
             continue;
         }
         if !query::vendor_plan(rows, row.vendor)?.accepts_copies(now) {

@@ -34,7 +34,7 @@ pub fn get(rows: &dyn Read, place: ChunkLocation) -> Result<Option<StoredChunk>,
 /// Returns the chunk row at `place`. The row is referenced, so its absence is an inconsistency.
 pub(crate) fn require(rows: &dyn Read, place: ChunkLocation) -> Result<StoredChunk, StoreError> {
     get(rows, place)?.ok_or_else(|| {
-        StoreError::Inconsistent(format!("chunk {} of {} is not there", place.index, place.blob))
+        StoreError::Inconsistent(format!("chunk {} of {} is missing", place.index, place.blob))
     })
 }
 

@@ -12,7 +12,7 @@ use crate::fat::{cluster, keys, placement_scan, query};
 use crate::limits::{
     CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, CLASSES_MAX, COPIES_MAX, FRAME_BYTES, PIECES_MAX, REGIONS_PER_CLASS,
 };
-use crate::rejection::Rejection;
+use crate::rejection::{ClassReason, ClusterReason, Field, Reason, Rejection};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
@@ -60,7 +60,7 @@ pub fn set(step: &mut Step<'_>, class: &ClassRow) -> Result<Reply, TransitionErr
         return Ok(Reply::Done);
     }
     if !is_defined && query::classes(step)?.len() >= CLASSES_MAX {
-        return Err(Rejection::Invalid(format!("more than {CLASSES_MAX} classes")).into());
+        return Err(ClusterReason::TooManyClasses.into());
     }
     row.settings_version = cluster::next_settings_version(step, previous)?;
     step.put(Column::Classes, keys::class(&row.name), &row);
@@ -97,75 +97,68 @@ pub const BOUNDS_LEVEL: u32 = 5;
 /// Rejects the command below [`BOUNDS_LEVEL`].
 pub(crate) fn check_bounds_level(step: &Step<'_>) -> Result<(), Rejection> {
     if step.level < BOUNDS_LEVEL {
-        return Err(Rejection::Invalid(format!(
-            "the cluster is at format level {}, bounds of regions, latency and availability need {BOUNDS_LEVEL}: \
-             `ullage admin upgrade finalize`",
-            step.level
-        )));
+        return Err(ClusterReason::ConstraintsNeedLevel {
+            level: step.level,
+            needed: BOUNDS_LEVEL,
+        }
+        .into());
     }
     Ok(())
 }
 
 fn check(class: &ClassRow) -> Result<(), Rejection> {
-    let invalid = |what: String| Err(Rejection::Invalid(format!("class {:?}: {what}", class.name)));
-    cluster::check_name("a class's name", &class.name)?;
+    let invalid = |reason| Err(Reason::Class(class.name.clone(), reason).into());
+    cluster::check_name(Field::ClassName, &class.name)?;
     if !class
         .name
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte))
     {
-        return invalid("a name of letters, digits, '_', '-' and '.' is needed".to_owned());
+        return invalid(ClassReason::Name);
     }
     if !(1..=COPIES_MAX).contains(&class.copies) {
-        return invalid(format!("copies must be 1 to {COPIES_MAX}"));
+        return invalid(ClassReason::Copies);
     }
     if !(1..=class.copies).contains(&class.least) {
-        return invalid(format!(
-            "the least copies must be 1 to {}, as many as there are copies",
-            class.copies
-        ));
+        return invalid(ClassReason::WriteQuorum { copies: class.copies });
     }
     if class.zones > class.copies {
-        return invalid("more zones than copies".to_owned());
+        return invalid(ClassReason::Zones);
     }
     if let Some(device_class) = &class.device_class {
-        cluster::check_name("a device class", device_class)?;
+        cluster::check_name(Field::DeviceClass, device_class)?;
     }
     if !(CHUNK_BYTES_MIN..=CHUNK_BYTES_MAX).contains(&class.chunk_bytes)
         || !class.chunk_bytes.is_multiple_of(FRAME_BYTES)
     {
-        return invalid(format!(
-            "chunk bytes must be {CHUNK_BYTES_MIN} to {CHUNK_BYTES_MAX} in steps of {FRAME_BYTES}"
-        ));
+        return invalid(ClassReason::ChunkSize);
     }
     if !(1..=PIECES_MAX).contains(&class.pieces) {
-        return invalid(format!("pieces must be 1 to {PIECES_MAX}"));
+        return invalid(ClassReason::Pieces);
     }
     let bounds = &class.bounds;
     if bounds.regions.len() > REGIONS_PER_CLASS {
-        return invalid(format!("more than {REGIONS_PER_CLASS} regions"));
+        return invalid(ClassReason::TooManyRegions);
     }
     for region in &bounds.regions {
-        cluster::check_name("a region", region)?;
+        cluster::check_name(Field::Region, region)?;
         if region.trim_end_matches('*').contains('*') || region.ends_with("**") {
-            return invalid(format!(
-                "region {region:?}: a '*' may stand at its end only, for all regions that begin so"
-            ));
+            return invalid(ClassReason::RegionPattern {
+                region: region.to_owned(),
+            });
         }
     }
     if bounds
         .max_copies_per_owner
         .is_some_and(|max| !(1..=COPIES_MAX).contains(&max))
     {
-        return invalid(format!(
-            "the maximum number of copies per owner must be 1 to {COPIES_MAX}"
-        ));
+        return invalid(ClassReason::CopiesPerOwner);
     }
     if bounds.max_latency_ms == Some(0) {
-        return invalid("the greatest latency must be at least 1 ms".to_owned());
+        return invalid(ClassReason::Latency);
     }
     if bounds.min_availability.is_some_and(|min| min > PARTS) {
-        return invalid("the least availability must be at most 100 %".to_owned());
+        return invalid(ClassReason::Availability);
     }
     Ok(())
 }

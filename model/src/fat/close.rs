@@ -17,7 +17,7 @@ use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::{keys, query, reservation, session};
 use crate::ids::{LeaseId, SessionId, VendorId};
 use crate::limits::{ROWS_PER_TICK, VENDORS_PER_LEASE};
-use crate::rejection::Rejection;
+use crate::rejection::{LeaseReason, Rejection};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, StoreError};
@@ -44,7 +44,7 @@ pub fn expire(step: &mut Step<'_>, lease: LeaseId) -> Result<Reply, TransitionEr
         return Ok(Reply::Done);
     };
     if row.deadline > step.at.cluster_time && session::is_live(step, row.session)? {
-        return Err(Rejection::Invalid(format!("{lease} is not due")).into());
+        return Err(LeaseReason::NotExpired { lease }.into());
     }
     set_closing(step, row);
     Ok(Reply::Done)
@@ -61,11 +61,11 @@ pub fn confirm(step: &mut Step<'_>, lease: LeaseId, vendor: VendorId) -> Result<
         return Ok(Reply::Done);
     };
     if row.state == LeaseState::Open {
-        return Err(Rejection::Invalid(format!("{lease} is open")).into());
+        return Err(LeaseReason::StillOpen { lease }.into());
     }
     let key = keys::lease_vendor(lease, vendor);
     let Some(mut leased) = step.row::<LeaseVendorRow>(Column::Leases, &key)? else {
-        return Err(Rejection::Invalid(format!("{lease} does not name {vendor}")).into());
+        return Err(LeaseReason::VendorNotInLease { lease, vendor }.into());
     };
     if leased.confirmed {
         return Ok(Reply::Done);
@@ -120,7 +120,7 @@ pub fn shrink(
 ) -> Result<Reply, TransitionError> {
     open_lease(step, session, lease)?;
     if rows.len() > VENDORS_PER_LEASE {
-        return Err(Rejection::Invalid(format!("more than {VENDORS_PER_LEASE} rows")).into());
+        return Err(LeaseReason::TooManyRows.into());
     }
     for &(vendor, bytes) in rows {
         let key = keys::lease_vendor(lease, vendor);
@@ -207,6 +207,6 @@ fn free(
 }
 
 fn uncommitted(row: &LeaseVendorRow) -> Result<u64, StoreError> {
-    let contradiction = || StoreError::Inconsistent("a lease settled more than it locked".to_owned());
+    let contradiction = || StoreError::Inconsistent("a lease committed more space than it locked".to_owned());
     row.locked.checked_sub(row.settled).ok_or_else(contradiction)
 }

@@ -5,7 +5,7 @@ use crate::fat::rows::{ClassRow, ClassRow1, ClusterRow, CountersRow, InlineRow};
 use crate::fat::{class, keys, query};
 use crate::ids::{COUNTER_BITS, ClusterId, Epoch, KekId};
 use crate::limits::{CLASSES_MAX, INLINE_BYTES_MAX, KEK_VALUE_BYTES_MAX, NAME_BYTES_MAX};
-use crate::rejection::Rejection;
+use crate::rejection::{ClusterReason, ClusterState, Field, FieldReason, Rejection};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
@@ -28,10 +28,13 @@ pub fn initialise(
     inline: &InlineRow,
 ) -> Result<Reply, TransitionError> {
     if query::cluster(step)?.is_some() {
-        return Err(Rejection::Cluster("initialised already".to_owned()).into());
+        return Err(ClusterState::Initialised.into());
     }
     if !classes.iter().any(|class| class.name == STANDARD) || classes.len() > CLASSES_MAX {
-        return Err(Rejection::Invalid(format!("no class {STANDARD}, or too many classes")).into());
+        return Err(ClusterReason::InitialClasses {
+            standard: STANDARD.to_owned(),
+        }
+        .into());
     }
     let row = ClusterRow {
         cluster,
@@ -86,7 +89,7 @@ pub fn check_kek(step: &mut Step<'_>, kek: KekId, value: &Bytes) -> Result<Reply
         return Ok(Reply::KekValue(stored));
     }
     if value.is_empty() || value.len() > KEK_VALUE_BYTES_MAX {
-        return Err(Rejection::Invalid("a KEK's check value of that length".to_owned()).into());
+        return Err(ClusterReason::KekCheckLength.into());
     }
     step.put_bytes(Column::System, key, value.clone());
     Ok(Reply::KekValue(value.clone()))
@@ -118,7 +121,7 @@ pub fn set_inline(step: &mut Step<'_>, settings: &InlineRow) -> Result<Reply, Tr
 pub fn mint(step: &mut Step<'_>, counter: fn(&mut CountersRow) -> &mut u64) -> Result<u64, TransitionError> {
     let epoch = epoch(step)?;
     let mut counters = query::counters(step)?
-        .ok_or_else(|| StoreError::Inconsistent("a cluster without counters".to_owned()))?;
+        .ok_or_else(|| StoreError::Inconsistent("the cluster's counters row is missing".to_owned()))?;
     let next = counter(&mut counters);
     let id = epoch.id(*next);
     *next += 1;
@@ -143,35 +146,32 @@ pub fn next_settings_version(step: &Step<'_>, previous: u64) -> Result<u64, Tran
 pub fn epoch(rows: &dyn Read) -> Result<Epoch, TransitionError> {
     match query::cluster(rows)? {
         Some(cluster) => Ok(cluster.epoch),
-        None => Err(Rejection::Cluster("not initialised yet".to_owned()).into()),
+        None => Err(ClusterState::NotInitialised.into()),
     }
 }
 
-/// Rejects a name or other short text that is too long or contains control characters. `what` describes the
-/// text in the error message.
-pub fn check_text(what: &str, text: &str) -> Result<(), Rejection> {
+/// Rejects a name or other short text that is too long or contains control characters.
+pub fn check_text(field: Field, text: &str) -> Result<(), Rejection> {
     if text.len() > NAME_BYTES_MAX || text.chars().any(char::is_control) {
-        return Err(Rejection::Invalid(format!(
-            "{what} is too long or has control characters"
-        )));
+        return Err(FieldReason::Malformed { field }.into());
     }
     Ok(())
 }
 
 /// Like [`check_text`], but also rejects empty text.
-pub fn check_name(what: &str, text: &str) -> Result<(), Rejection> {
+pub fn check_name(field: Field, text: &str) -> Result<(), Rejection> {
     if text.is_empty() {
-        return Err(Rejection::Invalid(format!("{what} is empty")));
+        return Err(FieldReason::Empty { field }.into());
     }
-    check_text(what, text)
+    check_text(field, text)
 }
 
 fn check_inline(settings: &InlineRow) -> Result<(), Rejection> {
     if settings.cap_bytes > INLINE_BYTES_MAX {
-        return Err(Rejection::Invalid(format!(
-            "an inline cap of {} bytes, above {INLINE_BYTES_MAX}",
-            settings.cap_bytes
-        )));
+        return Err(ClusterReason::InlineCap {
+            bytes: settings.cap_bytes,
+        }
+        .into());
     }
     Ok(())
 }

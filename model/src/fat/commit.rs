@@ -11,7 +11,7 @@ use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::{allocate, class, keys, placement, query, vendor};
 use crate::ids::{LeaseId, SessionId, VendorId};
 use crate::limits::CHUNKS_PER_SLICE;
-use crate::rejection::Rejection;
+use crate::rejection::{ChunkReason, Rejection, Violation};
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read};
 use crate::units::disk_space;
@@ -36,11 +36,11 @@ pub fn commit_chunks(
         .ok()
         .and_then(|chunks| first.index.checked_add(chunks));
     if chunks.len() > CHUNKS_PER_SLICE || end_index.is_none() {
-        return Err(Rejection::Invalid(format!("more than {CHUNKS_PER_SLICE} chunks at once")).into());
+        return Err(ChunkReason::TooManyToCommit.into());
     }
     if !notes.is_empty() && notes.len() != chunks.len() {
         let (notes, chunks) = (notes.len(), chunks.len());
-        return Err(Rejection::Invalid(format!("{notes} notes of {chunks} chunks")).into());
+        return Err(ChunkReason::NoteCount { notes, chunks }.into());
     }
     let mut notes = notes.iter();
     let mut batch = ChunkCommit::default();
@@ -115,7 +115,11 @@ impl ChunkCommit {
                 (commit_copy.lease, &commit_copy.device_class, commit_copy.vendor);
             return Err(placement::violation(
                 class,
-                format_args!("{lease} has no {device_class:?} room at {vendor}"),
+                Violation::LeaseDeviceClass {
+                    lease,
+                    device_class: device_class.to_owned(),
+                    vendor,
+                },
             )
             .into());
         }
@@ -128,7 +132,10 @@ impl ChunkCommit {
             .shift(step, space_key, asked, Holder::Leased, Holder::Used)?;
         let key = keys::copy(commit_copy.vendor, chunk.copy_id(commit_copy));
         if step.get(Column::Copies, &key)?.is_some() {
-            return Err(Rejection::Invalid(format!("{} exists already", chunk.copy_id(commit_copy))).into());
+            return Err(ChunkReason::CopyExists {
+                copy: chunk.copy_id(commit_copy),
+            }
+            .into());
         }
         step.put(Column::Copies, key, &place);
         Ok(())
@@ -147,7 +154,14 @@ impl ChunkCommit {
         let row = allocate::open_lease(step, session, lease)?;
         if row.class != class.name {
             let made_for = &row.class;
-            return Err(placement::violation(class, format_args!("{lease} was made for {made_for}")).into());
+            return Err(placement::violation(
+                class,
+                Violation::LeaseClass {
+                    lease,
+                    class: made_for.to_owned(),
+                },
+            )
+            .into());
         }
         self.open.push(lease);
         Ok(())

@@ -20,7 +20,7 @@ use crate::fat::{ledger, query, vendor};
 use crate::ids::{CopyId, SessionId, VendorId};
 use crate::limits::{CHUNKS_PER_SCAN_STEP, MOVER_INSTANCE, MOVES_KEPT};
 use crate::planted::{Defect, is_planted};
-use crate::rejection::Rejection;
+use crate::rejection::{ChunkReason, ClusterReason, PlacementReason, Rejection};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::StoreError;
@@ -46,10 +46,11 @@ pub struct AddCopy {
 /// Rejects the command below [`REPAIR_LEVEL`].
 pub(crate) fn check_level(step: &Step<'_>) -> Result<(), Rejection> {
     if step.level < REPAIR_LEVEL {
-        return Err(Rejection::Invalid(format!(
-            "the cluster is at format level {}, this needs {REPAIR_LEVEL}: `ullage admin upgrade finalize`",
-            step.level
-        )));
+        return Err(ClusterReason::NeedsLevel {
+            level: step.level,
+            needed: REPAIR_LEVEL,
+        }
+        .into());
     }
     Ok(())
 }
@@ -85,16 +86,20 @@ pub fn add(
                 || is_planted(Defect::AddedToGarbage))
     };
     if !chunk.row.copies.iter().any(source) {
-        return Err(Rejection::Invalid(format!("{} is no good copy any more", add.source.0)).into());
+        return Err(ChunkReason::SourceUnusable { copy: add.source.0 }.into());
     }
     let to = add.copy.vendor;
     let has_one = chunk.row.copies.iter().any(|copy| copy.vendor == to);
     if has_one && !is_planted(Defect::TwiceAtVendor) {
-        return Err(Rejection::Placement(format!("{} is at {to} already", chunk.row.chunk)).into());
+        return Err(PlacementReason::AlreadyOnVendor {
+            chunk: chunk.row.chunk,
+            vendor: to,
+        }
+        .into());
     }
     let row = vendor::require_admitted(step, to)?;
     if row.state == VendorState::Dead {
-        return Err(Rejection::Placement(format!("{to} is away")).into());
+        return Err(PlacementReason::VendorOffline { vendor: to }.into());
     }
     let mut copy = add.copy.clone();
     copy.state = query::vendor_plan(step, to)?.copy_state(&row);
@@ -155,7 +160,7 @@ fn record_selection(chunk: &mut StoredChunk, to: VendorId, selection: Option<&Se
 pub fn trim_surplus(step: &mut Step<'_>, places: &[ChunkLocation]) -> Result<Reply, TransitionError> {
     check_level(step)?;
     if places.len() > CHUNKS_PER_SCAN_STEP {
-        return Err(Rejection::Invalid(format!("more than {CHUNKS_PER_SCAN_STEP} chunks")).into());
+        return Err(ChunkReason::TooManyToTrim.into());
     }
     let mut spaces = SpaceBatch::default();
     for &place in places {
@@ -181,7 +186,7 @@ pub fn drop_copy(
     let mut chunk = live_chunk(step, place, name)?;
     let here = |copy: &&crate::fat::rows::CopyRow| copy.vendor == vendor && copy.lease == name.lease;
     let Some(state) = chunk.row.copies.iter().find(here).map(|copy| copy.state) else {
-        return Err(Rejection::Invalid(format!("{name} is not at {vendor}")).into());
+        return Err(ChunkReason::NoSuchCopy { copy: name, vendor }.into());
     };
     let others = chunk.row.copies.iter().filter(|copy| copy.vendor != vendor);
     let dispensable = match state {
@@ -201,7 +206,7 @@ pub fn drop_copy(
         CopyState::Good | CopyState::Erasing | CopyState::Away => false,
     };
     if !dispensable {
-        return Err(Rejection::Placement(format!("{name} at {vendor} is needed")).into());
+        return Err(PlacementReason::CopyNeeded { copy: name, vendor }.into());
     }
     let mut spaces = SpaceBatch::default();
     let now = (step.at.index, step.at.cluster_time);
@@ -221,5 +226,5 @@ fn live_chunk(step: &Step<'_>, place: ChunkLocation, copy: CopyId) -> Result<Sto
     let found: Result<_, StoreError> = chunks::get(step, place);
     found?
         .filter(is_live)
-        .ok_or_else(|| Rejection::Invalid(format!("{} is gone", copy.chunk)).into())
+        .ok_or_else(|| ChunkReason::Deleted { chunk: copy.chunk }.into())
 }

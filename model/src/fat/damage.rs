@@ -6,7 +6,7 @@ use crate::fat::rows::{ChunkLocation, CopyRow, CopyState};
 use crate::fat::{audit, chunks, keys, query, vendor};
 use crate::ids::{CopyId, VendorId};
 use crate::limits::COPIES_PER_BATCH;
-use crate::rejection::Rejection;
+use crate::rejection::ChunkReason;
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::Column;
@@ -69,7 +69,7 @@ fn change_states(
 ) -> Result<Reply, TransitionError> {
     vendor::require(step, vendor)?;
     if copies.len() > COPIES_PER_BATCH {
-        return Err(Rejection::Invalid(format!("more than {COPIES_PER_BATCH} copies")).into());
+        return Err(ChunkReason::TooManyCopies.into());
     }
     for (copy, is_lost) in copies {
         let index_key = keys::copy(vendor, copy);

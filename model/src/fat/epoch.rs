@@ -14,7 +14,7 @@ use crate::cluster_time::WallTime;
 use crate::fat::rows::{BackupRow, ClusterRow, CountersRow, IncarnationRow, QuarantineRow};
 use crate::fat::{cluster, keys, query, session};
 use crate::ids::{COUNTER_BITS, ClusterId, Epoch};
-use crate::rejection::Rejection;
+use crate::rejection::{ClusterReason, ClusterState};
 use crate::reply::Reply;
 use crate::step::{LogPosition, Step, TransitionError};
 use crate::store::{Change, Column, Direction, KeyRange, Read, StoreError};
@@ -60,9 +60,9 @@ fn first_counter(now: WallTime) -> u64 {
 /// Fails if the store fails or holds no cluster, or if the epoch counter is exhausted.
 pub fn begin(rows: &dyn Read, index: u64, now: WallTime) -> Result<NewEpoch, StoreError> {
     let inconsistent = |message: &str| StoreError::Inconsistent(message.to_owned());
-    let cluster = query::cluster(rows)?.ok_or_else(|| inconsistent("it holds no cluster"))?;
+    let cluster = query::cluster(rows)?.ok_or_else(|| inconsistent("the metadata contains no cluster"))?;
     let epoch = cluster.epoch.0.checked_add(1).map(Epoch);
-    let epoch = epoch.ok_or_else(|| inconsistent("there have been as many epochs as there can be"))?;
+    let epoch = epoch.ok_or_else(|| inconsistent("all epoch numbers are used"))?;
     let founded = query::incarnation(rows)?.founded;
     let now = WallTime(now.0.max(founded.saturating_add(u64::from(founded > 0))));
     let first = first_counter(now);
@@ -78,7 +78,8 @@ pub fn begin(rows: &dyn Read, index: u64, now: WallTime) -> Result<NewEpoch, Sto
         }
     }
     session::end_all(&mut step)?;
-    let counters = query::counters(rows)?.ok_or_else(|| inconsistent("a cluster without counters"))?;
+    let counters =
+        query::counters(rows)?.ok_or_else(|| inconsistent("the cluster's counters row is missing"))?;
     let advance = |next: u64| next.max(first);
     let counters = CountersRow {
         vendor: advance(counters.vendor),
@@ -129,8 +130,11 @@ pub fn raise(step: &mut Step<'_>, above: Epoch) -> Result<Reply, TransitionError
     if cluster::epoch(step)? > above {
         return Ok(Reply::Done);
     }
-    let exhausted = || Rejection::Cluster("there have been as many epochs as there can be".to_owned());
-    let epoch = above.0.checked_add(1).map(Epoch).ok_or_else(exhausted)?;
+    let epoch = above
+        .0
+        .checked_add(1)
+        .map(Epoch)
+        .ok_or(ClusterState::EpochsExhausted)?;
     session::end_all(step)?;
     if let Some(row) = query::cluster(step)? {
         let row = ClusterRow { epoch, ..row };
@@ -152,10 +156,7 @@ pub fn end_quarantine(step: &mut Step<'_>, forced: bool) -> Result<Reply, Transi
     let ends = cluster::epoch(step)?;
     let lost = query::chunk_counts(step)?.lost;
     if lost > 0 && !forced {
-        let message = format!(
-            "{lost} chunks are lost, and their last copies may be among what is quarantined: `--force` has it erased all the same"
-        );
-        return Err(Rejection::Invalid(message).into());
+        return Err(ClusterReason::QuarantineHasLostChunks { lost }.into());
     }
     let row = QuarantineRow { ends };
     step.put(Column::System, Bytes::from_static(keys::QUARANTINE_ENDS), &row);
@@ -181,8 +182,7 @@ pub fn record_backup(step: &mut Step<'_>, time: WallTime) -> Result<Reply, Trans
 
 pub(crate) fn check_level(step: &Step<'_>) -> Result<(), TransitionError> {
     if step.level < BACKUP_LEVEL {
-        let message = format!("this needs format level {BACKUP_LEVEL}: see `ullage admin upgrade status`");
-        return Err(Rejection::Invalid(message).into());
+        return Err(ClusterReason::BackupsNeedLevel { needed: BACKUP_LEVEL }.into());
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::{checkout, chunks, keys, query, vendor};
 use crate::ids::{BlobId, CopyId, ManifestId, UploadId, VendorId};
 use crate::limits::{CHECKOUT_COPIES_PER_BATCH, CHUNKS_PER_GC_STEP, COPIES_PER_BATCH};
-use crate::rejection::Rejection;
+use crate::rejection::ChunkReason;
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, StoreError};
@@ -230,7 +230,7 @@ pub(crate) fn acknowledge_signed(
 ) -> Result<Reply, TransitionError> {
     checkout::check_level(step)?;
     if copies.len() > CHECKOUT_COPIES_PER_BATCH || receipt.copies.len() > COPIES_PER_BATCH {
-        return Err(Rejection::Invalid("too many copies with a receipt".to_owned()).into());
+        return Err(ChunkReason::TooManyWithReceipt.into());
     }
     acknowledge(step, referrers, vendor, copies, Some(receipt))
 }
@@ -249,7 +249,7 @@ pub(crate) fn acknowledge(
 ) -> Result<Reply, TransitionError> {
     vendor::require(step, vendor)?;
     if copies.len() > COPIES_PER_BATCH {
-        return Err(Rejection::Invalid(format!("more than {COPIES_PER_BATCH} copies")).into());
+        return Err(ChunkReason::TooManyCopies.into());
     }
     let mut spaces = SpaceBatch::default();
     let mut shrunk: BTreeMap<BlobId, u32> = BTreeMap::new();

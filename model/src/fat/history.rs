@@ -189,7 +189,7 @@ pub(crate) fn last_of_vendor(rows: &dyn Read, vendor: VendorId) -> Result<Option
         return Ok(None);
     };
     let index = <[u8; 8]>::try_from(index.as_ref()).map(u64::from_be_bytes);
-    let inconsistent = |_| StoreError::Inconsistent(format!("the last event of {vendor} is no log index"));
+    let inconsistent = |_| StoreError::Inconsistent(format!("the last event of {vendor} is not a log index"));
     index.map(Some).map_err(inconsistent)
 }
 
@@ -292,7 +292,7 @@ pub fn prune(step: &mut Step<'_>) -> Result<Reply, TransitionError> {
             break;
         }
         history.events = history.events.checked_sub(1).ok_or_else(|| {
-            StoreError::Inconsistent("more events are forgotten than were counted".to_owned())
+            StoreError::Inconsistent("more events were pruned than were counted".to_owned())
         })?;
         history.from = index_of(&key)?;
         if let Some(wall) = &wall {

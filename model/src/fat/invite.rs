@@ -6,7 +6,7 @@ use crate::fat::vendor::RegisterRequest;
 use crate::fat::{cluster, keys, query, trust, vendor};
 use crate::ids::Digest;
 use crate::limits::{INVITE_MS_MAX, INVITES_MAX, ROWS_PER_TICK};
-use crate::rejection::Rejection;
+use crate::rejection::{Rejection, VendorReason};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::Column;
@@ -19,13 +19,13 @@ use crate::store::Column;
 pub fn invite(step: &mut Step<'_>, secret: &Digest, ttl_ms: u64) -> Result<Reply, TransitionError> {
     cluster::epoch(step)?;
     if !(1..=INVITE_MS_MAX).contains(&ttl_ms) {
-        return Err(Rejection::Invalid(format!("an invitation for {ttl_ms} ms")).into());
+        return Err(VendorReason::InvitationTtl { ttl_ms }.into());
     }
     if query::invite(step, secret)?.is_some() {
-        return Err(Rejection::Invalid("an invitation that is there already".to_owned()).into());
+        return Err(VendorReason::InvitationExists.into());
     }
     if query::invites(step, |_| true, INVITES_MAX)?.len() >= INVITES_MAX {
-        return Err(Rejection::Invalid(format!("more than {INVITES_MAX} invitations")).into());
+        return Err(VendorReason::TooManyInvitations.into());
     }
     let row = InviteRow {
         expires: step.at.cluster_time.plus(ttl_ms),

@@ -10,7 +10,7 @@ use crate::codec::versioned;
 use crate::fat::rows::{VendorPlan, VendorRow, VendorState};
 use crate::fat::vendor;
 use crate::ids::VendorId;
-use crate::rejection::{Rejection, check_level};
+use crate::rejection::{VendorReason, check_level};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
@@ -92,8 +92,7 @@ pub(crate) fn set(step: &mut Step<'_>, id: VendorId, offline_ms: u64) -> Result<
         0 => step.delete(Column::Vendors, key(id)),
         1..=LOST_AFTER_MS_MAX => step.put(Column::Vendors, key(id), &LostAfterRow { offline_ms }),
         _ => {
-            let reason = "a vendor can be offline for at most 30 days before it is declared lost";
-            return Err(Rejection::Invalid(reason.to_owned()).into());
+            return Err(VendorReason::LostAfterTooLong.into());
         }
     }
     Ok(Reply::Done)

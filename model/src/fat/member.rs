@@ -7,7 +7,7 @@ use crate::codec::FORMAT_LEVEL;
 use crate::fat::rows::{ClusterRow, MemberRow};
 use crate::fat::{cluster, keys, placement_scan, plan, prices, query};
 use crate::limits::{ACCESS_TOKEN_TTL_MS, MEMBERS_MAX};
-use crate::rejection::Rejection;
+use crate::rejection::{ClusterReason, ClusterState, Field};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
@@ -19,17 +19,20 @@ use bytes::Bytes;
 /// Rejected if a value is invalid, there are too many nodes, the node's release is too old for the cluster,
 /// or the cluster is not initialised.
 pub fn set(step: &mut Step<'_>, member: MemberRow) -> Result<Reply, TransitionError> {
-    cluster::check_text("a metadata node's address", &member.address)?;
-    cluster::check_text("a metadata node's release", &member.release)?;
+    cluster::check_text(Field::NodeAddress, &member.address)?;
+    cluster::check_text(Field::NodeRelease, &member.release)?;
     let (node, format_level) = (member.node, member.format_level);
     let level = row(step)?.format_level;
     if format_level < level {
-        let message =
-            format!("node {node:016x} knows format levels up to {format_level}, the cluster is at {level}");
-        return Err(Rejection::Invalid(message).into());
+        return Err(ClusterReason::NodeTooOld {
+            node,
+            supported: format_level,
+            level,
+        }
+        .into());
     }
     if query::member(step, node)?.is_none() && query::members(step)?.len() >= MEMBERS_MAX {
-        return Err(Rejection::Invalid(format!("more than {MEMBERS_MAX} metadata nodes")).into());
+        return Err(ClusterReason::TooManyNodes.into());
     }
     step.put(
         Column::System,
@@ -59,15 +62,21 @@ pub fn remove(step: &mut Step<'_>, node: u64) -> Result<Reply, TransitionError> 
 pub fn raise_format(step: &mut Step<'_>, to: u32) -> Result<Reply, TransitionError> {
     let cluster = row(step)?;
     if to < cluster.format_level {
-        return Err(Rejection::Invalid(format!("the format level is {}", cluster.format_level)).into());
+        return Err(ClusterReason::LevelDecrease {
+            level: cluster.format_level,
+        }
+        .into());
     }
     let members = query::members(step)?;
     let current_members = || members.iter().filter(|row| row.left.is_none());
     if current_members().next().is_none() || current_members().any(|row| row.format_level < to) {
-        return Err(Rejection::Invalid(format!("not every member knows format level {to}")).into());
+        return Err(ClusterReason::LevelUnsupported { level: to }.into());
     }
     if to > FORMAT_LEVEL {
-        let message = format!("format level {to}: this release knows levels up to {FORMAT_LEVEL}");
+        let message = format!(
+            "cannot raise the format level to {to}: this release supports levels up to {FORMAT_LEVEL}. \
+         Upgrade this node"
+        );
         return Err(StoreError::Inconsistent(message).into());
     }
     let raised = ClusterRow {
@@ -91,7 +100,8 @@ pub fn raise_format(step: &mut Step<'_>, to: u32) -> Result<Reply, TransitionErr
 pub(crate) fn supported_level(rows: &dyn Read) -> Result<u32, StoreError> {
     match query::cluster(rows)? {
         Some(row) if row.format_level > FORMAT_LEVEL => Err(StoreError::Inconsistent(format!(
-            "the cluster is at format level {}: this release knows levels up to {FORMAT_LEVEL}",
+            "the cluster is at format level {}, but this release supports levels up to {FORMAT_LEVEL}. \
+             Upgrade this node",
             row.format_level
         ))),
         Some(row) => Ok(row.format_level),
@@ -113,5 +123,5 @@ pub(crate) fn prune_departed(step: &mut Step<'_>, now: ClusterTime) -> Result<()
 }
 
 fn row(rows: &dyn Read) -> Result<ClusterRow, TransitionError> {
-    query::cluster(rows)?.ok_or_else(|| Rejection::Cluster("not initialised yet".to_owned()).into())
+    query::cluster(rows)?.ok_or_else(|| ClusterState::NotInitialised.into())
 }

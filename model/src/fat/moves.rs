@@ -182,11 +182,11 @@ pub enum Obstacle {
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoSource => f.write_str("the vendors that have copies are away"),
-            Self::NoVendor => f.write_str("no other vendor is there that may have a copy"),
+            Self::NoSource => f.write_str("all vendors that have a copy are offline"),
+            Self::NoVendor => f.write_str("no other eligible vendor is online"),
             Self::TrafficLimit => f.write_str("vendors are near their monthly traffic limits"),
-            Self::NoSpace(zones) if zones.is_empty() => f.write_str("no other vendor has room"),
-            Self::NoSpace(zones) => write!(f, "no room in zone {}", zones.join(", ")),
+            Self::NoSpace(zones) if zones.is_empty() => f.write_str("no other vendor has enough free space"),
+            Self::NoSpace(zones) => write!(f, "not enough free space in zone {}", zones.join(", ")),
             Self::Limit(limit) => limit.fmt(f),
         }
     }

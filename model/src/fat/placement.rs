@@ -34,61 +34,12 @@ use crate::fat::site::Site;
 use crate::fat::trust::Limits;
 use crate::ids::VendorId;
 use crate::limits::{COPIES_MAX, PIECES_MAX};
-use crate::rejection::Rejection;
+use crate::rejection::{BadCopyState, ChunkReason, Reason, Rejection, Violation};
 use crate::store::{Read, StoreError};
-use crate::units::{frames, percent};
+use crate::units::frames;
 use std::collections::BTreeSet;
-use std::fmt;
 
-/// The rule of a class that a vendor, or one of its device classes, does not meet.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ExclusionReason {
-    /// The vendor is not healthy.
-    State(VendorState),
-    /// The vendor costs more than the class allows.
-    Price { price: u64, max: u64 },
-    /// The vendor is not in any of the class's regions.
-    Region {
-        /// Empty if the vendor has not reported a region.
-        region: String,
-    },
-    /// The vendor's recent availability is too low.
-    Availability {
-        /// In parts per million, like the minimum.
-        parts: u32,
-        min: u32,
-    },
-    /// The class requires a different device class.
-    DeviceClass { required: String },
-    /// The vendor has too few working devices of this class for the pieces of a chunk.
-    Devices {
-        working: u32,
-        /// Each piece needs its own device.
-        pieces: u32,
-    },
-}
-
-impl fmt::Display for ExclusionReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::State(VendorState::Healthy) => f.write_str("it is healthy"),
-            Self::State(VendorState::Stale) => f.write_str("it is stale"),
-            Self::State(VendorState::Dead) => f.write_str("it is dead"),
-            Self::State(VendorState::Revoked) => f.write_str("it is revoked"),
-            Self::Price { price, max } => write!(f, "it costs {price}, more than {max}"),
-            Self::Region { region } if region.is_empty() => f.write_str("it names no region"),
-            Self::Region { region } => write!(f, "it is in {region}, no region of the class"),
-            Self::Availability { parts, min } => {
-                let (parts, min) = (percent(*parts), percent(*min));
-                write!(f, "it was there for {parts} of the last days, less than {min}")
-            }
-            Self::DeviceClass { required } => write!(f, "only {required:?} devices are wanted"),
-            Self::Devices { working, pieces } => {
-                write!(f, "{working} working devices for {pieces} pieces")
-            }
-        }
-    }
-}
+pub use crate::rejection::ExclusionReason;
 
 /// Returns whether `class` allows copies on devices of `device_class`.
 #[must_use]
@@ -161,10 +112,12 @@ pub fn check_availability_value(class: &ClassRow, parts: Option<u32>) -> Result<
 /// Checks whether any of the vendor's space may be locked for `class` now. Availability is checked
 /// separately.
 pub fn check_vendor(class: &ClassRow, vendor: &VendorRow) -> Result<(), ExclusionReason> {
-    if vendor.state != VendorState::Healthy {
-        return Err(ExclusionReason::State(vendor.state));
+    match vendor.state {
+        VendorState::Healthy => check_price_and_region(class, vendor),
+        VendorState::Stale => Err(ExclusionReason::Stale),
+        VendorState::Dead => Err(ExclusionReason::Dead),
+        VendorState::Revoked => Err(ExclusionReason::Revoked),
     }
-    check_price_and_region(class, vendor)
 }
 
 /// Checks whether the vendor's devices of `device_class` are suitable for `class`.
@@ -246,7 +199,13 @@ pub fn check_zones<'a>(
 ) -> Result<(), Rejection> {
     let (zones, min_zones) = (zones(vendors.clone()), required_zones_for(class, vendors.count()));
     if zones < min_zones {
-        return Err(violation(class, format_args!("{zones} zones, not {min_zones}")));
+        return Err(violation(
+            class,
+            Violation::TooFewZones {
+                zones,
+                required: min_zones,
+            },
+        ));
     }
     Ok(())
 }
@@ -256,17 +215,20 @@ pub fn check_zones<'a>(
 pub fn check_spread(class: &ClassRow, write_quorum: u32, vendors: &[VendorRow]) -> Result<(), Rejection> {
     if vendors.len() < write_quorum as usize {
         let (vendors, copies) = (vendors.len(), write_quorum);
-        return Err(violation(
-            class,
-            format_args!("{vendors} vendors for {copies} copies"),
-        ));
+        return Err(violation(class, Violation::TooFewVendors { vendors, copies }));
     }
     let (zones, min_zones) = (
         zones(vendors.iter()),
         required_zones_for(class, write_quorum as usize),
     );
     if zones < min_zones {
-        return Err(violation(class, format_args!("{zones} zones, not {min_zones}")));
+        return Err(violation(
+            class,
+            Violation::TooFewZones {
+                zones,
+                required: min_zones,
+            },
+        ));
     }
     Ok(())
 }
@@ -279,7 +241,7 @@ pub fn check_lease_limits(
     sites: &[Site<'_>],
 ) -> Result<(), Rejection> {
     match Limits::of(class).obstacle(sites, write_quorum, required_zones_for(class, write_quorum)) {
-        Some(limit) => Err(violation(class, format_args!("{limit}"))),
+        Some(limit) => Err(violation(class, Violation::Limit { limit })),
         None => Ok(()),
     }
 }
@@ -287,7 +249,7 @@ pub fn check_lease_limits(
 /// Rejects a chunk whose copies on `sites` exceed the limit per owner or the probation limit.
 pub fn check_limits(class: &ClassRow, sites: &[Site<'_>]) -> Result<(), Rejection> {
     match Limits::of(class).exceeded_by(sites) {
-        Some(limit) => Err(violation(class, format_args!("{limit}"))),
+        Some(limit) => Err(violation(class, Violation::Limit { limit })),
         None => Ok(()),
     }
 }
@@ -298,7 +260,11 @@ pub fn check_row(class: &ClassRow, vendor: &VendorRow, device_class: &str) -> Re
     checked.map_err(|reason| {
         violation(
             class,
-            format_args!("no {device_class:?} room of {}: {reason}", vendor.vendor),
+            Violation::CannotLock {
+                device_class: device_class.to_owned(),
+                vendor: vendor.vendor,
+                reason,
+            },
         )
     })
 }
@@ -307,52 +273,82 @@ pub fn check_row(class: &ClassRow, vendor: &VendorRow, device_class: &str) -> Re
 /// at least `write_quorum` copies.
 ///
 /// # Errors
-/// Returns `Rejection::Invalid` for a chunk that no class allows, and `Rejection::Placement` otherwise.
+/// Returns a [`ChunkReason`] for a chunk that no class allows, and a [`Violation`] otherwise.
 pub fn check_chunk(class: &ClassRow, write_quorum: u32, chunk: &ChunkRow) -> Result<(), Rejection> {
     let name = chunk.chunk;
     if chunk.plaintext_bytes == 0 {
-        return Err(Rejection::Invalid(format!("{name} is empty")));
+        return Err(ChunkReason::Empty { chunk: name }.into());
     }
     if chunk.plaintext_bytes > class.chunk_bytes {
         let (bytes, max) = (chunk.plaintext_bytes, class.chunk_bytes);
         return Err(violation(
             class,
-            format_args!("{name} of {bytes} bytes, not {max}"),
+            Violation::ChunkTooLarge {
+                chunk: name,
+                bytes,
+                max,
+            },
         ));
     }
     let copies = chunk.copies.len();
     if copies < write_quorum as usize || copies > COPIES_MAX as usize {
         return Err(violation(
             class,
-            format_args!("{name} has {copies} copies, not {write_quorum}"),
+            Violation::CopyCount {
+                chunk: name,
+                copies,
+                write_quorum,
+            },
         ));
     }
     let min_pieces = u64::from(class.pieces).min(frames(chunk.plaintext_bytes));
     for (at, copy) in chunk.copies.iter().enumerate() {
         let vendor = copy.vendor;
-        if copy.state != CopyState::Good {
+        if let Some(state) = bad_state(copy.state) {
             let name = chunk.copy_id(copy);
-            return Err(Rejection::Invalid(format!("{name} comes as {:?}", copy.state)));
+            return Err(ChunkReason::NewCopyState { copy: name, state }.into());
         }
         if chunk.copies[..at].iter().any(|earlier| earlier.vendor == vendor) {
-            return Err(violation(class, format_args!("{name} twice at {vendor}")));
+            return Err(violation(
+                class,
+                Violation::TwoCopiesOnVendor { chunk: name, vendor },
+            ));
         }
         if !allows_device_class(class, &copy.device_class) {
             let device_class = &copy.device_class;
             return Err(violation(
                 class,
-                format_args!("{name} lies in {device_class:?} room of {vendor}"),
+                Violation::DeviceClass {
+                    chunk: name,
+                    device_class: device_class.to_owned(),
+                    vendor,
+                },
             ));
         }
         if u64::from(copy.pieces) < min_pieces || copy.pieces > PIECES_MAX {
             let pieces = copy.pieces;
             return Err(violation(
                 class,
-                format_args!("{name} in {pieces} pieces at {vendor}, not {min_pieces} to {PIECES_MAX}"),
+                Violation::PieceCount {
+                    chunk: name,
+                    pieces,
+                    vendor,
+                    min: min_pieces,
+                },
             ));
         }
     }
     Ok(())
+}
+
+fn bad_state(state: CopyState) -> Option<BadCopyState> {
+    match state {
+        CopyState::Good => None,
+        CopyState::Damaged => Some(BadCopyState::Damaged),
+        CopyState::Erasing => Some(BadCopyState::Deleting),
+        CopyState::Leaving => Some(BadCopyState::Leaving),
+        CopyState::Away => Some(BadCopyState::Offline),
+    }
 }
 
 /// Rejects a chunk if one of its `vendors` is revoked, too expensive or in the wrong region, or if they cover
@@ -362,17 +358,24 @@ pub fn check_vendors<'a>(
     vendors: impl Iterator<Item = &'a VendorRow> + Clone,
 ) -> Result<(), Rejection> {
     for vendor in vendors.clone() {
-        let revoked = VendorState::Revoked;
-        let admitted = match vendor.state == revoked {
-            true => Err(ExclusionReason::State(revoked)),
+        let admitted = match vendor.state == VendorState::Revoked {
+            true => Err(ExclusionReason::Revoked),
             false => check_price_and_region(class, vendor),
         };
-        admitted.map_err(|reason| violation(class, format_args!("a copy at {}: {reason}", vendor.vendor)))?;
+        admitted.map_err(|reason| {
+            violation(
+                class,
+                Violation::CannotCommit {
+                    vendor: vendor.vendor,
+                    reason,
+                },
+            )
+        })?;
     }
     check_zones(class, vendors)
 }
 
 /// Builds the rejection for a placement that violates `class`.
-pub(crate) fn violation(class: &ClassRow, reason: fmt::Arguments<'_>) -> Rejection {
-    Rejection::Placement(format!("{}: {reason}", class.name))
+pub(crate) fn violation(class: &ClassRow, rule: Violation) -> Rejection {
+    Reason::Violation(class.name.clone(), rule).into()
 }

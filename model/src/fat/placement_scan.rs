@@ -123,6 +123,6 @@ pub(crate) fn parse_chunk_key(key: &[u8]) -> Result<ChunkLocation, StoreError> {
             },
             index: u32::from_be_bytes(index),
         }),
-        _ => Err(StoreError::Inconsistent("a chunk's key is not one".to_owned())),
+        _ => Err(StoreError::Inconsistent("a chunk's key is malformed".to_owned())),
     }
 }

@@ -21,7 +21,7 @@ use crate::fat::{audit, close, garbage, history, keys, placement, vendor};
 use crate::ids::VendorId;
 use crate::limits::{CHUNKS_PER_SCAN_STEP, MAINTENANCE_MS_MAX, ROWS_PER_COMMAND, VENDORS_PER_LEASE};
 use crate::planted::{Defect, is_planted};
-use crate::rejection::Rejection;
+use crate::rejection::{VendorReason, Violation};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
@@ -97,10 +97,12 @@ pub(super) fn check_classes(rows: &dyn Read, leaving: &VendorRow) -> Result<(), 
         if now && !then {
             return Err(placement::violation(
                 &class,
-                format_args!(
-                    "without {} there are {vendors} vendors in {zones} zones for {} copies",
-                    leaving.name, class.copies
-                ),
+                Violation::VendorNeeded {
+                    name: leaving.name.clone(),
+                    vendors,
+                    zones,
+                    copies: class.copies,
+                },
             )
             .into());
         }
@@ -127,8 +129,15 @@ fn check_limits(
     };
     if let (None, Some(limit)) = (obstacle(None)?, obstacle(Some(leaving.vendor))?) {
         let name = &leaving.name;
-        let reason = format_args!("without {name} the other vendors cannot hold {copies} copies: {limit}");
-        return Err(placement::violation(class, reason).into());
+        return Err(placement::violation(
+            class,
+            Violation::VendorNeededForLimit {
+                name: name.to_owned(),
+                copies,
+                limit,
+            },
+        )
+        .into());
     }
     Ok(())
 }
@@ -164,10 +173,7 @@ pub fn set_maintenance(
     check_level(step)?;
     vendor::require_admitted(step, id)?;
     if duration_ms > MAINTENANCE_MS_MAX {
-        return Err(Rejection::Invalid(format!(
-            "maintenance lasts at most {MAINTENANCE_MS_MAX} ms, not {duration_ms}"
-        ))
-        .into());
+        return Err(VendorReason::MaintenanceTooLong { duration_ms }.into());
     }
     let until = step.at.cluster_time.plus(duration_ms);
     let plan = VendorPlan {
@@ -191,7 +197,7 @@ pub fn declare_lost(step: &mut Step<'_>, id: VendorId) -> Result<Reply, Transiti
     }
     let in_maintenance = plan.in_maintenance(step.at.cluster_time) && !is_planted(Defect::MaintenanceIgnored);
     if row.state != VendorState::Dead || in_maintenance {
-        return Err(Rejection::Invalid(format!("{id} is not to be given up")).into());
+        return Err(VendorReason::NotDeclarableLost { vendor: id }.into());
     }
     let was = plan.copy_state(&row);
     plan.given_up = true;

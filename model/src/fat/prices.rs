@@ -217,7 +217,7 @@ pub(crate) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
         };
         if !matches_vendor || row.previous >= row.requested {
             return Err(StoreError::Inconsistent(format!(
-                "{row:?} beside the price {price:?}"
+                "{row:?} does not match the price {price:?}"
             )));
         }
     }

@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 impl From<&ExclusionReason> for (Verdict, u64) {
     fn from(unfit: &ExclusionReason) -> Self {
         match unfit {
-            ExclusionReason::State(_) => (Verdict::Away, 0),
+            ExclusionReason::Stale | ExclusionReason::Dead | ExclusionReason::Revoked => (Verdict::Away, 0),
             ExclusionReason::Price { price, .. } => (Verdict::Dear, *price),
             ExclusionReason::Region { .. } => (Verdict::Region, 0),
             ExclusionReason::Availability { parts, .. } => (Verdict::Unreliable, u64::from(*parts)),

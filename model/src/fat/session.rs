@@ -6,7 +6,7 @@ use crate::fat::rows::{SessionRow, SessionState};
 use crate::fat::{cluster, keys, query};
 use crate::ids::SessionId;
 use crate::limits::{MOVER_INSTANCE, ROWS_PER_TICK, SESSION_MS, SESSIONS_MAX};
-use crate::rejection::Rejection;
+use crate::rejection::{ClusterReason, Field, Rejection};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
@@ -17,9 +17,9 @@ use crate::store::{Column, Read, StoreError};
 /// # Errors
 /// Rejected if there are too many sessions, or if the cluster is not initialised.
 pub fn open(step: &mut Step<'_>, gateway: &str, instance: u64) -> Result<Reply, TransitionError> {
-    cluster::check_text("a gateway's name", gateway)?;
+    cluster::check_text(Field::GatewayName, gateway)?;
     if query::has_sessions(step, SESSIONS_MAX)? {
-        return Err(Rejection::Invalid(format!("more than {SESSIONS_MAX} sessions")).into());
+        return Err(ClusterReason::TooManySessions.into());
     }
     if instance != 0 {
         for row in query::sessions(step)? {

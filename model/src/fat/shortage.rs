@@ -46,7 +46,7 @@ impl Shortage {
 impl fmt::Display for Shortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoSuchClass(class) => write!(f, "no class named {class}"),
+            Self::NoSuchClass(class) => write!(f, "no storage class named {class}"),
             Self::InsufficientSpace {
                 class,
                 required_vendors,
@@ -59,15 +59,23 @@ impl fmt::Display for Shortage {
             } => {
                 if self.is_caused_by_offline_vendors() {
                     let offline_count = count(excluded.offline, "vendor");
-                    write!(f, "{offline_count} away, too few left")?;
+                    write!(f, "{offline_count} offline, too few left")?;
                 } else if *vendors < *required_vendors || limit.is_some() {
-                    write!(f, "no room at {}", count(*required_vendors, "vendor"))?;
+                    write!(
+                        f,
+                        "not enough free space on {}",
+                        count(*required_vendors, "vendor")
+                    )?;
                 } else {
-                    write!(f, "no room in {}", count(class.zones as usize, "zone"))?;
+                    write!(
+                        f,
+                        "not enough free space in {}",
+                        count(class.zones as usize, "zone")
+                    )?;
                 }
                 write!(
                     f,
-                    " for class {} (each {})",
+                    " for class {} (each needs {})",
                     class.name,
                     describe_requirements(class, *min_bytes)
                 )?;
@@ -96,7 +104,7 @@ fn describe_requirements(class: &ClassRow, min_bytes: u64) -> String {
     }
     if let Some(min_availability) = class.bounds.min_availability {
         text.push_str(&format!(
-            " there for {} of the last days",
+            " with a recent availability of at least {}",
             percent(min_availability)
         ));
     }
@@ -137,14 +145,14 @@ impl fmt::Display for ExcludedVendors {
         let reasons = [
             (self.full, "too full"),
             (self.traffic, "near the monthly traffic limit"),
-            (self.too_expensive, "too dear"),
+            (self.too_expensive, "too expensive"),
             (self.wrong_region, "in other regions"),
-            (self.unreliable, "there too seldom"),
-            (self.device_class, "without such devices"),
+            (self.unreliable, "below the minimum availability"),
+            (self.device_class, "without the required device class"),
             (self.devices, "with too few working devices"),
             (self.offline, "stale or dead"),
-            (self.leaving, "drained or in maintenance"),
-            (self.avoided, "not wanted"),
+            (self.leaving, "draining or in maintenance"),
+            (self.avoided, "avoided by the gateway"),
         ];
         let parts: Vec<String> = reasons
             .iter()
@@ -152,7 +160,7 @@ impl fmt::Display for ExcludedVendors {
             .map(|(number, why)| format!("{number} {why}"))
             .collect();
         match parts.is_empty() {
-            true => f.write_str("no others known"),
+            true => f.write_str("no other vendors registered"),
             false => f.write_str(&parts.join(", ")),
         }
     }
@@ -161,7 +169,7 @@ impl fmt::Display for ExcludedVendors {
 impl ExcludedVendors {
     pub(super) fn count(&mut self, unfit: &ExclusionReason) {
         *match unfit {
-            ExclusionReason::State(_) => &mut self.offline,
+            ExclusionReason::Stale | ExclusionReason::Dead | ExclusionReason::Revoked => &mut self.offline,
             ExclusionReason::Price { .. } => &mut self.too_expensive,
             ExclusionReason::Region { .. } => &mut self.wrong_region,
             ExclusionReason::Availability { .. } => &mut self.unreliable,

@@ -95,21 +95,21 @@ impl SpaceBatch {
         }
         let inconsistent = |what: &str| {
             StoreError::Inconsistent(format!(
-                "{vendor} {device_class}: {bytes} bytes from {from:?} to {to:?}: {what}"
+                "{vendor} {device_class}: cannot move {bytes} bytes from {from:?} to {to:?}: {what}"
             ))
         };
         let row = self
             .get(rows, vendor, device_class)?
-            .ok_or_else(|| inconsistent("no room row"))?;
+            .ok_or_else(|| inconsistent("the space row is missing"))?;
         if let Some(column) = column(row, from) {
             *column = column
                 .checked_sub(bytes)
-                .ok_or_else(|| inconsistent("not held"))?;
+                .ok_or_else(|| inconsistent("the source holds fewer bytes"))?;
         }
         if let Some(column) = column(row, to) {
             *column = column
                 .checked_add(bytes)
-                .ok_or_else(|| inconsistent("too much"))?;
+                .ok_or_else(|| inconsistent("the destination overflows"))?;
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use crate::fat::rows::{
 use crate::fat::{ADMIN_LEVEL, cluster, keys, ledger, plan, prices, query};
 use crate::ids::VendorId;
 use crate::limits::{DEVICE_BYTES_MAX, DEVICES_PER_VENDOR, VENDORS_MAX};
-use crate::rejection::{Rejection, check_level};
+use crate::rejection::{ClusterReason, Field, Rejection, VendorReason, check_level};
 use crate::reply::Reply;
 use crate::signature::PublicKey;
 use crate::step::{Step, TransitionError};
@@ -124,11 +124,9 @@ fn is_name_free(step: &Step<'_>, owner: VendorId) -> Result<bool, TransitionErro
 /// is too low.
 pub fn set_release(step: &mut Step<'_>, vendor: VendorId, release: &str) -> Result<Reply, TransitionError> {
     if step.level < NAMES_LEVEL {
-        return Err(
-            Rejection::Invalid(format!("releases are kept from format level {NAMES_LEVEL} on")).into(),
-        );
+        return Err(ClusterReason::ReleasesNeedLevel { needed: NAMES_LEVEL }.into());
     }
-    cluster::check_name("a vendor's release", release)?;
+    cluster::check_name(Field::VendorRelease, release)?;
     require_admitted(step, vendor)?;
     let row = VendorReleaseRow {
         release: release.to_owned(),
@@ -165,7 +163,7 @@ pub fn set_state(
     state: VendorState,
 ) -> Result<Reply, TransitionError> {
     if state == VendorState::Revoked {
-        return Err(Rejection::Invalid("revoking is an operator's word".to_owned()).into());
+        return Err(VendorReason::RevokeByState.into());
     }
     change_state(step, require_admitted(step, vendor)?, state)?;
     Ok(Reply::Done)
@@ -216,7 +214,7 @@ fn mint(step: &mut Step<'_>) -> Result<VendorId, TransitionError> {
         false => query::counters(step)?.is_some_and(|counters| counters.vendor > VENDORS_MAX),
     };
     if is_full {
-        return Err(Rejection::Invalid(format!("more than {VENDORS_MAX} vendors")).into());
+        return Err(VendorReason::TooManyVendors.into());
     }
     Ok(VendorId(cluster::mint(step, |counters| &mut counters.vendor)?))
 }
@@ -267,13 +265,13 @@ fn id_at(rows: &dyn Read, key: &[u8]) -> Result<Option<VendorId>, StoreError> {
     match <[u8; 8]>::try_from(bytes.as_ref()) {
         Ok(id) => Ok(Some(VendorId(u64::from_be_bytes(id)))),
         Err(_) => Err(StoreError::Inconsistent(
-            "an index row of vendors is not an id".to_owned(),
+            "a vendor index row does not contain an id".to_owned(),
         )),
     }
 }
 
 fn check_request(request: &RegisterRequest) -> Result<(), Rejection> {
-    cluster::check_name("a vendor's name", &request.name)?;
+    cluster::check_name(Field::VendorName, &request.name)?;
     let characteristics = &request.characteristics;
     for text in [
         &characteristics.owner,
@@ -282,28 +280,29 @@ fn check_request(request: &RegisterRequest) -> Result<(), Rejection> {
         &characteristics.rack,
         &characteristics.address,
     ] {
-        cluster::check_text("a characteristic of the vendor", text)?;
+        cluster::check_text(Field::VendorCharacteristic, text)?;
     }
     check_devices(&request.devices)
 }
 
 fn check_devices(devices: &[DeviceReport]) -> Result<(), Rejection> {
     if devices.len() > DEVICES_PER_VENDOR {
-        return Err(Rejection::Invalid(format!(
-            "more than {DEVICES_PER_VENDOR} devices"
-        )));
+        return Err(VendorReason::TooManyDevices.into());
     }
     let mut seen = BTreeSet::new();
     for device in devices {
-        cluster::check_name("a device's class", &device.class)?;
+        cluster::check_name(Field::ReportedDeviceClass, &device.class)?;
         if device.capacity > DEVICE_BYTES_MAX {
-            return Err(Rejection::Invalid(format!(
-                "{} is greater than a device may be",
-                device.device
-            )));
+            return Err(VendorReason::DeviceTooLarge {
+                device: device.device,
+            }
+            .into());
         }
         if !seen.insert(device.device) {
-            return Err(Rejection::Invalid(format!("{} is named twice", device.device)));
+            return Err(VendorReason::DuplicateDevice {
+                device: device.device,
+            }
+            .into());
         }
     }
     Ok(())

@@ -115,8 +115,8 @@ pub fn evaluate(rows: &dyn Read, scenario: &WhatIf) -> Result<Result<WhatIfResul
     }
 }
 
-/// Like [`evaluate`], for a gateway that supports neither the limit per owner nor the verdicts of format
-/// level 7.
+/// Like [`evaluate`], for a gateway that does not support the limit per owner, the verdicts or the typed
+/// rejections of format level 7.
 pub fn evaluate_before_level_7(
     rows: &dyn Read,
     scenario: &WhatIf1,
@@ -126,12 +126,14 @@ pub fn evaluate_before_level_7(
         bytes: scenario.bytes,
         without: scenario.without.clone(),
     };
-    Ok(evaluate(rows, &scenario)?.map(|mut result| {
-        for (verdict, _) in result.vendors.iter_mut().filter_map(|(_, why)| why.as_mut()) {
-            *verdict = verdict.before_level_7();
-        }
-        result
-    }))
+    Ok(evaluate(rows, &scenario)?
+        .map_err(Rejection::rendered)
+        .map(|mut result| {
+            for (verdict, _) in result.vendors.iter_mut().filter_map(|(_, why)| why.as_mut()) {
+                *verdict = verdict.before_level_7();
+            }
+            result
+        }))
 }
 
 /// Applies the scenario to the view of the table.

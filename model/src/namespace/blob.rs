@@ -14,7 +14,7 @@ use crate::limits::{
 use crate::namespace::request::SliceCommand;
 use crate::namespace::rows::{BlobOwner, BlobRow, BlobStorage, Content, Extent, WrappedKey};
 use crate::namespace::{bounds, keys};
-use crate::rejection::Rejection;
+use crate::rejection::{BlobReason, InlineReason, Rejection, SizeReason, UploadReason};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
@@ -40,7 +40,7 @@ pub fn slice(
         class: &slice.class,
     };
     if batch.chunks.is_empty() {
-        return Err(Rejection::Invalid("a slice without chunks".to_owned()).into());
+        return Err(UploadReason::EmptySlice.into());
     }
     let (chunks, bytes) = commit(step, session, &batch)?;
     let row = BlobRow {
@@ -63,7 +63,9 @@ pub fn abandon(step: &mut Step<'_>, session: SessionId, blob: BlobId) -> Result<
     let key = keys::building_blob(blob);
     if let Some(row) = step.row::<BlobRow>(Column::Blobs, &key)? {
         let BlobStorage::Chunks(chunks) = row.storage else {
-            return Err(StoreError::Inconsistent(format!("{blob} is building inline")).into());
+            return Err(
+                StoreError::Inconsistent(format!("{blob} is a building blob, but is stored inline")).into(),
+            );
         };
         step.delete(Column::Blobs, key);
         fat::garbage::enqueue_blob(step, blob, chunks);
@@ -89,7 +91,7 @@ pub(crate) fn blob_of(key: &[u8]) -> Result<BlobId, StoreError> {
         key.get(9..17).and_then(|bytes| bytes.try_into().ok()),
     ) else {
         return Err(StoreError::Inconsistent(format!(
-            "a key of blobs with {} bytes",
+            "a blob's key is too short: {} bytes",
             key.len()
         )));
     };
@@ -133,12 +135,16 @@ pub(crate) fn finish(
     bounds::check_wrapped_key(last.key)?;
     let blob = last.batch.blob;
     if last.batch.chunks.is_empty() && last.batch.first == 0 {
-        return Err(Rejection::Invalid("a body of chunks without chunks".to_owned()).into());
+        return Err(UploadReason::NoChunks.into());
     }
     let (chunks, bytes) = commit(step, session, &last.batch)?;
     if bytes != last.plaintext_bytes {
-        let message = format!("has {bytes} bytes, not {}", last.plaintext_bytes);
-        return Err(Rejection::Blob(blob, message).into());
+        return Err(BlobReason::Length {
+            bytes,
+            declared: last.plaintext_bytes,
+        }
+        .of(blob)
+        .into());
     }
     if last.batch.first > 0 {
         step.delete(Column::Blobs, keys::building_blob(blob));
@@ -170,19 +176,26 @@ pub(crate) fn inline(
     check_session(session, blob)?;
     bounds::check_wrapped_key(key)?;
     if plaintext_bytes == 0 || sealed.len() as u64 != stored_bytes(plaintext_bytes) {
-        let message = format!("{} sealed bytes for {plaintext_bytes}", sealed.len());
-        return Err(Rejection::Invalid(message).into());
+        return Err(UploadReason::InlineLength {
+            sealed: sealed.len(),
+            plaintext: plaintext_bytes,
+        }
+        .into());
     }
     let mut settings: InlineRow = step
         .row(Column::System, fat::keys::INLINE)?
-        .ok_or_else(|| Rejection::NotInlined("inlining is not set up".to_owned()))?;
+        .ok_or(InlineReason::NotConfigured)?;
     let cap = settings.cap_bytes.min(INLINE_BYTES_MAX);
     if plaintext_bytes > cap {
-        return Err(Rejection::NotInlined(format!("{plaintext_bytes} bytes, the cap is {cap}")).into());
+        return Err(InlineReason::TooLarge {
+            bytes: plaintext_bytes,
+            max: cap,
+        }
+        .into());
     }
     settings.used_bytes = settings.used_bytes.saturating_add(plaintext_bytes);
     if settings.used_bytes > settings.budget_bytes {
-        return Err(Rejection::NotInlined("the budget is used up".to_owned()).into());
+        return Err(InlineReason::BudgetExhausted.into());
     }
     step.put(Column::System, Bytes::from_static(fat::keys::INLINE), &settings);
     let extent = Extent {
@@ -205,7 +218,7 @@ pub(crate) fn inline(
 pub(crate) fn put_inline(step: &mut Step<'_>, blob: BlobId, sealed: &Bytes) -> Result<(), TransitionError> {
     let row = fat::keys::blob(blob);
     if step.get(Column::Inline, &row)?.is_some() {
-        return Err(Rejection::Blob(blob, "is stored already".to_owned()).into());
+        return Err(BlobReason::Exists.of(blob).into());
     }
     step.put_bytes(Column::Inline, row, sealed.clone());
     Ok(())
@@ -220,7 +233,10 @@ fn commit(
     let blob = batch.blob;
     check_session(session, blob)?;
     if batch.chunks.len() > CHUNKS_PER_SLICE {
-        return Err(Rejection::Invalid(format!("{} chunks at once", batch.chunks.len())).into());
+        return Err(UploadReason::TooManyChunks {
+            count: batch.chunks.len(),
+        }
+        .into());
     }
     let before = committed_bytes(step, batch)?;
     let mut bytes = before;
@@ -230,13 +246,16 @@ fn commit(
         if !bytes.is_multiple_of(batch.chunk_bytes)
             || !(1..=batch.chunk_bytes).contains(&chunk.plaintext_bytes)
         {
-            let message = format!("has a chunk of {} bytes out of place", chunk.plaintext_bytes);
-            return Err(Rejection::Blob(blob, message).into());
+            return Err(BlobReason::ChunkLength {
+                bytes: chunk.plaintext_bytes,
+            }
+            .of(blob)
+            .into());
         }
         bytes += chunk.plaintext_bytes;
     }
     if bytes > PART_BYTES_MAX {
-        return Err(Rejection::Size(format!("{bytes} bytes, more than {PART_BYTES_MAX}")).into());
+        return Err(SizeReason::Part { bytes }.into());
     }
     if !batch.chunks.is_empty() {
         let place = ChunkLocation {
@@ -245,39 +264,48 @@ fn commit(
         };
         fat::commit::commit_chunks(step, session, batch.class, place, batch.chunks, batch.notes)?;
     }
-    let chunks = u32::try_from(bytes.div_ceil(batch.chunk_bytes))
-        .map_err(|_| Rejection::Size(format!("too many chunks of {} bytes", batch.chunk_bytes)))?;
+    let chunks =
+        u32::try_from(bytes.div_ceil(batch.chunk_bytes)).map_err(|_| SizeReason::ChunksOverflow {
+            chunk_bytes: batch.chunk_bytes,
+        })?;
     Ok((chunks, bytes))
 }
 
 /// Checks that `batch` continues the blob, and returns the plaintext bytes committed before it.
 fn committed_bytes(step: &Step<'_>, batch: &ChunkBatch<'_>) -> Result<u64, TransitionError> {
-    let reject = |message: String| TransitionError::from(Rejection::Blob(batch.blob, message));
+    let reject = |reason: BlobReason| TransitionError::from(reason.of(batch.blob));
     let whole_frames = batch.chunk_bytes.is_multiple_of(FRAME_BYTES);
     if !(1..=CHUNK_BYTES_MAX).contains(&batch.chunk_bytes) || !whole_frames {
-        return Err(Rejection::Invalid(format!("chunks of {} bytes", batch.chunk_bytes)).into());
+        return Err(UploadReason::ChunkSize {
+            bytes: batch.chunk_bytes,
+        }
+        .into());
     }
     if batch.first == 0 {
         // A blob's first chunk row exists from its first slice until the chunk is deleted.
         return match step.get(Column::Chunks, &fat::keys::chunk(batch.blob, 0))? {
             None => Ok(0),
-            Some(_) => Err(reject("has chunks already".to_owned())),
+            Some(_) => Err(reject(BlobReason::AlreadyStarted)),
         };
     }
     let Some(row) = step.row::<BlobRow>(Column::Blobs, &keys::building_blob(batch.blob))? else {
-        return Err(reject("is not building".to_owned()));
+        return Err(reject(BlobReason::NotBuilding));
     };
-    if row.storage != BlobStorage::Chunks(batch.first) {
-        return Err(reject(format!(
-            "goes on at {:?}, not {}",
-            row.storage, batch.first
-        )));
+    let committed = match row.storage {
+        BlobStorage::Chunks(chunks) => Some(chunks),
+        BlobStorage::Inline => None,
+    };
+    if committed != Some(batch.first) {
+        return Err(reject(BlobReason::OutOfOrder {
+            committed,
+            first: batch.first,
+        }));
     }
     if row.chunk_bytes != batch.chunk_bytes {
-        return Err(reject(format!(
-            "has chunks of {} bytes, not {}",
-            row.chunk_bytes, batch.chunk_bytes
-        )));
+        return Err(reject(BlobReason::ChunkSizeChanged {
+            expected: row.chunk_bytes,
+            found: batch.chunk_bytes,
+        }));
     }
     Ok(row.bytes)
 }
@@ -286,6 +314,6 @@ fn check_session(session: SessionId, blob: BlobId) -> Result<(), Rejection> {
     if blob.session == session {
         Ok(())
     } else {
-        Err(Rejection::Blob(blob, format!("is not {session}'s")))
+        Err(BlobReason::OtherSession { session }.of(blob))
     }
 }

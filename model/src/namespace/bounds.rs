@@ -9,28 +9,27 @@ use crate::limits::{
     TAG_VALUE_CHARACTERS_MAX, TAGS_PER_OBJECT, USER_METADATA_BYTES_MAX, WRAPPED_KEY_BYTES_MAX,
 };
 use crate::namespace::rows::{Metadata, WrappedKey};
-use crate::rejection::{Rejection, check_level};
-
-fn invalid(what: impl Into<String>) -> Rejection {
-    Rejection::Invalid(what.into())
-}
+use crate::rejection::{Field, FieldReason, ObjectReason, Rejection, SizeReason, check_level};
 
 /// Checks that an object key is 1 to `limits::KEY_BYTES_MAX` bytes long. Any bytes are allowed.
 pub fn check_key(key: &str) -> Result<(), Rejection> {
     if (1..=KEY_BYTES_MAX).contains(&key.len()) {
         Ok(())
     } else {
-        Err(invalid(format!("a key of {} bytes", key.len())))
+        Err(ObjectReason::KeyLength { bytes: key.len() }.into())
     }
 }
 
-/// Checks that a name is 1 to `limits::NAME_BYTES_MAX` bytes long. `what` is the kind of name, such as user
-/// or access key.
-pub fn check_name(what: &str, name: &str) -> Result<(), Rejection> {
+/// Checks that a name is 1 to `limits::NAME_BYTES_MAX` bytes long.
+pub fn check_name(field: Field, name: &str) -> Result<(), Rejection> {
     if (1..=NAME_BYTES_MAX).contains(&name.len()) {
         Ok(())
     } else {
-        Err(invalid(format!("a {what} of {} bytes", name.len())))
+        Err(FieldReason::Length {
+            field,
+            bytes: name.len(),
+        }
+        .into())
     }
 }
 
@@ -48,19 +47,19 @@ pub fn check_metadata(metadata: &Metadata) -> Result<(), Rejection> {
         .chain(&metadata.user)
         .any(|(name, _)| name.is_empty())
     {
-        return Err(invalid("metadata without a name"));
+        return Err(ObjectReason::EmptyMetadataName.into());
     }
     if bytes(&metadata.headers) > SYSTEM_HEADERS_BYTES_MAX {
-        return Err(Rejection::Size(format!(
-            "{} bytes of headers, more than {SYSTEM_HEADERS_BYTES_MAX}",
-            bytes(&metadata.headers)
-        )));
+        return Err(SizeReason::Headers {
+            bytes: bytes(&metadata.headers),
+        }
+        .into());
     }
     if bytes(&metadata.user) > USER_METADATA_BYTES_MAX {
-        return Err(Rejection::Size(format!(
-            "{} bytes of user metadata, more than {USER_METADATA_BYTES_MAX}",
-            bytes(&metadata.user)
-        )));
+        return Err(SizeReason::UserMetadata {
+            bytes: bytes(&metadata.user),
+        }
+        .into());
     }
     if let Some(encryption) = &metadata.extras().encryption {
         encryption.check_bounds()?;
@@ -72,26 +71,23 @@ pub fn check_metadata(metadata: &Metadata) -> Result<(), Rejection> {
 /// Checks the number of tags, their lengths in characters, and that their keys are unique.
 pub fn check_tags(tags: &[(String, String)]) -> Result<(), Rejection> {
     if tags.len() > TAGS_PER_OBJECT {
-        return Err(invalid(format!(
-            "{} tags, more than {TAGS_PER_OBJECT}",
-            tags.len()
-        )));
+        return Err(ObjectReason::TooManyTags { count: tags.len() }.into());
     }
     for (index, (key, value)) in tags.iter().enumerate() {
         if !(1..=TAG_KEY_CHARACTERS_MAX).contains(&key.chars().count()) {
-            return Err(invalid(format!(
-                "a tag's key of {} characters",
-                key.chars().count()
-            )));
+            return Err(ObjectReason::TagKeyLength {
+                characters: key.chars().count(),
+            }
+            .into());
         }
         if value.chars().count() > TAG_VALUE_CHARACTERS_MAX {
-            return Err(invalid(format!(
-                "a tag's value of {} characters, more than {TAG_VALUE_CHARACTERS_MAX}",
-                value.chars().count()
-            )));
+            return Err(ObjectReason::TagValueLength {
+                characters: value.chars().count(),
+            }
+            .into());
         }
         if tags[..index].iter().any(|(other, _)| other == key) {
-            return Err(invalid("a tag's key is there twice"));
+            return Err(ObjectReason::DuplicateTagKey.into());
         }
     }
     Ok(())
@@ -113,7 +109,10 @@ pub fn check_checksum(level: u32, checksum: Option<&Checksum>) -> Result<(), Rej
     if checksum.value.len() == bytes {
         Ok(())
     } else {
-        Err(invalid(format!("a checksum of {} bytes", checksum.value.len())))
+        Err(ObjectReason::ChecksumLength {
+            bytes: checksum.value.len(),
+        }
+        .into())
     }
 }
 
@@ -122,6 +121,9 @@ pub fn check_wrapped_key(key: &WrappedKey) -> Result<(), Rejection> {
     if key.bytes.len() <= WRAPPED_KEY_BYTES_MAX {
         Ok(())
     } else {
-        Err(invalid(format!("a wrapped key of {} bytes", key.bytes.len())))
+        Err(ObjectReason::WrappedKeyLength {
+            bytes: key.bytes.len(),
+        }
+        .into())
     }
 }

@@ -7,7 +7,7 @@ use crate::limits::{BUCKET_NAME_BYTES_MAX, BUCKETS_PER_USER, NAME_BYTES_MAX};
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::rows::{BucketAccess, BucketRow, BucketUsageRow, Quota, QuotaUtilization, Versioning};
 use crate::namespace::{document, features, grants, keys, lock, revalidate};
-use crate::rejection::Rejection;
+use crate::rejection::{ObjectReason, Rejection};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
@@ -27,11 +27,11 @@ pub struct NewBucket<'a> {
 pub fn create(step: &mut Step<'_>, actor: Actor, new: &NewBucket<'_>) -> Result<Reply, TransitionError> {
     let NewBucket { name, region, .. } = *new;
     if !(1..=BUCKET_NAME_BYTES_MAX).contains(&name.len()) {
-        return Err(Rejection::Invalid(format!("a bucket name of {} bytes", name.len())).into());
+        return Err(ObjectReason::BucketNameLength { bytes: name.len() }.into());
     }
     // The region may be empty.
     if region.len() > NAME_BYTES_MAX {
-        return Err(Rejection::Invalid(format!("a region of {} bytes", region.len())).into());
+        return Err(ObjectReason::RegionLength { bytes: region.len() }.into());
     }
     revalidate::check_actor(step, actor)?;
     if let Some(existing) = by_name(step, name)? {
@@ -86,7 +86,7 @@ pub fn set_versioning(
     let mut row = revalidate::check_bucket(step, bucket)?;
     revalidate::check_actor(step, actor)?;
     if versioning == Versioning::Off {
-        return Err(Rejection::Invalid("versioning can be suspended, not taken away".to_owned()).into());
+        return Err(ObjectReason::VersioningOff.into());
     }
     if row.versioning != versioning {
         lock::check_suspension(step, row.bucket)?;
@@ -159,7 +159,9 @@ pub fn delete(step: &mut Step<'_>, actor: Actor, bucket: BucketRef) -> Result<Re
     }
     let created_count = count_by_creator(step, row.creator)?
         .checked_sub(1)
-        .ok_or_else(|| StoreError::Inconsistent(format!("{} made fewer buckets than none", row.creator)))?;
+        .ok_or_else(|| {
+            StoreError::Inconsistent(format!("the bucket count of {} would be negative", row.creator))
+        })?;
     step.delete(Column::Buckets, keys::bucket(row.bucket));
     step.delete(Column::Buckets, keys::bucket_by_name(&row.name));
     step.delete(Column::Buckets, keys::bucket_usage(row.bucket));
@@ -183,8 +185,11 @@ pub fn by_name(rows: &dyn Read, name: &str) -> Result<Option<BucketRow>, StoreEr
 /// Returns the bucket that a value in the name index points to.
 pub(crate) fn by_index(rows: &dyn Read, id: &[u8]) -> Result<BucketRow, StoreError> {
     let id = BucketId(number(id)?);
-    rows.row(Column::Buckets, &keys::bucket(id))?
-        .ok_or_else(|| StoreError::Inconsistent(format!("a name leads to {id}, which is not there")))
+    rows.row(Column::Buckets, &keys::bucket(id))?.ok_or_else(|| {
+        StoreError::Inconsistent(format!(
+            "the bucket name index refers to {id}, which does not exist"
+        ))
+    })
 }
 
 /// Returns the number of existing buckets that `user` created.
@@ -238,9 +243,12 @@ fn set_count(step: &mut Step<'_>, user: UserId, created_count: u64) {
 }
 
 fn number(bytes: &[u8]) -> Result<u64, StoreError> {
-    let bytes = bytes
-        .try_into()
-        .map_err(|_| StoreError::Inconsistent(format!("a number of {} bytes among buckets", bytes.len())))?;
+    let bytes = bytes.try_into().map_err(|_| {
+        StoreError::Inconsistent(format!(
+            "a number in the buckets column has an invalid length of {} bytes",
+            bytes.len()
+        ))
+    })?;
     Ok(u64::from_be_bytes(bytes))
 }
 

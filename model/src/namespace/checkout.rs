@@ -9,7 +9,7 @@ use crate::namespace::lock::Removal;
 use crate::namespace::request::CheckOut;
 use crate::namespace::rows::{BlobRow, BlobStorage, Content, Extent, ManifestRow, VersionEntry, VersionRow};
 use crate::namespace::{bounds, delete, keys, outbox, revalidate, version};
-use crate::rejection::Rejection;
+use crate::rejection::{ObjectReason, Rejection};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
@@ -26,10 +26,10 @@ pub fn release(step: &mut Step<'_>, command: &CheckOut) -> Result<Reply, Transit
         if (existing.user, existing.version) == (command.actor.user, command.version) {
             return Ok(Reply::Done);
         }
-        return Err(Rejection::Invalid("the offer was for another object".to_owned()).into());
+        return Err(ObjectReason::OfferMismatch.into());
     }
     if step.at.cluster_time > command.expires {
-        return Err(Rejection::Invalid("the offer has run out".to_owned()).into());
+        return Err(ObjectReason::OfferExpired.into());
     }
     let bucket = revalidate::check_bucket(step, command.bucket)?;
     revalidate::check_actor(step, command.actor)?;

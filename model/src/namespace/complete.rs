@@ -23,7 +23,7 @@ use crate::namespace::rows::{
 };
 use crate::namespace::successor::Target;
 use crate::namespace::{bounds, keys, refcount, revalidate, upload, version};
-use crate::rejection::Rejection;
+use crate::rejection::{Rejection, SizeReason, UploadReason};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::Column;
@@ -55,14 +55,17 @@ pub fn slice(step: &mut Step<'_>, slice: &CompleteSlice) -> Result<Reply, Transi
         });
     }
     if !(1..=EXTENTS_PER_PAGE).contains(&slice.parts.len()) {
-        return Err(Rejection::Invalid(format!("{} parts at once", slice.parts.len())).into());
+        return Err(UploadReason::PartCount {
+            count: slice.parts.len(),
+        }
+        .into());
     }
     let (manifest, mut row, mut building) = match slice.manifest {
         None => begin(step, &mut upload)?,
         Some(manifest) => resume(step, &upload, manifest)?,
     };
     if building.closed {
-        return Err(Rejection::Invalid("parts after the last ones".to_owned()).into());
+        return Err(UploadReason::ManifestClosed.into());
     }
     let mut extents = Vec::with_capacity(slice.parts.len());
     let mut added = Vec::with_capacity(slice.parts.len());
@@ -197,13 +200,17 @@ pub(super) fn add_pages(
         OBJECT_BYTES_MAX
     };
     if row.bytes > max_bytes {
-        return Err(Rejection::Size(format!("{} bytes, more than {max_bytes}", row.bytes)).into());
+        return Err(SizeReason::Object {
+            bytes: row.bytes,
+            max: max_bytes,
+        }
+        .into());
     }
     let total = row.extents as usize + extents.len();
     if total > EXTENTS_PER_VERSION {
-        return Err(Rejection::Size(format!("{total} extents, more than {EXTENTS_PER_VERSION}")).into());
+        return Err(SizeReason::Extents { count: total }.into());
     }
-    row.extents = u32::try_from(total).map_err(|_| Rejection::Size(format!("{total} extents")))?;
+    row.extents = u32::try_from(total).map_err(|_| SizeReason::ExtentsOverflow { count: total })?;
     for page in extents.chunks(EXTENTS_PER_PAGE) {
         let key = keys::manifest_page(manifest, page_start);
         let extents = page.to_vec();
@@ -222,7 +229,7 @@ pub(super) fn add_parts(
 ) -> Result<(), TransitionError> {
     let key = keys::manifest_parts(manifest, row.parts + 1);
     // Part numbers strictly increase, so the count is at most `limits::PARTS_PER_UPLOAD`.
-    row.parts += u32::try_from(parts.len()).map_err(|_| Rejection::Size("too many parts".to_owned()))?;
+    row.parts += u32::try_from(parts.len()).map_err(|_| SizeReason::PartsOverflow)?;
     step.put(Column::Manifests, key, &ManifestParts { parts });
     Ok(())
 }
@@ -256,13 +263,13 @@ pub fn complete(step: &mut Step<'_>, complete: &CompleteUpload) -> Result<Reply,
     }
     let (manifest, row, building) = resume(step, &upload, complete.manifest)?;
     if !building.closed {
-        return Err(Rejection::Invalid("the last parts have not come".to_owned()).into());
+        return Err(UploadReason::ManifestIncomplete.into());
     }
     if complete
         .expected_bytes
         .is_some_and(|expected| expected != row.bytes)
     {
-        return Err(Rejection::Size(format!("{} bytes, not as many as said", row.bytes)).into());
+        return Err(SizeReason::NotAsDeclared { bytes: row.bytes }.into());
     }
     let target = Target::find(step, &bucket_row, key)?;
     version::check_conditions(step.level, target.live(), &complete.conditions)?;

@@ -7,7 +7,7 @@ use crate::limits::{EXTENTS_PER_PART, PART_BYTES_MAX};
 use crate::namespace::request::CopyPart;
 use crate::namespace::rows::{BlobStorage, Content, Extent, PartRow, VersionRow};
 use crate::namespace::{bounds, copy, locate, refcount, revalidate, upload};
-use crate::rejection::Rejection;
+use crate::rejection::{Rejection, SizeReason, UploadReason};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::StoreError;
@@ -21,7 +21,7 @@ use std::ops::{ControlFlow, Range};
 pub fn copy(step: &mut Step<'_>, command: &CopyPart) -> Result<Reply, TransitionError> {
     upload::check_part_number(command.number)?;
     if !matches!(command.etag, Etag::Md5(_)) {
-        return Err(Rejection::Invalid("a part's entity tag is one digest".to_owned()).into());
+        return Err(UploadReason::CopiedPartEtag.into());
     }
     bounds::check_key(&command.source_key)?;
     bounds::check_checksum(step.level, command.checksum.as_ref())?;
@@ -36,8 +36,11 @@ pub fn copy(step: &mut Step<'_>, command: &CopyPart) -> Result<Reply, Transition
         if step.level >= super::FEATURES_LEVEL {
             return Err(Rejection::SourceChanged.into());
         }
-        let message = format!("a part of {} in {}", source.class, upload.class);
-        return Err(Rejection::Invalid(message).into());
+        return Err(UploadReason::CopiedPartClass {
+            source_class: source.class.clone(),
+            upload_class: upload.class.clone(),
+        }
+        .into());
     }
     let extents = extents(step, &source, range(&source, command)?)?;
     copy::share_own(step, bucket, &command.source_key, &source)?;
@@ -60,15 +63,12 @@ fn range(source: &VersionRow, command: &CopyPart) -> Result<Range<u64>, Rejectio
         .first
         .checked_add(command.bytes)
         .filter(|end| *end <= source.bytes)
-        .ok_or_else(|| Rejection::Invalid("a range beyond its source".to_owned()))?;
+        .ok_or(UploadReason::RangeBeyondSource)?;
     if command.bytes > PART_BYTES_MAX {
-        return Err(Rejection::Size(format!(
-            "{} bytes, more than {PART_BYTES_MAX}",
-            command.bytes
-        )));
+        return Err(SizeReason::Part { bytes: command.bytes }.into());
     }
     if command.bytes == 0 && source.bytes > 0 {
-        return Err(Rejection::Invalid("a range of no bytes".to_owned()));
+        return Err(UploadReason::EmptyRange.into());
     }
     Ok(command.first..end)
 }
@@ -87,11 +87,14 @@ fn extents(
         Content::Manifest(manifest) => extents_in_manifest(step, *manifest, &byte_range)?,
     };
     if extents.iter().any(|extent| extent.storage == BlobStorage::Inline) {
-        return Err(Rejection::Invalid("a part is never inlined".to_owned()).into());
+        return Err(UploadReason::InlinePart.into());
     }
     let bytes: u64 = extents.iter().map(|extent| extent.bytes).sum();
     if bytes != byte_range.end - byte_range.start {
-        let message = format!("bytes of version {} are nowhere", source.version);
+        let message = format!(
+            "the extents of version {} do not cover the requested range",
+            source.version
+        );
         return Err(StoreError::Inconsistent(message).into());
     }
     Ok(extents)

@@ -7,7 +7,7 @@ use crate::limits::BUCKET_DOCUMENT_BYTES_MAX;
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::rows::{BucketDocumentKind, BucketDocumentRow, BucketRow};
 use crate::namespace::{keys, revalidate};
-use crate::rejection::Rejection;
+use crate::rejection::ObjectReason;
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
@@ -23,7 +23,7 @@ pub fn set(
     if let Some(text) = document
         && !(1..=BUCKET_DOCUMENT_BYTES_MAX).contains(&text.len())
     {
-        return Err(Rejection::Invalid(format!("a bucket's document of {} bytes", text.len())).into());
+        return Err(ObjectReason::DocumentLength { bytes: text.len() }.into());
     }
     let row = revalidate::check_bucket(step, bucket)?;
     revalidate::check_actor(step, actor)?;

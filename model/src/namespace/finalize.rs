@@ -7,7 +7,7 @@ use crate::namespace::request::{Body, FinalizeObject};
 use crate::namespace::rows::{Content, VersionRow};
 use crate::namespace::successor::Target;
 use crate::namespace::{bounds, revalidate, version};
-use crate::rejection::Rejection;
+use crate::rejection::ObjectReason;
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 
@@ -128,8 +128,11 @@ fn finish(
 ) -> Result<Content, TransitionError> {
     let placed = &last.batch.class.0;
     if placed != class {
-        let message = format!("placed as {placed}, asked as {class}");
-        return Err(Rejection::Invalid(message).into());
+        return Err(ObjectReason::ClassMismatch {
+            placed: placed.to_owned(),
+            requested: class.to_owned(),
+        }
+        .into());
     }
     blob::finish(step, session, last).map(Content::Single)
 }

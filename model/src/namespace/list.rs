@@ -90,7 +90,7 @@ impl<'a> Page<'a> {
         let key = row_key
             .get(size_of::<u64>()..)
             .and_then(|key| std::str::from_utf8(key).ok())
-            .ok_or_else(|| StoreError::Inconsistent("a key among live rows is not UTF-8".to_owned()))?;
+            .ok_or_else(|| StoreError::Inconsistent("the key of a live row is not UTF-8".to_owned()))?;
         if self.reply.objects.len() + self.reply.common_prefixes.len() == self.limit {
             self.reply.next = self.last.take();
             return Ok(ScanAction::End);

@@ -76,7 +76,8 @@ fn first(rows: &dyn Read, range: KeyRange) -> Result<Option<UploadRow>, StoreErr
         found = Some(crate::fat::keys::tail::<8>(key));
         ControlFlow::Break(())
     })?;
-    let dangling = || StoreError::Inconsistent("an index row of uploads leads nowhere".to_owned());
+    let dangling =
+        || StoreError::Inconsistent("an upload index row refers to an upload that does not exist".to_owned());
     let Some(id) = found else { return Ok(None) };
     let upload = UploadId(u64::from_be_bytes(id.ok_or_else(dangling)?));
     let row: Option<UploadRow> = rows.row(Column::Uploads, &keys::upload(upload))?;

@@ -70,7 +70,7 @@ fn first_page(
     }
     if spans.found.is_empty() {
         return Err(StoreError::Inconsistent(format!(
-            "bytes of version {} are nowhere",
+            "the extents of version {} do not cover the requested range",
             version.version
         )));
     }
@@ -267,7 +267,7 @@ fn page_containing(
         return Ok(None);
     };
     let start = fat::keys::tail::<8>(&key)
-        .ok_or_else(|| StoreError::Inconsistent("a key of pages is too short".to_owned()))?;
+        .ok_or_else(|| StoreError::Inconsistent("a manifest page's key is too short".to_owned()))?;
     Ok(Some((u64::from_be_bytes(start), page)))
 }
 
@@ -276,7 +276,9 @@ fn chunk_range(extent: &Extent, first: u64, stop: u64) -> Result<KeyRange, Store
     let index = |byte: u64| {
         byte.checked_div(extent.chunk_bytes)
             .and_then(|index| u32::try_from(index).ok())
-            .ok_or_else(|| StoreError::Inconsistent(format!("{} has no chunk with byte {byte}", extent.blob)))
+            .ok_or_else(|| {
+                StoreError::Inconsistent(format!("{} has no chunk that contains byte {byte}", extent.blob))
+            })
     };
     Ok(KeyRange {
         start: Bound::Included(fat::keys::chunk(extent.blob, index(first)?)),
@@ -293,7 +295,7 @@ fn scan_chunks(
 ) -> Result<(), StoreError> {
     for (key, chunk) in rows.rows::<StoredChunk>(Column::Chunks, range, limit)? {
         let index = fat::keys::tail::<4>(&key)
-            .ok_or_else(|| StoreError::Inconsistent("a key of chunks is too short".to_owned()))?;
+            .ok_or_else(|| StoreError::Inconsistent("a chunk's key is too short".to_owned()))?;
         found.push((u32::from_be_bytes(index), chunk.row));
     }
     Ok(())

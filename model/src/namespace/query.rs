@@ -110,7 +110,7 @@ pub(crate) fn upload_parts(
     found.truncate(limit);
     let numbered = found.into_iter().map(|(key, row)| {
         let number = fat::keys::tail::<4>(&key)
-            .ok_or_else(|| StoreError::Inconsistent("a key of parts is too short".to_owned()))?;
+            .ok_or_else(|| StoreError::Inconsistent("a part's key is too short".to_owned()))?;
         Ok(UploadedPart {
             number: u32::from_be_bytes(number),
             bytes: row.bytes(),

@@ -14,7 +14,7 @@ use crate::namespace::rows::{
     BlobOwner, BlobRow, BlobStorage, Content, Extent, ManifestPage, ManifestParts, ManifestRow, PartRow,
     UploadRow, UploadState,
 };
-use crate::rejection::Rejection;
+use crate::rejection::{BlobReason, Rejection};
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use crate::{fat, namespace};
@@ -63,7 +63,7 @@ pub fn removed_content(step: &mut Step<'_>, removed_content: &Content) -> Result
 pub(crate) fn share(step: &mut Step<'_>, extent: &Extent) -> Result<(), TransitionError> {
     let key = keys::shared_blob(extent.blob);
     if step.get(Column::Blobs, &key)?.is_some() {
-        return Err(Rejection::Blob(extent.blob, "is stored already".to_owned()).into());
+        return Err(BlobReason::Exists.of(extent.blob).into());
     }
     let row = BlobRow {
         owner: BlobOwner::Shared,
@@ -117,7 +117,7 @@ pub(crate) fn drop_blob_reference(step: &mut Step<'_>, blob: BlobId) -> Result<(
 fn referenced_blob(step: &Step<'_>, blob: BlobId) -> Result<BlobRow, StoreError> {
     step.row::<BlobRow>(Column::Blobs, &keys::shared_blob(blob))?
         .filter(|row| row.references > 0)
-        .ok_or_else(|| StoreError::Inconsistent(format!("{blob} is referred to but has no references")))
+        .ok_or_else(|| StoreError::Inconsistent(format!("{blob} is referenced, but has no reference count")))
 }
 
 /// Adds a reference to a manifest, which must already have at least one.
@@ -138,7 +138,9 @@ pub(crate) fn add_manifest_reference(
 pub(super) fn referenced_manifest(step: &Step<'_>, manifest: ManifestId) -> Result<ManifestRow, StoreError> {
     step.row::<ManifestRow>(Column::Manifests, &keys::manifest(manifest))?
         .filter(|row| row.references > 0)
-        .ok_or_else(|| StoreError::Inconsistent(format!("{manifest} is referred to but has no references")))
+        .ok_or_else(|| {
+            StoreError::Inconsistent(format!("{manifest} is referenced, but has no reference count"))
+        })
 }
 
 fn drop_manifest_reference(step: &mut Step<'_>, manifest: ManifestId) -> Result<(), StoreError> {
@@ -159,13 +161,12 @@ fn delete_inline(step: &mut Step<'_>, blob: BlobId, plaintext_bytes: u64) -> Res
 
 /// Frees the space that inline data used.
 fn free_inline_space(step: &mut Step<'_>, plaintext_bytes: u64) -> Result<(), StoreError> {
-    let mut settings: InlineRow = step
-        .row(Column::System, fat::keys::INLINE)?
-        .ok_or_else(|| StoreError::Inconsistent("bytes are inlined, but none can be".to_owned()))?;
-    settings.used_bytes = settings
-        .used_bytes
-        .checked_sub(plaintext_bytes)
-        .ok_or_else(|| StoreError::Inconsistent("more is inlined than is counted".to_owned()))?;
+    let mut settings: InlineRow = step.row(Column::System, fat::keys::INLINE)?.ok_or_else(|| {
+        StoreError::Inconsistent("inline data exists, but the inline settings are missing".to_owned())
+    })?;
+    settings.used_bytes = settings.used_bytes.checked_sub(plaintext_bytes).ok_or_else(|| {
+        StoreError::Inconsistent("more bytes are stored inline than are counted".to_owned())
+    })?;
     step.put(Column::System, Bytes::from_static(fat::keys::INLINE), &settings);
     Ok(())
 }
@@ -246,7 +247,7 @@ pub(super) fn delete_blob_row(step: &mut Step<'_>, blob: BlobId) -> Result<(), T
     let key = keys::shared_blob(blob);
     if let Some(row) = step.row::<BlobRow>(Column::Blobs, &key)? {
         if row.references > 0 {
-            return Err(StoreError::Inconsistent(format!("{blob} is referred to, but erased")).into());
+            return Err(StoreError::Inconsistent(format!("{blob} is referenced, but was deleted")).into());
         }
         step.delete(Column::Blobs, key);
     }
@@ -277,7 +278,7 @@ pub fn expire_completed_uploads(step: &mut Step<'_>, now: ClusterTime) -> Result
     for key in due {
         let upload = fat::keys::tail::<8>(&key)
             .map(|id| UploadId(u64::from_be_bytes(id)))
-            .ok_or_else(|| StoreError::Inconsistent("a key of uploads is too short".to_owned()))?;
+            .ok_or_else(|| StoreError::Inconsistent("an upload's key is too short".to_owned()))?;
         step.delete(Column::Uploads, keys::upload(upload));
         step.delete(Column::Uploads, key);
     }

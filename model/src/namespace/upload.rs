@@ -10,7 +10,7 @@ use crate::namespace::lifecycle::schedule;
 use crate::namespace::request::{Actor, Body, BucketRef, FinalizePart};
 use crate::namespace::rows::{BucketRow, Metadata, PartRow, UploadRow, UploadState};
 use crate::namespace::{bounds, finalize, keys, refcount, revalidate, usage};
-use crate::rejection::{self, Rejection};
+use crate::rejection::{self, Rejection, UploadReason};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
@@ -91,10 +91,10 @@ pub fn finalize_part(
 ) -> Result<Reply, TransitionError> {
     check_part_number(finalize.number)?;
     if !matches!(finalize.etag, Etag::Md5(_)) {
-        return Err(Rejection::Invalid("a part's entity tag is the MD5 of its bytes".to_owned()).into());
+        return Err(UploadReason::PartEtag.into());
     }
     if matches!(finalize.body, Body::Inline { .. }) {
-        return Err(Rejection::Invalid("a part is never inlined".to_owned()).into());
+        return Err(UploadReason::InlinePart.into());
     }
     bounds::check_checksum(step.level, finalize.checksum.as_ref())?;
     let bucket = revalidate::check_bucket(step, finalize.bucket)?;
@@ -137,7 +137,10 @@ pub(crate) fn put_part(
     let extra_extents = (upload.extents_beyond as usize)
         .checked_sub(replaced.len().saturating_sub(1))
         .ok_or_else(|| {
-            StoreError::Inconsistent(format!("{} has more extents than it counts", upload.upload))
+            StoreError::Inconsistent(format!(
+                "{} has more extents than its stored count",
+                upload.upload
+            ))
         })?
         + part.extents.len().saturating_sub(1);
     upload.extents_beyond = u32::try_from(extra_extents)
@@ -147,7 +150,7 @@ pub(crate) fn put_part(
     upload.generation += 1;
     let updated_sum = |sum: u64| sum.checked_sub(replaced_bytes)?.checked_add(part.bytes());
     upload.part_bytes = updated_sum(upload.part_bytes).ok_or_else(|| {
-        StoreError::Inconsistent(format!("{} has more bytes than it counts", upload.upload))
+        StoreError::Inconsistent(format!("{} has more bytes than its stored count", upload.upload))
     })?;
     step.put(Column::Uploads, key, part);
     step.put(Column::Uploads, keys::upload(upload.upload), &upload);
@@ -163,7 +166,7 @@ pub(crate) fn check_part_number(number: u32) -> Result<(), Rejection> {
     if (1..=PARTS_PER_UPLOAD).contains(&number) {
         Ok(())
     } else {
-        Err(Rejection::Invalid(format!("part number {number}")))
+        Err(UploadReason::PartNumber { number }.into())
     }
 }
 

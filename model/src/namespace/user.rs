@@ -5,7 +5,7 @@ use crate::ids::{AccountId, UserId};
 use crate::limits::USER_POLICY_BYTES_MAX;
 use crate::namespace::rows::{AccessKeyRow, UserPolicy, UserRow, WrappedKey};
 use crate::namespace::{bounds, identity, keys};
-use crate::rejection::Rejection;
+use crate::rejection::{Field, IdentityReason, Rejection};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
@@ -22,8 +22,8 @@ pub fn create(
     access_key: &str,
     sealed_secret: &WrappedKey,
 ) -> Result<Reply, TransitionError> {
-    bounds::check_name("user name", name)?;
-    bounds::check_name("access key", access_key)?;
+    bounds::check_name(Field::UserName, name)?;
+    bounds::check_name(Field::AccessKey, access_key)?;
     bounds::check_wrapped_key(sealed_secret)?;
     check_policy(policy)?;
     if step.get(Column::Users, &keys::user_by_name(name))?.is_some() {
@@ -57,7 +57,7 @@ pub fn create(
 pub(super) fn mint(step: &mut Step<'_>) -> Result<UserId, TransitionError> {
     let user = UserId(cluster::mint(step, |counters| &mut counters.user)?);
     if step.level >= super::FEATURES_LEVEL && AccountId::of(user) != AccountId::FIRST {
-        return Err(Rejection::Invalid("the ids of users are used up".to_owned()).into());
+        return Err(IdentityReason::UserIdsExhausted.into());
     }
     Ok(user)
 }
@@ -71,7 +71,7 @@ pub fn set_policy(step: &mut Step<'_>, user: UserId, policy: &UserPolicy) -> Res
     let key = keys::user(user);
     let mut row: UserRow = step.row(Column::Users, &key)?.ok_or(Rejection::NoSuchUser)?;
     if user == AccountId::of(user).root() {
-        return Err(Rejection::Invalid("an account's root user has no policy".to_owned()).into());
+        return Err(IdentityReason::RootUserPolicy.into());
     }
     if row.policy != *policy {
         row.policy = policy.clone();
@@ -84,9 +84,9 @@ pub fn set_policy(step: &mut Step<'_>, user: UserId, policy: &UserPolicy) -> Res
 /// Checks only the policy's length. The gateway validates its contents.
 fn check_policy(policy: &UserPolicy) -> Result<(), Rejection> {
     match policy {
-        UserPolicy::Document(text) if !(1..=USER_POLICY_BYTES_MAX).contains(&text.len()) => Err(
-            Rejection::Invalid(format!("a user's policy of {} bytes", text.len())),
-        ),
+        UserPolicy::Document(text) if !(1..=USER_POLICY_BYTES_MAX).contains(&text.len()) => {
+            Err(IdentityReason::UserPolicyLength { bytes: text.len() }.into())
+        }
         _ => Ok(()),
     }
 }
@@ -129,6 +129,7 @@ pub(crate) fn by_access_key(
 /// # Errors
 /// Fails if the store fails or the user does not exist.
 pub(crate) fn by_id(rows: &dyn Read, user: UserId) -> Result<UserRow, StoreError> {
-    rows.row(Column::Users, &keys::user(user))?
-        .ok_or_else(|| StoreError::Inconsistent(format!("an access key names {user}, who is not there")))
+    rows.row(Column::Users, &keys::user(user))?.ok_or_else(|| {
+        StoreError::Inconsistent(format!("an access key refers to {user}, which does not exist"))
+    })
 }

@@ -31,7 +31,7 @@ pub fn only(rows: &dyn Read, bucket: BucketId, key: &str) -> Result<Option<Box<V
         None => Ok(None),
         Some(NullRow::Here(version)) => Ok(Some(version)),
         Some(NullRow::At(version)) => Err(StoreError::Inconsistent(format!(
-            "{bucket} keeps no old versions, but has {version} among some"
+            "{bucket} is unversioned, but {version} is one of several versions of a key"
         ))),
     }
 }
@@ -223,7 +223,7 @@ pub fn scan(
             },
             Some(key) => decode_row(Column::Versions, value).and_then(|entry| visit(key, entry)),
             None => Err(StoreError::Inconsistent(
-                "a key of versions is malformed".to_owned(),
+                "a version's row key is malformed".to_owned(),
             )),
         };
         visited.unwrap_or_else(|error| {

@@ -16,13 +16,13 @@ pub enum LockProblem {
     #[error("object lock is not enabled in the bucket")]
     NotEnabled,
     /// Object lock requires versioning to be enabled.
-    #[error("object lock needs versioning")]
+    #[error("object lock requires versioning")]
     NeedsVersioning,
     /// The version is under a legal hold.
     #[error("the version is under a legal hold")]
     LegalHold,
     /// The version's retention period has not ended.
-    #[error("the version is retained for {left_ms} ms more")]
+    #[error("the version's retention period ends in {left_ms} ms")]
     Retained {
         mode: Mode,
         /// The retain-until date.
@@ -36,7 +36,7 @@ pub enum LockProblem {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum EditProblem {
     /// Versioning is enabled or suspended.
-    #[error("the bucket keeps old versions")]
+    #[error("versioning is enabled or suspended on the bucket")]
     Versioned,
     /// The rename covers more objects than one command can change.
     #[error("too many objects")]
@@ -59,7 +59,7 @@ pub enum IdentityProblem {
     #[error("The {0} already exists.")]
     Exists(String),
     /// The entity cannot be deleted until the given step is taken.
-    #[error("It cannot be deleted: {0} first.")]
+    #[error("The entity cannot be deleted: {0} first.")]
     InUse(String),
     /// The kind of entity whose quota would be exceeded, and the quota.
     #[error("Cannot exceed the quota of {1} {0}.")]
@@ -71,26 +71,28 @@ pub enum IdentityProblem {
 pub enum EncryptionProblem {
     /// No KMS key has this name.
     #[error(
-        "there is no KMS key {0}; `ullage admin kms list` shows the keys, `ullage admin kms create` makes one"
+        "the KMS key {0} does not exist. List the keys with `ullage admin kms list`, or create one with \
+         `ullage admin kms create`"
     )]
     NoSuchKey(String),
     /// The account already has a KMS key with this alias.
-    #[error("the account has a KMS key alias/{0} already")]
+    #[error("the account already has a KMS key alias/{0}")]
     KeyExists(String),
     /// This KMS key is disabled.
-    #[error("the KMS key {0} is disabled; `ullage admin kms enable` makes it usable again")]
+    #[error("the KMS key {0} is disabled. Enable it with `ullage admin kms enable`")]
     KeyDisabled(KmsKeyId),
     /// The object cannot be read without the customer-provided key.
-    #[error("the object is encrypted with a key that only its owner has (SSE-C)")]
+    #[error("the object is encrypted with a customer-provided key (SSE-C)")]
     CustomerKeyNeeded,
     /// The named gateway would not be able to unwrap keys that the new KEK wraps.
     #[error(
-        "the gateway {0} does not hold the new key-encryption key: add it to its kek_file and restart it. A gateway \
-         that died is listed for up to a minute, even if it was started again: then wait and try again"
+        "the gateway {0} does not have the new key-encryption key. Add the key to its kek_file and \
+         restart it. A gateway that crashed stays listed for up to a minute, even after a restart; in \
+         that case, wait and try again"
     )]
     GatewayLacksKek(String),
     /// Another caller has already performed this step of the rotation.
-    #[error("the rotation has moved on meanwhile")]
+    #[error("another caller has already performed this step of the key rotation")]
     Overtaken,
 }
 
@@ -99,12 +101,14 @@ pub enum EncryptionProblem {
 pub enum LifecycleProblem {
     /// The rules exceed a limit.
     #[error(
-        "a bucket has 1 to {RULES_MAX} lifecycle rules of {RULES_BYTES_MAX} bytes in all, \
-         which keep at most {NEWER_VERSIONS_MAX} newer versions"
+        "a bucket can have 1 to {RULES_MAX} lifecycle rules of at most {RULES_BYTES_MAX} bytes in total, \
+         and a rule can retain at most {NEWER_VERSIONS_MAX} newer versions"
     )]
     OutOfBounds,
     /// A transition specifies a class that does not exist.
-    #[error("there is no storage class {0:.64}: an operator makes it with `ullage admin class set`")]
+    #[error(
+        "the storage class {0:.64} does not exist. An operator can create it with `ullage admin class set`"
+    )]
     NoSuchClass(String),
 }
 
@@ -112,22 +116,22 @@ pub enum LifecycleProblem {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum OutboxProblem {
     /// The target does not exist, or is not available for this account or purpose.
-    #[error("there is no such target")]
+    #[error("no such target")]
     NoSuchTarget,
     /// The name is taken.
-    #[error("there is a target {0} already: --replace changes it")]
+    #[error("target {0} already exists. Use --replace to change it")]
     TargetExists(String),
     /// The target is still in use.
-    #[error("the target is in use: {0}; --force removes it all the same, and gives up what waits")]
+    #[error("the target is in use: {0}. Use --force to remove it anyway and discard its queued entries")]
     TargetInUse(String),
     /// An event cannot be queued, so the change that causes it is rejected.
     #[error("the queue of the notification target {0} is full")]
     QueueFull(String),
     /// This session has not claimed the queue.
-    #[error("another gateway works the queue off")]
+    #[error("another gateway is processing the queue")]
     NotClaimed,
     /// Replication was requested for a bucket without versioning.
-    #[error("replication needs versioning")]
+    #[error("replication requires versioning")]
     NeedsVersioning,
     /// Versioning cannot be suspended while the bucket is replicated.
     #[error("the bucket is replicated")]
@@ -144,9 +148,7 @@ pub enum ReportsProblem {
     #[error("The specified configuration does not exist.")]
     NoSuchConfiguration,
     /// The bucket already has [`CONFIGURATIONS_MAX`] configurations.
-    #[error(
-        "The bucket has {CONFIGURATIONS_MAX} configurations by id, as many as it can have. Delete one first."
-    )]
+    #[error("The bucket already has the maximum of {CONFIGURATIONS_MAX} configurations. Delete one first.")]
     TooManyConfigurations,
     /// The inventory does not exist, is not due, or is claimed by another live session.
     #[error("The inventory is not due.")]

@@ -31,13 +31,14 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
         "pb" => KB.pow(5),
         other => {
             return Err(format!(
-                "{other:?} is no unit of bytes, as KiB, MiB, GiB, MB, GB are"
+                "{other:?} is not a valid size unit. Use a unit such as KiB, MiB, GiB, MB or GB"
             ));
         }
     };
-    let bytes = product(number.trim(), unit)
-        .ok_or_else(|| format!("{text:?} is no number of bytes, as 1000000, 500MB and 1.5GiB are"))?;
-    u64::try_from(bytes).map_err(|_| format!("{text:?} is too much"))
+    let bytes = product(number.trim(), unit).ok_or_else(|| {
+        format!("{text:?} is not a valid number of bytes. Write it like 1000000, 500MB or 1.5GiB")
+    })?;
+    u64::try_from(bytes).map_err(|_| format!("{text:?} is too large"))
 }
 
 /// Parses a duration made of numbers with units, such as `90s`, `30 min`, `1h30m` or `1.5 h`.
@@ -45,7 +46,7 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
 /// # Errors
 /// Returns a message for the user.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let invalid = || format!("{text:?} is no time, as 90s, 30min, 1h30m and 7d are");
+    let invalid = || format!("{text:?} is not a valid duration. Write it like 90s, 30min, 1h30m or 7d");
     let mut rest = text.trim();
     let mut sum = 0_u64;
     while !rest.is_empty() {
@@ -63,7 +64,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         let part = u64::try_from(part).ok();
         sum = part
             .and_then(|part| sum.checked_add(part))
-            .ok_or_else(|| format!("{text:?} is too much"))?;
+            .ok_or_else(|| format!("{text:?} is too large"))?;
         rest = tail.trim_start();
     }
     if text.trim().is_empty() {
@@ -79,7 +80,7 @@ pub fn parse_milliseconds(text: &str) -> Result<u64, String> {
         return Ok(number);
     }
     let time = parse_duration(text)?;
-    u64::try_from(time.as_millis()).map_err(|_| format!("{text:?} is too much"))
+    u64::try_from(time.as_millis()).map_err(|_| format!("{text:?} is too large"))
 }
 
 /// Parses a duration and returns seconds. Accepts a plain number of seconds, or the format of
@@ -93,7 +94,7 @@ pub fn parse_seconds(text: &str) -> Result<u64, String> {
     }
     let time = parse_duration(text)?;
     if time.subsec_nanos() > 0 {
-        return Err(format!("{text:?} is no number of whole seconds"));
+        return Err(format!("{text:?} is not a whole number of seconds"));
     }
     Ok(time.as_secs())
 }
@@ -160,7 +161,7 @@ impl Amount for Option<u64> {
 pub fn bytes<'de, D: Deserializer<'de>, T: Amount>(deserializer: D) -> Result<T, D::Error> {
     deserialize(
         deserializer,
-        "a number of bytes, or a text like \"2GiB\"",
+        "a number of bytes, or a string like \"2GiB\"",
         parse_bytes,
     )
 }
@@ -168,13 +169,13 @@ pub fn bytes<'de, D: Deserializer<'de>, T: Amount>(deserializer: D) -> Result<T,
 /// For `deserialize_with`: accepts a number of milliseconds, or a string in the format of
 /// [`parse_milliseconds`].
 pub fn milliseconds<'de, D: Deserializer<'de>, T: Amount>(deserializer: D) -> Result<T, D::Error> {
-    let expected = "a number of milliseconds, or a text like \"500ms\"";
+    let expected = "a number of milliseconds, or a string like \"500ms\"";
     deserialize(deserializer, expected, parse_milliseconds)
 }
 
 /// For `deserialize_with`: accepts a number of seconds, or a string in the format of [`parse_seconds`].
 pub fn seconds<'de, D: Deserializer<'de>, T: Amount>(deserializer: D) -> Result<T, D::Error> {
-    let expected = "a number of seconds, or a text like \"1h30m\"";
+    let expected = "a number of seconds, or a string like \"1h30m\"";
     deserialize(deserializer, expected, parse_seconds)
 }
 
@@ -340,7 +341,7 @@ mod tests {
             "1.00000000000000000000000000000000000000001G",
         ] {
             let error = parse_bytes(text).expect_err(text);
-            assert!(error.contains(" is no "), "{error}");
+            assert!(error.contains(" is not a "), "{error}");
         }
     }
 

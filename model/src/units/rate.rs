@@ -46,7 +46,7 @@ pub fn parse_rate(text: &str) -> Result<u64, String> {
 
 /// For `deserialize_with`: accepts a number of bytes per second, or a string in the format of [`parse_rate`].
 pub fn rate<'de, D: Deserializer<'de>, T: Amount>(deserializer: D) -> Result<T, D::Error> {
-    let expected = "a number of bytes per second, or a text like \"5Mbit/s\"";
+    let expected = "a number of bytes per second, or a string like \"5Mbit/s\"";
     deserialize(deserializer, expected, parse_rate)
 }
 

@@ -12,7 +12,7 @@ pub const PARTS: u32 = 1_000_000;
 /// # Errors
 /// Returns a message for the user.
 pub fn parse_share(text: &str) -> Result<u32, String> {
-    let invalid = || format!("{text:?} is no share of a whole, as 99.9% and 0.999 are");
+    let invalid = || format!("{text:?} is not a valid percentage or fraction. Write it like 99.9% or 0.999");
     let text = text.trim();
     let (number, is_percent) = match text.strip_suffix('%') {
         Some(number) => (number.trim_end(), true),
@@ -37,7 +37,7 @@ pub fn parse_share(text: &str) -> Result<u32, String> {
     let parts = if is_percent { written / 100 } else { written };
     match u32::try_from(parts) {
         Ok(parts) if parts <= PARTS => Ok(parts),
-        _ => Err(format!("{text:?} is more than the whole")),
+        _ => Err(format!("{text:?} is more than 100%")),
     }
 }
 
@@ -60,7 +60,7 @@ pub fn percent(parts: u32) -> String {
 /// For `deserialize_with`: accepts a number or a string in the format of [`parse_share`], or null for `None`.
 pub fn share<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u32>, D::Error> {
     #[derive(Deserialize)]
-    #[serde(untagged, expecting = "a share of a whole, as \"99.9%\" and 0.999 are")]
+    #[serde(untagged, expecting = "a percentage or fraction, like \"99.9%\" or 0.999")]
     enum NumberOrString {
         Number(f64),
         Text(String),

@@ -163,7 +163,7 @@ fn vendors_that_are_avoided_silent_or_without_class_are_left_out() {
         },
     )
     .unwrap_err();
-    assert_eq!(unknown.to_string(), "no class named NONE");
+    assert_eq!(unknown.to_string(), "no storage class named NONE");
 }
 
 #[test]
@@ -273,17 +273,20 @@ fn a_shortage_names_the_rule_that_cannot_be_kept() {
     let text = choose(&world, &cold).unwrap_err().to_string();
     assert_eq!(
         text,
-        "1 vendor away, too few left for class COLD (each 50 B free on \"ssd\" devices on 2 devices of one class \
-         at a price of at most 10): 3 vendors in 1 zone found, 1 too full, 1 too dear, 1 without such devices, \
-         1 with too few working devices, 1 stale or dead"
+        "1 vendor offline, too few left for class COLD (each needs 50 B free on \"ssd\" devices on 2 devices \
+         of one class at a price of at most 10): 3 vendors in 1 zone found, 1 too full, 1 too expensive, \
+         1 without the required device class, 1 with too few working devices, 1 stale or dead"
     );
     let narrow = SpaceRequest {
         avoid: &vendors[..2],
         ..cold
     };
     let text = choose(&world, &narrow).unwrap_err().to_string();
-    assert!(text.starts_with("no room at 2 vendors for class COLD"), "{text}");
-    assert!(text.ends_with("2 not wanted"), "{text}");
+    assert!(
+        text.starts_with("not enough free space on 2 vendors for class COLD"),
+        "{text}"
+    );
+    assert!(text.ends_with("2 avoided by the gateway"), "{text}");
 }
 
 #[test]

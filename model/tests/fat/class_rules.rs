@@ -215,6 +215,7 @@ fn every_rule_is_checked_again_under_the_class_as_it_stands() {
             let named = named.filter(|row| chunk.copies.iter().any(|copy| copy.vendor == row.vendor));
             placement::check_chunk(class, class.copies, chunk)
                 .and_then(|()| placement::check_vendors(class, named))
+                .map_err(|rejection| rejection.at_level(1))
         };
         assert!(local(&class(2, 0), &placed).is_ok(), "{rule}");
         assert_eq!(local(&changed, &placed), Err(Rejection::Placement(refused)));

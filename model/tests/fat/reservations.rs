@@ -295,7 +295,7 @@ fn it_is_extended_and_returned() {
     assert_eq!(world.submit(session, extend(3 * HOUR)), deadline(3 * HOUR));
     assert_eq!(row(&world, id).ends, WallTime(5 + 3 * HOUR));
     let too_long = world.submit_refused(session, extend(RESERVATION_MS_MAX + 1));
-    assert!(too_long.to_string().contains("lasts"), "{too_long}");
+    assert!(too_long.to_string().contains("TTL"), "{too_long}");
     let back = SessionCommand::ReturnReservation {
         user: ANNA,
         reservation: id,
@@ -338,7 +338,7 @@ fn what_cannot_be_kept_is_not_promised() {
     };
     let new = wanted(ANNA, 10);
     let words = refused(&mut world, new.clone(), at(&vendors[..2], 20));
-    assert!(words.contains("cannot keep"), "both are in one zone: {words}");
+    assert!(words.contains("cannot hold"), "both are in one zone: {words}");
     let words = refused(&mut world, new.clone(), at(&vendors, CHUNKS + 1));
     assert!(words.contains("free"), "{words}");
     let words = refused(
@@ -358,7 +358,7 @@ fn what_cannot_be_kept_is_not_promised() {
         },
         at(&vendors, 20),
     );
-    assert!(words.contains("no class named COLD"), "{words}");
+    assert!(words.contains("no storage class named COLD"), "{words}");
 }
 
 #[test]

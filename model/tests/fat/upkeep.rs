@@ -394,7 +394,7 @@ pub fn what_lacks_is_said() {
     );
     assert_eq!(
         Obstacle::NoSpace(vec!["c".to_owned()]).to_string(),
-        "no room in zone c"
+        "not enough free space in zone c"
     );
 }
 

@@ -203,10 +203,7 @@ fn what_nobody_could_take_over_is_said() {
         (0, 0, 2),
         "nobody else is in zone b: {told:?}"
     );
-    assert_eq!(
-        told.short,
-        [("no other vendor is there that may have a copy".to_owned(), 2)]
-    );
+    assert_eq!(told.short, [("no other eligible vendor is online".to_owned(), 2)]);
     // Two that leave need two others for the chunk that they share.
     let told = ask(&scene.world, &class(2, 0), 0, &scene.vendors[..2]).moves;
     assert_eq!((told.copies, told.sole), (1, 1), "{told:?}");

@@ -155,7 +155,11 @@ impl World {
         if !self.unchecked {
             self.check(command);
         }
-        decision.reply
+        // The gateway does the same, so that a rejection matches at every format level.
+        match decision.reply {
+            Reply::Refused(rejection) => Reply::Refused(rejection.rendered()),
+            reply => reply,
+        }
     }
 
     /// What another replica has that applies the same log.

@@ -303,7 +303,7 @@ impl Store {
         let response = self.query(query).await?;
         let result =
             expect_response!(response, QueryResponse::WhatIf(result) => result, "what-if simulation")?;
-        Ok(*result.map_err(Error::Rejected)?)
+        Ok(*result?)
     }
 
     /// Starts or cancels the drain of a vendor.

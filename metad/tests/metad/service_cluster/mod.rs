@@ -32,7 +32,7 @@ use ullage_transport::identity::{Identity, Peer};
 #[track_caller]
 fn is_refused<T: std::fmt::Debug>(answer: Result<T, CallError<MetadError>>) -> Rejection {
     match answer {
-        Err(CallError::Application(MetadError::Refused(rejection))) => rejection,
+        Err(CallError::Application(MetadError::Refused(rejection))) => rejection.rendered(),
         other => panic!("{other:?}"),
     }
 }

@@ -5,7 +5,7 @@ use crate::fat::query;
 use crate::fat::rows::{AuditOutcome, Tally};
 use crate::ids::VendorId;
 use crate::limits::TRANSFERS_PER_REPORT;
-use crate::rejection::Rejection;
+use crate::rejection::VendorReason;
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::StoreError;
@@ -29,7 +29,7 @@ pub struct Transfers {
 pub fn record_transfers(step: &mut Step<'_>, transfers: &[Transfers]) -> Result<Reply, TransitionError> {
     check_level(step)?;
     if transfers.len() > TRANSFERS_PER_REPORT {
-        return Err(Rejection::Invalid(format!("more than {TRANSFERS_PER_REPORT} transfers")).into());
+        return Err(VendorReason::TooManyTransfers.into());
     }
     for transfer in transfers {
         tally(step, transfer.vendor, &transfer.device_class, |tally| {

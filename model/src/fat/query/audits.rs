@@ -72,7 +72,9 @@ pub fn random_copy(
     }
     let Some(key) = chosen else { return Ok(None) };
     let Some(place) = rows.row::<ChunkLocation>(Column::Copies, &key)? else {
-        return Err(StoreError::Inconsistent("a copy's key has gone".to_owned()));
+        return Err(StoreError::Inconsistent(
+            "a copy's key disappeared during sampling".to_owned(),
+        ));
     };
     let copy = keys::tail(&key).map_or_else(CopyId::default, |name| CopyId::from_bytes(&name));
     Ok(Some((copy, chunks::require(rows, place)?.row)))
@@ -94,7 +96,7 @@ fn candidate(
         return Ok(None);
     };
     let (mut weight, gone) = (1.0, || {
-        StoreError::Inconsistent("a copy's key has gone".to_owned())
+        StoreError::Inconsistent("a copy's key disappeared during sampling".to_owned())
     });
     while lowest != highest {
         let middle = Bytes::from(middle(&lowest, &highest));

@@ -53,7 +53,7 @@ pub fn checkout(
     let (mut receipts, mut last) = (Vec::new(), None);
     for (key, link) in found.into_iter().take(CHECKOUT_RECEIPTS_PER_PAGE) {
         let index = keys::tail::<8>(&key).map(u64::from_be_bytes);
-        let index = index.ok_or_else(|| StoreError::Inconsistent("a receipt without an index".to_owned()))?;
+        let index = index.ok_or_else(|| StoreError::Inconsistent("a receipt has no index".to_owned()))?;
         last = Some(index);
         // The oldest receipts are pruned early when there are too many.
         if let Some(kept) = rows.row::<DeletionReceiptRow>(Column::Blobs, &keys::deletion_receipt(index))? {

@@ -88,7 +88,7 @@ pub fn parse_deletion_order_key(key: &[u8]) -> Result<(u64, CopyId), StoreError>
         .map(u64::from_be_bytes);
     index
         .zip(copy)
-        .ok_or_else(|| StoreError::Inconsistent("an erase order's key is not one".to_owned()))
+        .ok_or_else(|| StoreError::Inconsistent("a deletion order's key is malformed".to_owned()))
 }
 
 /// Returns the first `limit` entries of the garbage queue with their keys.
@@ -131,5 +131,5 @@ pub fn garbage_index(key: &[u8]) -> Result<u64, StoreError> {
         .get(..8)
         .and_then(|bytes| bytes.try_into().ok())
         .map(u64::from_be_bytes);
-    index.ok_or_else(|| StoreError::Inconsistent("a release's key is not one".to_owned()))
+    index.ok_or_else(|| StoreError::Inconsistent("a garbage queue key is malformed".to_owned()))
 }

@@ -139,7 +139,7 @@ pub fn unhealthy(
     let placed = found.into_iter().map(|(key, row)| {
         let place = key
             .get(2..)
-            .ok_or_else(|| StoreError::Inconsistent("a short key of blobs".to_owned()))?;
+            .ok_or_else(|| StoreError::Inconsistent("a blob's key is too short".to_owned()))?;
         Ok((placement_scan::parse_chunk_key(place)?, row))
     });
     placed.collect()

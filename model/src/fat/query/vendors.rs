@@ -90,7 +90,7 @@ pub fn copies(
     found.truncate(limit);
     let named = found.into_iter().map(|(key, place)| {
         let name = keys::tail(&key)
-            .ok_or_else(|| StoreError::Inconsistent("a key of copies is too short".to_owned()))?;
+            .ok_or_else(|| StoreError::Inconsistent("a copy's key is too short".to_owned()))?;
         Ok((CopyId::from_bytes(&name), place))
     });
     Ok((named.collect::<Result<_, StoreError>>()?, more))
@@ -115,7 +115,9 @@ pub fn spaces(rows: &dyn Read, vendor: VendorId) -> Result<Vec<(String, SpaceRow
     let found = rows.rows::<SpaceRow>(Column::Space, &KeyRange::prefix(&prefix), usize::MAX)?;
     let named = |(key, row): (Bytes, SpaceRow)| match std::str::from_utf8(&key[prefix.len()..]) {
         Ok(device_class) => Ok((device_class.to_owned(), row)),
-        Err(_) => Err(StoreError::Inconsistent("a device class is not text".to_owned())),
+        Err(_) => Err(StoreError::Inconsistent(
+            "a device class is not valid UTF-8".to_owned(),
+        )),
     };
     found.into_iter().map(named).collect()
 }

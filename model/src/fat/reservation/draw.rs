@@ -6,7 +6,7 @@ use crate::fat::space::Holder;
 use crate::fat::{allocate, keys, query};
 use crate::ids::{LeaseId, ReservationId, SessionId, UserId, VendorId};
 use crate::limits::{LEASES_PER_RESERVATION, VENDORS_PER_RESERVATION};
-use crate::rejection::{Rejection, ReservationProblem};
+use crate::rejection::{LeaseReason, Rejection, ReservationProblem};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
@@ -27,10 +27,7 @@ pub fn lease(
     check_level(step)?;
     let mut row = usable(step, user, reservation, class)?;
     if row.leases.len() >= LEASES_PER_RESERVATION {
-        return Err(Rejection::Invalid(format!(
-            "more than {LEASES_PER_RESERVATION} leases of {reservation}"
-        ))
-        .into());
+        return Err(LeaseReason::TooManyReservedLeases { reservation }.into());
     }
     let class = query::class(step, class)?.ok_or_else(|| Rejection::NoSuchClass(class.to_owned()))?;
     for (vendor, device_class, bytes) in rows {

@@ -25,11 +25,10 @@ use crate::limits::{
     BUCKET_BYTES_MAX, ENDED_RESERVATION_KEPT_MS, RESERVATION_MS_MAX, RESERVATION_MS_MIN, RESERVATIONS_KEPT,
     RESERVATIONS_MAX, RESERVATIONS_PER_TICK, RESERVATIONS_PER_USER, VENDORS_PER_RESERVATION,
 };
-use crate::rejection::{self, Rejection, ReservationProblem};
+use crate::rejection::{self, LeaseReason, Rejection, ReservationProblem, Violation};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
-use crate::units::format_bytes;
 use serde::{Deserialize, Serialize};
 
 pub use draw::unreserved_leases;
@@ -77,12 +76,7 @@ pub(crate) fn validate<'a>(
     let class = query::class(step, &new.class)?.ok_or_else(|| Rejection::NoSuchClass(new.class.clone()))?;
     let class = with_max_price(class, new.max_price);
     if !(1..=BUCKET_BYTES_MAX).contains(&new.bytes) {
-        return Err(Rejection::Invalid(format!(
-            "a reservation is of 1 byte to {}, not of {} bytes",
-            format_bytes(BUCKET_BYTES_MAX),
-            new.bytes
-        ))
-        .into());
+        return Err(LeaseReason::ReservationSize { bytes: new.bytes }.into());
     }
     let until = until(step.at.cluster_time, new.life_ms)?;
     Ok(Validated { new, class, until })
@@ -110,8 +104,7 @@ pub(crate) fn create(
     let sites = query::sites(step, &vendors)?;
     let vendor_spaces = sites.into_iter().zip(rows.iter().map(|row| row.2));
     if capacity::space_per_copy(&class, vendor_spaces) < capacity::space_for(&class, new.bytes) {
-        let message = format_args!("the vendors chosen cannot keep {} bytes", new.bytes);
-        return Err(placement::violation(&class, message).into());
+        return Err(placement::violation(&class, Violation::ReservationTooSmall { bytes: new.bytes }).into());
     }
     batch.write(step);
     let reservation = ReservationId(cluster::mint(step, |counters| &mut counters.lease)?);
@@ -144,15 +137,10 @@ fn ensure_slot(
     let live = all.iter().filter(|row| row.ended.is_none());
     let of_owner = live.clone().filter(|row| counts_for_owner(row.owner)).count();
     if of_owner >= RESERVATIONS_PER_USER {
-        let message = format!(
-            "{RESERVATIONS_PER_USER} reservations are the most that a user has at a time: return one that is not needed"
-        );
-        return Err(Rejection::Invalid(message).into());
+        return Err(LeaseReason::TooManyUserReservations.into());
     }
     if live.count() >= RESERVATIONS_MAX {
-        let message =
-            format!("the store has {RESERVATIONS_MAX} reservations, the most that it keeps at a time");
-        return Err(Rejection::Invalid(message).into());
+        return Err(LeaseReason::TooManyReservations.into());
     }
     if all.len() >= RESERVATIONS_KEPT {
         let ended = all.iter().filter(|row| row.ended.is_some());
@@ -178,12 +166,17 @@ fn reserve_on_vendor(
             space.bytes = space.bytes.saturating_add(*bytes);
         }
         Some(space) => {
-            let message = format_args!("{vendor} keeps room on {:?} devices already", space.device_class);
-            return Err(placement::violation(class, message).into());
+            return Err(placement::violation(
+                class,
+                Violation::ReservedDeviceClass {
+                    vendor: *vendor,
+                    device_class: space.device_class.clone(),
+                },
+            )
+            .into());
         }
         None if vendor_count >= VENDORS_PER_RESERVATION => {
-            let message = format_args!("more than {VENDORS_PER_RESERVATION} vendors");
-            return Err(placement::violation(class, message).into());
+            return Err(placement::violation(class, Violation::TooManyReservedVendors).into());
         }
         None => reserved.push(VendorReservation {
             vendor: *vendor,
@@ -254,8 +247,12 @@ pub fn relocate(
     for (vendor, bytes) in less {
         let held = row.rooms.iter_mut().find(|space| space.vendor == *vendor);
         let Some(held) = held.filter(|space| space.bytes >= *bytes) else {
-            let message = format!("{reservation} has not {bytes} bytes at {vendor}");
-            return Err(Rejection::Invalid(message).into());
+            return Err(LeaseReason::NotReservedOnVendor {
+                reservation,
+                bytes: *bytes,
+                vendor: *vendor,
+            }
+            .into());
         };
         held.bytes -= bytes;
         spaces.shift(
@@ -372,10 +369,12 @@ pub fn with_max_price(class: ClassRow, max_price: Option<u64>) -> ClassRow {
 fn until(now: ClusterTime, lifetime_ms: u64) -> Result<ClusterTime, Rejection> {
     if !(RESERVATION_MS_MIN..=RESERVATION_MS_MAX).contains(&lifetime_ms) {
         let (min_seconds, max_days) = (RESERVATION_MS_MIN / 1000, RESERVATION_MS_MAX / DAY_MS);
-        return Err(Rejection::Invalid(format!(
-            "a reservation lasts {min_seconds} s to {max_days} days from now, not {} s",
-            lifetime_ms / 1000
-        )));
+        return Err(LeaseReason::ReservationTtl {
+            min_seconds,
+            max_days,
+            seconds: lifetime_ms / 1000,
+        }
+        .into());
     }
     Ok(now.plus(lifetime_ms))
 }

@@ -3,7 +3,7 @@
 
 use crate::ids::VendorId;
 use crate::limits::EVALUATED_VENDORS_KEPT;
-use crate::rejection::Rejection;
+use crate::rejection::{ChunkReason, Rejection};
 use serde::{Deserialize, Serialize};
 
 /// The vendors that were evaluated when copies of a chunk were placed, with the verdict for each.
@@ -139,8 +139,11 @@ impl Selection {
     pub fn check(&self) -> Result<(), Rejection> {
         if self.weighed.len() > EVALUATED_VENDORS_KEPT || self.others.len() > Verdict::ALL.len() {
             let (weighed, others) = (self.weighed.len(), self.others.len());
-            let what = format!("{weighed} vendors weighed and {others} notes of others, more than are kept");
-            return Err(Rejection::Invalid(what));
+            return Err(ChunkReason::SelectionTooLarge {
+                evaluated: weighed,
+                others,
+            }
+            .into());
         }
         Ok(())
     }

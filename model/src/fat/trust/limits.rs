@@ -9,16 +9,8 @@ use super::flow::{self, Link, index_of};
 use crate::fat::rows::{ClassRow, Verdict};
 use crate::fat::site::Site;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
-/// The limit that prevents a placement.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Limit {
-    /// The class allows this many copies per owner.
-    Owner(u32),
-    /// The limit on vendors on probation.
-    Probation,
-}
+pub use crate::rejection::PlacementLimit as Limit;
 
 impl Limit {
     /// The verdict on a vendor that this limit excluded.
@@ -27,21 +19,6 @@ impl Limit {
         match self {
             Self::Owner(_) => Verdict::Owner,
             Self::Probation => Verdict::Probation,
-        }
-    }
-}
-
-impl fmt::Display for Limit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Owner(most) => write!(
-                f,
-                "the class allows {most} {} per owner, and vendors without an assigned owner count as one owner",
-                if *most == 1 { "copy" } else { "copies" }
-            ),
-            Self::Probation => f.write_str(
-                "vendors on probation together hold at most one copy of a chunk, and never its only copy",
-            ),
         }
     }
 }

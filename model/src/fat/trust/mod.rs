@@ -17,7 +17,7 @@ pub use limits::{Limit, Limits};
 use crate::fat::rows::{AuditOutcome, InviteRow, Probation, Terms, TrustRow, VendorRow};
 use crate::fat::{cluster, keys, ledger, plan, query, vendor};
 use crate::ids::{Digest, VendorId};
-use crate::rejection::Rejection;
+use crate::rejection::{Field, Rejection, VendorReason};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
@@ -30,7 +30,7 @@ impl Terms {
     /// Validates the terms.
     ///
     /// # Errors
-    /// `Rejection::Invalid` for an invalid owner name, or a probation of 0 audits.
+    /// Rejects an invalid owner name, and a probation of 0 audits.
     pub fn check(&self) -> Result<(), Rejection> {
         self.owner.as_deref().map(check_owner).transpose()?;
         self.probation_audits.map(new_probation).transpose()?;
@@ -149,20 +149,16 @@ fn put(step: &mut Step<'_>, vendor: VendorId, row: TrustRow) {
 }
 
 fn check_owner(owner: &str) -> Result<(), Rejection> {
-    cluster::check_name("the owner's name", owner)?;
+    cluster::check_name(Field::OwnerName, owner)?;
     if owner.trim() != owner {
-        return Err(Rejection::Invalid(
-            "the owner's name begins or ends with white space".to_owned(),
-        ));
+        return Err(VendorReason::OwnerWhitespace.into());
     }
     Ok(())
 }
 
 fn new_probation(required: u32) -> Result<Probation, Rejection> {
     if required == 0 {
-        return Err(Rejection::Invalid(
-            "a probation must require at least 1 audit".to_owned(),
-        ));
+        return Err(VendorReason::ProbationWithoutAudits.into());
     }
     Ok(Probation { passed: 0, required })
 }
@@ -175,7 +171,7 @@ pub(crate) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
             && trust.probation.is_none_or(|it| it.passed < it.required);
         if !is_valid {
             return Err(StoreError::Inconsistent(format!(
-                "{vendor} has the invalid {trust:?}"
+                "{vendor} has an invalid trust row: {trust:?}"
             )));
         }
     }

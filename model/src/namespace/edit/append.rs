@@ -16,7 +16,7 @@ use crate::namespace::request::FinalizeObject;
 use crate::namespace::rows::{Content, ManifestRow, ObjectPart, VersionRow};
 use crate::namespace::successor::Target;
 use crate::namespace::{bounds, finalize, keys, locate, parts, refcount, version};
-use crate::rejection::{EditProblem, Rejection};
+use crate::rejection::{EditProblem, ObjectReason, PlacementReason};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::Column;
@@ -63,7 +63,7 @@ pub(super) fn append(
         .filter(|row| row.version == request.to)
         .ok_or(EditProblem::WrongOffset)?;
     if old.class != new.class {
-        return Err(Rejection::Placement("the object has changed its class".to_owned()).into());
+        return Err(PlacementReason::ClassChanged.into());
     }
     let target = Target::find(step, &bucket, &new.key)?;
     let cleared = if Append::rewrites(&old) {
@@ -171,7 +171,7 @@ impl AppendManifest {
         checksum: Option<Checksum>,
     ) -> Result<(), TransitionError> {
         let Some(extent) = content.extent().filter(|_| !content.is_inlined()) else {
-            return Err(Rejection::Invalid("appended bytes must lie at vendors".to_owned()).into());
+            return Err(ObjectReason::InlineAppend.into());
         };
         if self.row.parts >= PARTS_PER_UPLOAD {
             return Err(EditProblem::TooManyParts.into());

@@ -12,7 +12,7 @@ use crate::ids::{KekId, SessionId};
 use crate::limits::MOVER_INSTANCE;
 use crate::namespace::bounds;
 use crate::namespace::rows::WrappedKey;
-use crate::rejection::{EncryptionProblem, Rejection};
+use crate::rejection::{EncryptionProblem, FeatureReason};
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
@@ -97,10 +97,10 @@ pub(super) fn switch(step: &mut Step<'_>, switch: &SwitchKek) -> Result<(), Tran
     let mut earlier = history(step)?.map(|it| it.earlier).unwrap_or_default();
     earlier.push((switch.from, switch.wrapped.clone()));
     if earlier.iter().any(|(kek, _)| *kek == current) {
-        return Err(Rejection::Invalid(format!("KEK {current} has been used before")).into());
+        return Err(FeatureReason::KekReused { kek: current }.into());
     }
     if earlier.len() > ROTATIONS_MAX {
-        return Err(Rejection::Invalid(format!("more than {ROTATIONS_MAX} rotations of the KEK")).into());
+        return Err(FeatureReason::TooManyRotations { max: ROTATIONS_MAX }.into());
     }
     if let Some((gateway, _)) = gateways(step)?
         .into_iter()

@@ -6,7 +6,7 @@ use crate::codec::versioned;
 use crate::ids::{AccountId, KmsKeyId};
 use crate::namespace::bounds;
 use crate::namespace::rows::WrappedKey;
-use crate::rejection::{EncryptionProblem, Rejection};
+use crate::rejection::{EncryptionProblem, FeatureReason, Field};
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
@@ -63,16 +63,16 @@ pub(super) fn create(
     key: &KmsKey,
     material: &WrappedKey,
 ) -> Result<(), TransitionError> {
-    bounds::check_name("KMS alias", &key.alias)?;
+    bounds::check_name(Field::KmsAlias, &key.alias)?;
     let alias = alias_row(key.account, &key.alias);
     if step.get(Column::System, &alias)?.is_some() {
         return Err(EncryptionProblem::KeyExists(key.alias.clone()).into());
     }
     if key.version != 1 || step.get(Column::System, &key_row(key.id))?.is_some() {
-        return Err(Rejection::Invalid(format!("the KMS key {} is not new", key.id)).into());
+        return Err(FeatureReason::KmsKeyNotNew { key: key.id }.into());
     }
     if key.alias != DEFAULT_ALIAS && all(step)?.len() >= KEYS_MAX {
-        return Err(Rejection::Invalid(format!("more than {KEYS_MAX} KMS keys")).into());
+        return Err(FeatureReason::TooManyKmsKeys { max: KEYS_MAX }.into());
     }
     step.put(Column::System, alias, &key.id);
     put_version(step, key, material)
@@ -85,7 +85,7 @@ pub(super) fn rotate(
 ) -> Result<(), TransitionError> {
     let mut key = existing(step, id)?;
     if key.version >= VERSIONS_MAX {
-        return Err(Rejection::Invalid(format!("more than {VERSIONS_MAX} versions of a KMS key")).into());
+        return Err(FeatureReason::TooManyKmsVersions { max: VERSIONS_MAX }.into());
     }
     key.version += 1;
     put_version(step, &key, material)

@@ -18,7 +18,7 @@ use crate::namespace::rows::{
     AccessKeyRow, Content, Extent, ManifestPage, NullRow, PartRow, VersionEntry, WrappedKey,
 };
 use crate::namespace::{FEATURES_LEVEL, bounds, keys};
-use crate::rejection::{EncryptionProblem, Rejection};
+use crate::rejection::{EncryptionProblem, FeatureReason};
 use crate::step::{ReadRows, Step, TransitionError, decode_row};
 use crate::store::{Change, Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
@@ -208,7 +208,7 @@ pub(super) fn apply(step: &mut Step<'_>, page: &RewrappedPage) -> Result<(), Tra
                 && pairs.iter().all(|(_, new)| new.kek == state.kek)
         });
     if !is_valid {
-        return Err(Rejection::Invalid("a page of rewrapped keys that was not asked for".to_owned()).into());
+        return Err(FeatureReason::UnexpectedRewrapPage.into());
     }
     for (key, pairs) in &page.rows {
         let Some(value) = step.get(column, key)? else {

@@ -11,7 +11,7 @@ use crate::namespace::rows::{
     BucketAccess, BucketDocumentKind, BucketRow, Grant, PublicAccessBlock, Versioning,
 };
 use crate::namespace::{bounds, bucket, document, keys, outbox, revalidate, version};
-use crate::rejection::Rejection;
+use crate::rejection::{ObjectReason, Rejection};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::Column;
@@ -143,10 +143,11 @@ pub(crate) fn decide(
 /// Checks that an ACL has at most [`GRANTS_MAX`] grants.
 pub(crate) fn check_grants(grants: &[Grant]) -> Result<(), Rejection> {
     if grants.len() > GRANTS_MAX {
-        return Err(Rejection::Invalid(format!(
-            "{} grants, more than {GRANTS_MAX}",
-            grants.len()
-        )));
+        return Err(ObjectReason::TooManyGrants {
+            count: grants.len(),
+            max: GRANTS_MAX,
+        }
+        .into());
     }
     Ok(())
 }
@@ -196,7 +197,11 @@ fn set_bucket(
     check_grants(grants.list.as_deref().unwrap_or_default())?;
     let accounts = grants.policy_accounts.len();
     if accounts > POLICY_ACCOUNTS_MAX {
-        return Err(Rejection::Invalid(format!("a policy that names {accounts} accounts")).into());
+        return Err(ObjectReason::TooManyPolicyAccounts {
+            count: accounts,
+            max: POLICY_ACCOUNTS_MAX,
+        }
+        .into());
     }
     if row.access == access && bucket_row(step, row.bucket)? == *grants {
         return Ok(());

@@ -5,7 +5,7 @@ use crate::ids::AccountId;
 use crate::namespace::keys::{account_quota, reservation_limit};
 use crate::namespace::rows::{LimitScope, ROOT_USER, UserPolicy};
 use crate::namespace::{LIMITS_LEVEL, bounds, bucket, user};
-use crate::rejection::{IdentityProblem, Rejection};
+use crate::rejection::{Dependency, Entity, Field, IdentityReason, Quota, Reason};
 use crate::reply::IdentityReply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
@@ -51,7 +51,7 @@ pub fn account(rows: &dyn Read, name: &AccountName) -> Result<Option<AccountRow>
 pub(in crate::namespace) fn require_account(rows: &dyn Read, id: AccountId) -> Result<(), TransitionError> {
     match account(rows, &AccountName::Id(id))? {
         Some(_) => Ok(()),
-        None => Err(IdentityProblem::Missing(format!("account {id}")).into()),
+        None => Err(Reason::EntityMissing(Entity::Account { id }).into()),
     }
 }
 
@@ -73,17 +73,23 @@ pub(super) fn create(
     email: Option<&str>,
     key: &NewKey,
 ) -> Result<IdentityReply, TransitionError> {
-    bounds::check_name("name of an account", name)?;
+    bounds::check_name(Field::AccountName, name)?;
     if account(step, &AccountName::Name(name.to_owned()))?.is_some() {
-        return Err(IdentityProblem::Exists(format!("account {name}")).into());
+        return Err(Reason::EntityExists(Entity::AccountNamed {
+            name: name.to_owned(),
+        })
+        .into());
     }
     if let Some(email) = email {
-        bounds::check_name("mail address", email)?;
+        bounds::check_name(Field::Email, email)?;
         if account(step, &AccountName::Email(email.to_owned()))?.is_some() {
-            return Err(IdentityProblem::Exists(format!("account with the address {email}")).into());
+            return Err(Reason::EntityExists(Entity::AccountWithEmail {
+                email: email.to_owned(),
+            })
+            .into());
         }
     }
-    quota::at_most(all(step)?.len() + 1, quota::ACCOUNTS_MAX, "accounts")?;
+    quota::at_most(all(step)?.len() + 1, quota::ACCOUNTS_MAX, Quota::Accounts)?;
     let last = AccountId::of(entities::indexed(step, keys::LAST_ACCOUNT)?.unwrap_or(ROOT_USER));
     let row = AccountRow {
         account: AccountId(last.0 + 1),
@@ -92,7 +98,7 @@ pub(super) fn create(
         created: key.now,
     };
     if row.account >= AccountId::ANONYMOUS {
-        return Err(IdentityProblem::Quota("account numbers".to_owned(), last.0).into());
+        return Err(Reason::Quota(Quota::AccountIds, last.0).into());
     }
     let root = EntityRow {
         created: key.now,
@@ -110,7 +116,7 @@ pub(super) fn create(
 pub(super) fn delete(step: &mut Step<'_>, account: AccountId) -> Result<IdentityReply, TransitionError> {
     let row = non_first_account(step, account)?;
     if bucket::count_in_account(step, account)? > 0 {
-        return Err(IdentityProblem::InUse("delete the account's buckets".to_owned()).into());
+        return Err(Reason::EntityInUse(Dependency::Buckets).into());
     }
     crate::namespace::grants::forget_account(step, account);
     let mut ids = entities::ids(step, &keys::of_account(account))?;
@@ -166,11 +172,10 @@ pub(super) fn create_user(
 /// Returns an account's row. Rejects the first account.
 fn non_first_account(rows: &dyn Read, account: AccountId) -> Result<AccountRow, TransitionError> {
     if account == AccountId::FIRST {
-        let reason = "the first account stays, and its root keys are a setting of the gateways";
-        return Err(Rejection::Invalid(reason.to_owned()).into());
+        return Err(IdentityReason::FirstAccount.into());
     }
     let row = rows.row(Column::Users, &keys::account(account))?;
-    row.ok_or_else(|| IdentityProblem::Missing(format!("account {account}")).into())
+    row.ok_or_else(|| Reason::EntityMissing(Entity::Account { id: account }).into())
 }
 
 fn entries(row: &AccountRow) -> impl Iterator<Item = Bytes> {

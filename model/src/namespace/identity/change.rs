@@ -4,7 +4,7 @@ use super::{Detail, EntityRow, KeyState, Kind, NewKey, PolicyName, PolicyVersion
 use crate::ids::UserId;
 use crate::namespace::rows::{AccessKeyRow, UserPolicy};
 use crate::namespace::{bounds, keys as user_keys, user};
-use crate::rejection::{IdentityProblem, Rejection};
+use crate::rejection::{Dependency, Entity, Field, IdentityReason, Quota, Reason};
 use crate::reply::IdentityReply;
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
@@ -82,7 +82,7 @@ pub(super) fn apply(
         Change::AddKey(_) | Change::SetKeyActive(..) | Change::DeleteKey(_)
     );
     if before.is_root() && !is_key_change {
-        return Err(Rejection::Invalid("of a root user only the keys can change".to_owned()).into());
+        return Err(IdentityReason::RootUserChange.into());
     }
     let mut row = before.clone();
     let mut reply = IdentityReply::Done;
@@ -105,9 +105,10 @@ pub(super) fn apply(
             .tags
             .retain(|(key, _)| !removed_keys.iter().any(|it| it.eq_ignore_ascii_case(key))),
         Change::PutInline { name, .. } if name == OPERATOR_POLICY => {
-            return Err(
-                Rejection::Invalid(format!("{name} is set by `ullage admin user policy` alone")).into(),
-            );
+            return Err(IdentityReason::OperatorPolicy {
+                name: name.to_owned(),
+            }
+            .into());
         }
         Change::PutInline { name, document } => {
             row.inline.insert(name.clone(), document.clone());
@@ -120,15 +121,17 @@ pub(super) fn apply(
         Change::DeleteInline(name) => {
             row.inline
                 .remove(name)
-                .ok_or_else(|| missing("inline policy", name))?;
+                .ok_or_else(|| Reason::EntityMissing(Entity::InlinePolicy { name: name.clone() }))?;
         }
         Change::Attach(name) => {
             row.attached.insert(name.clone());
         }
         Change::Detach(name) => {
-            row.attached
-                .take(name)
-                .ok_or_else(|| missing("attached policy", name.name()))?;
+            row.attached.take(name).ok_or_else(|| {
+                Reason::EntityMissing(Entity::AttachedPolicy {
+                    name: name.name().to_owned(),
+                })
+            })?;
         }
         Change::SetBoundary(name) => row.boundary.clone_from(name),
         _ => reply = apply_by_kind(step, &mut row, change)?,
@@ -152,7 +155,7 @@ fn apply_by_kind(
         (Detail::User(user), Change::Join(group)) => {
             let found = entities::outline(step, *group)?;
             if !found.is_some_and(|it| it.kind() == Kind::Group && it.account() == account) {
-                return Err(IdentityProblem::Missing("group".to_owned()).into());
+                return Err(Reason::EntityMissing(Entity::Group).into());
             }
             user.groups.insert(*group);
         }
@@ -164,13 +167,10 @@ fn apply_by_kind(
                 .insert(key.access_key.clone(), put_key(step, row.id, key)?);
         }
         (Detail::User(user), Change::SetKeyActive(key, is_active)) => {
-            user.keys
-                .get_mut(key)
-                .ok_or_else(|| missing("access key", key))?
-                .is_active = *is_active;
+            user.keys.get_mut(key).ok_or_else(|| missing_key(key))?.is_active = *is_active;
         }
         (Detail::User(user), Change::DeleteKey(key)) => {
-            user.keys.remove(key).ok_or_else(|| missing("access key", key))?;
+            user.keys.remove(key).ok_or_else(|| missing_key(key))?;
             super::key_use::delete_key_rows(step, key);
         }
         (Detail::Role(role), Change::SetTrust(trust)) => role.trust.clone_from(trust),
@@ -187,7 +187,7 @@ fn apply_by_kind(
             }
         }
         (Detail::Policy(policy), Change::AddVersion { version, as_default }) => {
-            let used_up = || IdentityProblem::Quota("version numbers".to_owned(), u32::MAX.into());
+            let used_up = || Reason::Quota(Quota::PolicyVersionIds, u32::MAX.into());
             policy.last = policy.last.checked_add(1).ok_or_else(used_up)?;
             policy.versions.insert(policy.last, version.clone());
             if *as_default {
@@ -198,12 +198,12 @@ fn apply_by_kind(
         (Detail::Policy(policy), Change::SetDefaultVersion(number)) => policy.default = *number,
         (Detail::Policy(policy), Change::DeleteVersion(number)) => {
             if policy.default == *number {
-                return Err(IdentityProblem::InUse("make another version the default".to_owned()).into());
+                return Err(Reason::EntityInUse(Dependency::DefaultVersion).into());
             }
             policy
                 .versions
                 .remove(number)
-                .ok_or_else(|| missing("policy version", &format!("v{number}")))?;
+                .ok_or(Reason::EntityMissing(Entity::PolicyVersion { number: *number }))?;
         }
         (Detail::Provider(provider), Change::AddClientId(id)) => {
             provider.client_ids.insert(id.clone());
@@ -212,17 +212,20 @@ fn apply_by_kind(
             provider.client_ids.remove(id);
         }
         (Detail::Provider(provider), Change::SetThumbprints(all)) => provider.thumbprints.clone_from(all),
-        _ => return Err(Rejection::Invalid(format!("this is no change of a {kind}")).into()),
+        _ => return Err(IdentityReason::ChangeNotApplicable { kind: kind.into() }.into()),
     }
     Ok(IdentityReply::Done)
 }
 
 fn put_key(step: &mut Step<'_>, user: UserId, new: &NewKey) -> Result<KeyState, TransitionError> {
-    bounds::check_name("access key", &new.access_key)?;
+    bounds::check_name(Field::AccessKey, &new.access_key)?;
     bounds::check_wrapped_key(&new.sealed_secret)?;
     let key = user_keys::access_key(&new.access_key);
     if step.get(Column::Users, &key)?.is_some() {
-        return Err(IdentityProblem::Exists(format!("access key {}", new.access_key)).into());
+        return Err(Reason::EntityExists(Entity::AccessKey {
+            id: new.access_key.clone(),
+        })
+        .into());
     }
     step.put(
         Column::Users,
@@ -254,20 +257,20 @@ fn check_unused(rows: &dyn Read, row: &EntityRow) -> Result<(), TransitionError>
     let has_inline = !row.inline.is_empty() || operator_policy(rows, row)? != UserPolicy::None;
     let has_versions = matches!(&row.detail, Detail::Policy(policy) if policy.versions.len() > 1);
     let obstacles = [
-        (row.keys().next().is_some(), "delete its access keys"),
-        (row.groups().next().is_some(), "remove it from its groups"),
-        (has_inline, "delete its inline policies"),
-        (!row.attached.is_empty(), "detach its policies"),
-        (is_referenced && row.kind() == Kind::Group, "remove its users"),
-        (is_referenced, "detach it from all users, groups and roles"),
-        (has_versions, "delete its other versions"),
+        (row.keys().next().is_some(), Dependency::AccessKeys),
+        (row.groups().next().is_some(), Dependency::Groups),
+        (has_inline, Dependency::InlinePolicies),
+        (!row.attached.is_empty(), Dependency::AttachedPolicies),
+        (is_referenced && row.kind() == Kind::Group, Dependency::Members),
+        (is_referenced, Dependency::Attachments),
+        (has_versions, Dependency::OtherVersions),
     ];
     match obstacles.into_iter().find(|(applies, _)| *applies) {
-        Some((_, remedy)) => Err(IdentityProblem::InUse(remedy.to_owned()).into()),
+        Some((_, dependency)) => Err(Reason::EntityInUse(dependency).into()),
         None => Ok(()),
     }
 }
 
-fn missing(what: &str, name: &str) -> IdentityProblem {
-    IdentityProblem::Missing(format!("{what} {name}"))
+fn missing_key(id: &str) -> Reason {
+    Reason::EntityMissing(Entity::AccessKey { id: id.to_owned() })
 }

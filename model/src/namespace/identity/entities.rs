@@ -7,7 +7,7 @@ use crate::fat::cluster;
 use crate::ids::{AccountId, UserId};
 use crate::namespace::rows::{AccessKeyRow, LimitScope, UserPolicy, UserRow};
 use crate::namespace::{LIMITS_LEVEL, keys as user_keys};
-use crate::rejection::{IdentityProblem, Rejection};
+use crate::rejection::{Entity, IdentityReason, Quota, Reason};
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
@@ -94,7 +94,7 @@ pub(super) fn outline(rows: &dyn Read, id: UserId) -> Result<Option<EntityRow>, 
 /// Like [`outline`], for an entity that another row references and that must therefore exist.
 pub(super) fn referenced(rows: &dyn Read, id: UserId) -> Result<EntityRow, StoreError> {
     outline(rows, id)?
-        .ok_or_else(|| StoreError::Inconsistent(format!("a row names {id}, which is not there")))
+        .ok_or_else(|| StoreError::Inconsistent(format!("a row refers to {id}, which does not exist")))
 }
 
 /// Returns a complete entity. For a user without an `EntityRow`, this scans all access keys to find the
@@ -155,7 +155,7 @@ pub(super) fn create(
 ) -> Result<EntityRow, TransitionError> {
     super::require_account(step, account)?;
     if new.keys().next().is_some() || new.groups().next().is_some() {
-        return Err(Rejection::Invalid("a new user with keys or groups".to_owned()).into());
+        return Err(IdentityReason::NewUserNotEmpty.into());
     }
     let row = EntityRow {
         id: super::numbers::mint(step, account)?,
@@ -183,12 +183,15 @@ pub(super) fn save(
         quota::at_most(
             count + 1,
             quota::per_account(kind),
-            &format!("entities of the kind {kind}"),
+            Quota::Entities { kind: kind.into() },
         )?;
     }
     for name in row.attached.iter().chain(&row.boundary) {
         if matches!(name, PolicyName::Own { .. }) && policy(step, account, name)?.is_none() {
-            return Err(IdentityProblem::Missing(format!("policy {}", name.name())).into());
+            return Err(Reason::EntityMissing(Entity::Policy {
+                name: name.name().to_owned(),
+            })
+            .into());
         }
     }
     let entries = keys::entries(row);
@@ -215,7 +218,11 @@ fn check_name_is_free(rows: &dyn Read, row: &EntityRow) -> Result<(), Transition
     }
     let is_reserved = kind == Kind::User && matches!(row.name.as_str(), ROOT_NAME | "anonymous");
     if is_reserved || holders.iter().any(|id| *id != row.id) {
-        return Err(IdentityProblem::Exists(format!("{kind} with name {}", row.name)).into());
+        return Err(Reason::EntityExists(Entity::Named {
+            kind: kind.into(),
+            name: row.name.clone(),
+        })
+        .into());
     }
     Ok(())
 }

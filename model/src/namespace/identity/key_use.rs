@@ -7,7 +7,7 @@ use crate::codec::versioned;
 use crate::ids::UserId;
 use crate::namespace::rows::{AccessKeyRow, ROOT_USER};
 use crate::namespace::{LIMITS_LEVEL, bounds, keys as user_keys};
-use crate::rejection::Rejection;
+use crate::rejection::{Field, IdentityReason};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
@@ -36,14 +36,15 @@ versioned!(KeyUseRow);
 /// Stores the uses of keys that still exist. The root keys are a setting of the gateways, and have no row to compare with.
 pub(crate) fn record(step: &mut Step<'_>, uses: &[(String, KeyUseRow)]) -> Result<Reply, TransitionError> {
     if uses.len() > KEY_USES_PER_COMMAND {
-        return Err(
-            Rejection::Invalid(format!("more than {KEY_USES_PER_COMMAND} uses of access keys")).into(),
-        );
+        return Err(IdentityReason::TooManyKeyUses {
+            max: KEY_USES_PER_COMMAND,
+        }
+        .into());
     }
     for (access_key, used) in uses {
-        bounds::check_name("access key", access_key)?;
-        bounds::check_name("service", &used.service)?;
-        bounds::check_name("region", &used.region)?;
+        bounds::check_name(Field::AccessKey, access_key)?;
+        bounds::check_name(Field::SigningService, &used.service)?;
+        bounds::check_name(Field::SigningRegion, &used.region)?;
         let is_outdated = last(step, access_key)?.is_some_and(|stored| {
             stored.user == used.user
                 && (1..CLOCK_SKEW_MAX_MS).contains(&stored.time.0.saturating_sub(used.time.0))

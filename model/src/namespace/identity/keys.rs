@@ -118,8 +118,11 @@ pub(super) fn value(id: UserId) -> Bytes {
 
 /// The inverse of [`value`].
 pub(super) fn id(value: &[u8]) -> Result<UserId, StoreError> {
-    let bytes = value
-        .try_into()
-        .map_err(|_| StoreError::Inconsistent(format!("an id of {} bytes among users", value.len())))?;
+    let bytes = value.try_into().map_err(|_| {
+        StoreError::Inconsistent(format!(
+            "an id in the users column has an invalid length of {} bytes",
+            value.len()
+        ))
+    })?;
     Ok(UserId(u64::from_be_bytes(bytes)))
 }

@@ -9,7 +9,7 @@ use crate::fat::epoch::FIRST_SECOND;
 use crate::fat::query;
 use crate::ids::{AccountId, UserId};
 use crate::namespace::user;
-use crate::rejection::IdentityProblem;
+use crate::rejection::{Quota, Reason};
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
@@ -44,7 +44,7 @@ pub(super) fn mint(step: &mut Step<'_>, account: AccountId) -> Result<UserId, Tr
     let last = entities::indexed(step, keys::LAST_SERIAL)?.unwrap_or_default();
     let last = last.0.max(skipped(step)?);
     if last >= u64::from(u32::MAX) {
-        return Err(IdentityProblem::Quota("ids of entities".to_owned(), last).into());
+        return Err(Reason::Quota(Quota::EntityIds, last).into());
     }
     let serial = last + 1;
     step.put_bytes(

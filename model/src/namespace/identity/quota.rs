@@ -3,7 +3,7 @@
 use super::{Detail, EntityRow, Kind};
 use crate::limits::ROWS_PER_COMMAND;
 use crate::namespace::bounds;
-use crate::rejection::{IdentityProblem, Rejection};
+use crate::rejection::{Entity, Field, IdentityReason, PolicyKind, Quota, Reason};
 use crate::step::TransitionError;
 
 /// The maximum size, including whitespace, of a policy and of an entity's inline policies combined. AWS does
@@ -61,9 +61,9 @@ pub const fn inline_characters_max(kind: Kind) -> usize {
     }
 }
 
-pub(super) fn at_most(count: usize, max: usize, what: &str) -> Result<(), IdentityProblem> {
+pub(super) fn at_most(count: usize, max: usize, counted: Quota) -> Result<(), Reason> {
     if count > max {
-        return Err(IdentityProblem::Quota(what.to_owned(), max as u64));
+        return Err(Reason::Quota(counted, max as u64));
     }
     Ok(())
 }
@@ -79,23 +79,23 @@ pub(super) fn check(row: &EntityRow) -> Result<(), TransitionError> {
         .chain(row.inline.keys().map(String::as_str))
         .chain([row.name.as_str()])
     {
-        bounds::check_name("name", name)?;
+        bounds::check_name(Field::EntityName, name)?;
         if name.contains('\0') {
-            return Err(Rejection::Invalid("a name with a zero byte".to_owned()).into());
+            return Err(IdentityReason::NulInName.into());
         }
     }
-    at_most(row.path.len(), PATH_BYTES_MAX, "bytes of a path")?;
+    at_most(row.path.len(), PATH_BYTES_MAX, Quota::PathBytes)?;
     at_most(
         row.description.chars().count(),
         DESCRIPTION_CHARACTERS_MAX,
-        "characters of a description",
+        Quota::DescriptionCharacters,
     )?;
-    at_most(row.tags.len(), TAGS_PER_ENTITY, "tags")?;
+    at_most(row.tags.len(), TAGS_PER_ENTITY, Quota::Tags)?;
     for (key, value) in &row.tags {
         at_most(
             key.chars().chain(value.chars()).count(),
             TAG_CHARACTERS_MAX,
-            "characters of a tag",
+            Quota::TagCharacters,
         )?;
     }
     let kind = row.kind();
@@ -105,42 +105,49 @@ pub(super) fn check(row: &EntityRow) -> Result<(), TransitionError> {
     } else {
         0
     };
-    at_most(row.attached.len(), attached_max, "attached policies")?;
+    at_most(row.attached.len(), attached_max, Quota::AttachedPolicies)?;
     at_most(
         usize::from(row.boundary.is_some()),
         usize::from(is_principal),
-        "permissions boundaries",
+        Quota::Boundaries,
     )?;
     check_documents(
         row.inline.values(),
         inline_characters_max(kind),
-        "inline policies",
+        PolicyKind::Inline,
     )?;
     match &row.detail {
         Detail::User(user) => {
-            at_most(user.keys.len(), KEYS_PER_USER, "access keys of a user")?;
-            at_most(user.groups.len(), GROUPS_PER_USER, "groups of a user")?;
+            at_most(user.keys.len(), KEYS_PER_USER, Quota::AccessKeys)?;
+            at_most(user.groups.len(), GROUPS_PER_USER, Quota::Groups)?;
         }
-        Detail::Role(role) => check_documents([&role.trust], TRUST_CHARACTERS_MAX, "a trust policy")?,
+        Detail::Role(role) => check_documents([&role.trust], TRUST_CHARACTERS_MAX, PolicyKind::Trust)?,
         Detail::Group => {}
         Detail::Policy(policy) => {
-            at_most(policy.versions.len(), VERSIONS_PER_POLICY, "versions of a policy")?;
+            at_most(policy.versions.len(), VERSIONS_PER_POLICY, Quota::PolicyVersions)?;
             for version in policy.versions.values() {
-                check_documents([&version.document], MANAGED_CHARACTERS_MAX, "a managed policy")?;
+                check_documents([&version.document], MANAGED_CHARACTERS_MAX, PolicyKind::Managed)?;
             }
             if !policy.versions.contains_key(&policy.default) {
-                return Err(IdentityProblem::Missing(format!("policy version v{}", policy.default)).into());
+                return Err(Reason::EntityMissing(Entity::PolicyVersion {
+                    number: policy.default,
+                })
+                .into());
             }
         }
         Detail::Provider(provider) => {
-            at_most(provider.client_ids.len(), CLIENT_IDS_PER_PROVIDER, "client ids")?;
+            at_most(
+                provider.client_ids.len(),
+                CLIENT_IDS_PER_PROVIDER,
+                Quota::ClientIds,
+            )?;
             at_most(
                 provider.thumbprints.len(),
                 THUMBPRINTS_PER_PROVIDER,
-                "thumbprints",
+                Quota::Thumbprints,
             )?;
             for text in provider.client_ids.iter().chain(&provider.thumbprints) {
-                bounds::check_name("client id or thumbprint", text)?;
+                bounds::check_name(Field::ClientIdOrThumbprint, text)?;
             }
         }
     }
@@ -150,8 +157,8 @@ pub(super) fn check(row: &EntityRow) -> Result<(), TransitionError> {
 fn check_documents<'a>(
     documents: impl IntoIterator<Item = &'a String>,
     characters_max: usize,
-    what: &str,
-) -> Result<(), IdentityProblem> {
+    kind: PolicyKind,
+) -> Result<(), Reason> {
     let (mut bytes, mut characters) = (0, 0);
     for document in documents {
         bytes += document.len();
@@ -161,10 +168,6 @@ fn check_documents<'a>(
             .count()
             .max(1);
     }
-    at_most(characters, characters_max, &format!("characters of {what}"))?;
-    at_most(
-        bytes,
-        DOCUMENT_BYTES_MAX,
-        &format!("bytes of {what}, white space included"),
-    )
+    at_most(characters, characters_max, Quota::PolicyCharacters { kind })?;
+    at_most(bytes, DOCUMENT_BYTES_MAX, Quota::PolicyBytes { kind })
 }

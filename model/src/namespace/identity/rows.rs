@@ -3,6 +3,7 @@
 use crate::cluster_time::WallTime;
 use crate::codec::versioned;
 use crate::ids::{AccountId, UserId};
+use crate::rejection::EntityKind;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -51,6 +52,18 @@ pub enum Kind {
 }
 
 /// Formats the kind as it appears in ARNs.
+impl From<Kind> for EntityKind {
+    fn from(kind: Kind) -> Self {
+        match kind {
+            Kind::User => Self::User,
+            Kind::Role => Self::Role,
+            Kind::Group => Self::Group,
+            Kind::Policy => Self::Policy,
+            Kind::Provider => Self::Provider,
+        }
+    }
+}
+
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

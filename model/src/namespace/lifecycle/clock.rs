@@ -8,7 +8,7 @@ use super::state::{self, LifecycleState};
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::fat::ledger::{self, DAY_MS};
 use crate::ids::BucketId;
-use crate::rejection::Rejection;
+use crate::rejection::FeatureReason;
 use crate::step::{Step, TransitionError};
 use crate::store::{Read, StoreError};
 use serde::{Deserialize, Serialize};
@@ -141,7 +141,7 @@ pub(super) fn confirm(step: &mut Step<'_>, now: WallTime) -> Result<(), StoreErr
 
 pub(super) fn set_day(step: &mut Step<'_>, day: Day) -> Result<(), TransitionError> {
     if !Day::LENGTHS_MS.contains(&day.0) {
-        return Err(Rejection::Invalid(format!("a day of {} ms", day.0)).into());
+        return Err(FeatureReason::LifecycleDay { ms: day.0 }.into());
     }
     Ok(state::change(step, |state| {
         (state.day, state.walks_from) = (day, Some(BucketId(0)))

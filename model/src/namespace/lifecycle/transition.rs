@@ -111,7 +111,7 @@ fn advance(
 ) -> Result<(), TransitionError> {
     let class = query::class(step, &task.class)?.ok_or_else(|| {
         StoreError::Inconsistent(format!(
-            "a version is of class {}, which is not there",
+            "a version has class {}, which does not exist",
             task.class
         ))
     })?;

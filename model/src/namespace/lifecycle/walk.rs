@@ -201,7 +201,7 @@ fn visit_version(
     budget: &mut Budget,
 ) -> Result<(), StoreError> {
     let parsed = keys::parse_version(row_key)
-        .ok_or_else(|| StoreError::Inconsistent("a key of versions is malformed".to_owned()))?;
+        .ok_or_else(|| StoreError::Inconsistent("a version's row key is malformed".to_owned()))?;
     budget.spend_on(evaluator, &parsed.key);
     let entry: Option<VersionEntry> = match parsed.version {
         Some(_) => step.row(Column::Versions, row_key)?,

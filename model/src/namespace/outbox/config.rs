@@ -8,7 +8,7 @@ use crate::ids::{BucketId, TargetId};
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::rows::{BucketRow, Versioning};
 use crate::namespace::{self, bucket, revalidate};
-use crate::rejection::OutboxProblem;
+use crate::rejection::{FeatureReason, OutboxProblem};
 use crate::step::{ReadRows, Step, TransitionError, decode_row};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use ConfigurationKind::{Notification, Replication};
@@ -113,13 +113,14 @@ pub(super) fn set(
     }
     require(
         targets.len() <= max_targets,
-        format_args!("a configuration names at most {max_targets} destinations"),
+        FeatureReason::TooManyDestinations { max: max_targets },
     )?;
     require(
         document.len() <= DOCUMENT_BYTES_MAX && encode(rules).len() <= RULES_BYTES_MAX,
-        format_args!(
-            "a configuration has at most {DOCUMENT_BYTES_MAX} bytes, and its filters {RULES_BYTES_MAX}"
-        ),
+        FeatureReason::RulesTooLarge {
+            document_max: DOCUMENT_BYTES_MAX,
+            filters_max: RULES_BYTES_MAX,
+        },
     )?;
     if kind == Replication && row.versioning != Versioning::Enabled {
         return Err(OutboxProblem::NeedsVersioning.into());

@@ -20,7 +20,7 @@ fn numbered(prefix: &[u8], number: u64) -> Bytes {
 pub(super) fn number(key: &[u8]) -> Result<u64, StoreError> {
     key.last_chunk()
         .map(|bytes| u64::from_be_bytes(*bytes))
-        .ok_or_else(|| StoreError::Inconsistent("a key of the outbox is malformed".to_owned()))
+        .ok_or_else(|| StoreError::Inconsistent("an outbox key is malformed".to_owned()))
 }
 
 pub(super) fn target(target: TargetId) -> Bytes {

@@ -34,7 +34,7 @@ pub use target::{Endpoint, QUEUE_LIMIT_MAX, TARGETS_MAX, Target, TargetRow};
 use crate::cluster_time::WallTime;
 use crate::ids::{BucketId, SessionId, TargetId};
 use crate::namespace::request::{Actor, BucketRef};
-use crate::rejection::Rejection;
+use crate::rejection::{FeatureReason, Rejection};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::{Read, StoreError};
@@ -175,11 +175,7 @@ pub(crate) fn respond(rows: &dyn Read, query: &OutboxQuery) -> Result<OutboxResp
     })
 }
 
-/// Rejects the command with `Invalid` unless `condition` is true. `requirement` becomes the message.
-fn require(condition: bool, requirement: impl std::fmt::Display) -> Result<(), Rejection> {
-    if condition {
-        Ok(())
-    } else {
-        Err(Rejection::Invalid(requirement.to_string()))
-    }
+/// Rejects the command for `reason` unless `condition` is true.
+fn require(condition: bool, reason: FeatureReason) -> Result<(), Rejection> {
+    if condition { Ok(()) } else { Err(reason.into()) }
 }

@@ -10,7 +10,7 @@ use crate::ids::{BucketId, SessionId, TargetId, UserId, VersionName};
 use crate::limits::ROWS_PER_COMMAND;
 use crate::namespace::rows::BucketRow;
 use crate::origin::Origin;
-use crate::rejection::OutboxProblem;
+use crate::rejection::{FeatureReason, OutboxProblem};
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
 use serde::{Deserialize, Serialize};
@@ -229,7 +229,7 @@ pub(super) fn acknowledge(
     });
     require(
         outcomes.len() <= ENTRIES_PER_PAGE && texts.chain(error).all(|text| text.len() <= TEXT_BYTES_MAX),
-        "an acknowledgement is too long",
+        FeatureReason::AcknowledgementTooLarge,
     )?;
     // It is safe to hold this row across the loop. Replication failure events go to other queues, because no
     // target accepts both events and replicas.

@@ -11,7 +11,7 @@ use crate::limits::ROWS_PER_COMMAND;
 use crate::namespace::keys::{parse_version, versions_with_prefix};
 use crate::namespace::rows::{BucketRow, NullRow, Replica, ReplicaState, VersionEntry};
 use crate::namespace::version;
-use crate::rejection::{OutboxProblem, Rejection};
+use crate::rejection::{FeatureReason, OutboxProblem, Rejection};
 use crate::step::{ReadRows, Step, TransitionError, decode_row};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
@@ -63,7 +63,7 @@ pub(super) fn start(step: &mut Step<'_>, bucket: BucketId, all: bool) -> Result<
     let others = self::all(step)?.iter().filter(|it| it.bucket != bucket).count();
     require(
         others < RESYNCS_MAX,
-        format_args!("at most {RESYNCS_MAX} buckets are resynced at one time"),
+        FeatureReason::TooManyResyncs { max: RESYNCS_MAX },
     )?;
     let row = match step.row::<ResyncRow>(Column::Buckets, &keys::resync(bucket))? {
         // Restarting could leave an old version of a key as the current one at the destination.
@@ -108,7 +108,7 @@ pub(super) fn resume(step: &mut Step<'_>, id: BucketId) -> Result<(), Transition
     for (row_key, value) in &page {
         resync.cursor = Some(row_key.clone());
         let parsed = parse_version(row_key)
-            .ok_or_else(|| StoreError::Inconsistent("a key of versions is malformed".to_owned()))?;
+            .ok_or_else(|| StoreError::Inconsistent("a version's row key is malformed".to_owned()))?;
         let entry = match parsed.version {
             Some(_) => decode_row(Column::Versions, value)?,
             None => match decode_row(Column::Versions, value)? {

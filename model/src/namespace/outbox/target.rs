@@ -6,7 +6,7 @@ use crate::codec::{encode, versioned};
 use crate::fat;
 use crate::ids::{AccountId, TargetId};
 use crate::namespace::rows::WrappedKey;
-use crate::rejection::OutboxProblem;
+use crate::rejection::{FeatureReason, OutboxProblem, TargetUse};
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
 use serde::{Deserialize, Serialize};
@@ -93,17 +93,15 @@ pub(super) fn add(step: &mut Step<'_>, row: &TargetRow, replace: bool) -> Result
         row.name.len() <= NAME_BYTES_MAX
             && row.name.starts_with(|it: char| it.is_ascii_alphanumeric())
             && row.name.bytes().all(is_plain),
-        format_args!(
-            "a target's name is up to {NAME_BYTES_MAX} letters and digits, with '-', '_' or '.' after the first"
-        ),
+        FeatureReason::TargetName { max: NAME_BYTES_MAX },
     )?;
     require(
         (1..=QUEUE_LIMIT_MAX).contains(&row.queue_limit),
-        format_args!("a queue's limit is from 1 to {QUEUE_LIMIT_MAX} entries"),
+        FeatureReason::QueueLimit { max: QUEUE_LIMIT_MAX },
     )?;
     require(
         encode(row).len() <= ROW_BYTES_MAX,
-        format_args!("a target has at most {ROW_BYTES_MAX} bytes with its secret and its certificates"),
+        FeatureReason::TargetTooLarge { max: ROW_BYTES_MAX },
     )?;
     let targets = all(step)?;
     let id = match find_by_name(&targets, &row.name) {
@@ -112,14 +110,14 @@ pub(super) fn add(step: &mut Step<'_>, row: &TargetRow, replace: bool) -> Result
             require(
                 before.row.account == row.account
                     && before.row.endpoint.is_store() == row.endpoint.is_store(),
-                "a target that is replaced keeps its account, and whether it takes events or replicas",
+                FeatureReason::TargetReplacement,
             )?;
             before.id
         }
         None => {
             require(
                 targets.len() < TARGETS_MAX,
-                format_args!("a store has at most {TARGETS_MAX} targets"),
+                FeatureReason::TooManyTargets { max: TARGETS_MAX },
             )?;
             let id = TargetId(fat::epoch::id_of_command(step)?);
             queue::put(step, id, &QueueRow::default());
@@ -136,10 +134,13 @@ pub(super) fn remove(step: &mut Step<'_>, name: &str, force: bool) -> Result<(),
     let target = find_by_name(&targets, name).ok_or(OutboxProblem::NoSuchTarget)?;
     if !force {
         if let Some(bucket) = config::bucket_using_target(step, target.id)? {
-            return Err(OutboxProblem::TargetInUse(format!("the bucket {bucket} names it")).into());
+            return Err(TargetUse::Bucket { name: bucket }.into());
         }
         if target.queue.waiting > 0 {
-            return Err(OutboxProblem::TargetInUse(format!("{} entries wait", target.queue.waiting)).into());
+            return Err(TargetUse::Queued {
+                entries: target.queue.waiting,
+            }
+            .into());
         }
     }
     queue::put(

@@ -9,7 +9,7 @@ use crate::ids::BucketId;
 use crate::limits::{CONFIGURATIONS_MAX, ROWS_PER_COMMAND};
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::revalidate;
-use crate::rejection::{Rejection, ReportsProblem};
+use crate::rejection::{FeatureReason, Rejection, ReportsProblem};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
@@ -26,7 +26,7 @@ const LISTED_MAX: usize = 128;
 
 const _: () = assert!(
     CONFIGURATIONS_MAX * 2 <= ROWS_PER_COMMAND / 2,
-    "they go with their bucket, two rows each, and leave room for its other rows"
+    "deleting a bucket deletes two rows for each configuration, in addition to its other rows"
 );
 
 /// The kind of a configuration. The discriminants are used in row keys.
@@ -74,13 +74,10 @@ pub struct SetConfiguration {
 pub(super) fn set(step: &mut Step<'_>, set: &SetConfiguration) -> Result<Reply, TransitionError> {
     let (id_bytes, bytes) = (set.id.len(), set.document.as_ref().map_or(0, String::len));
     if !(1..=ID_BYTES_MAX).contains(&id_bytes) || bytes > CONFIGURATION_BYTES_MAX {
-        return Err(Rejection::Invalid(format!(
-            "a configuration of {bytes} bytes with an id of {id_bytes}"
-        ))
-        .into());
+        return Err(FeatureReason::ReportConfigurationSize { bytes, id_bytes }.into());
     }
     if set.frequency.is_some() && set.kind != ConfigurationKind::Inventory {
-        return Err(Rejection::Invalid("only inventories have a schedule".to_owned()).into());
+        return Err(FeatureReason::ScheduleWithoutInventory.into());
     }
     let bucket = revalidate::check_bucket(step, set.bucket)?.bucket;
     revalidate::check_actor(step, set.actor)?;

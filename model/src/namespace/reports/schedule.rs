@@ -10,7 +10,7 @@ use crate::fat::ledger::DAY_MS;
 use crate::ids::{BucketId, SessionId};
 use crate::inventory::{Claim, InventoryName, Run};
 use crate::namespace::bucket;
-use crate::rejection::{Rejection, ReportsProblem};
+use crate::rejection::{FeatureReason, Rejection, ReportsProblem};
 use crate::reply::{Reply, ReportsReply};
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
@@ -100,7 +100,7 @@ impl InventoryName {
     /// Returns the schedule of an inventory that is in a queue.
     fn queued_schedule(&self, rows: &dyn Read) -> Result<Schedule, StoreError> {
         let schedule = self.read(rows)?.map(|(_, schedule)| schedule);
-        schedule.ok_or_else(|| StoreError::Inconsistent(format!("{self:?} is queued and has no schedule")))
+        schedule.ok_or_else(|| StoreError::Inconsistent(format!("{self:?} is queued, but has no schedule")))
     }
 
     fn bucket_name(&self, rows: &dyn Read) -> Result<String, StoreError> {
@@ -167,7 +167,7 @@ pub(super) fn finish(
     now: WallTime,
 ) -> Result<Reply, TransitionError> {
     if let Some(long) = failure.filter(|reason| reason.len() > FAILURE_BYTES_MAX) {
-        return Err(Rejection::Invalid(format!("a reason of {} bytes", long.len())).into());
+        return Err(FeatureReason::FailureTooLong { bytes: long.len() }.into());
     }
     let Some((mut row, before)) = run.claimed_inventory(step)? else {
         return Ok(Reply::Done);

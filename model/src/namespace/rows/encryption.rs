@@ -2,7 +2,7 @@
 
 use crate::ids::KmsKeyId;
 use crate::limits::WRAPPED_KEY_BYTES_MAX;
-use crate::rejection::Rejection;
+use crate::rejection::{ObjectReason, Rejection};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -35,9 +35,9 @@ impl ObjectEncryption {
                     && kms.context.len() <= CONTEXT_BYTES_MAX
             }
         };
-        is_bounded.then_some(()).ok_or_else(|| {
-            Rejection::Invalid("an object key, its name or its context is too long".to_owned())
-        })
+        is_bounded
+            .then_some(())
+            .ok_or_else(|| ObjectReason::EncryptionTooLong.into())
     }
 }
 

@@ -178,7 +178,7 @@ pub(super) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
             LimitScope::User(user) => rows.get(Column::Users, &keys::user(user))?.is_some(),
         };
         if !exists {
-            let what = format!("{scope:?} does not exist and has a reservation limit");
+            let what = format!("{scope:?} has a reservation limit, but does not exist");
             return Err(StoreError::Inconsistent(what));
         }
     }

@@ -17,6 +17,7 @@ mod locks;
 mod lost;
 mod objects;
 mod parts;
+mod reasons;
 mod reference_model;
 mod tags;
 mod unreadable;

@@ -175,6 +175,7 @@ impl World {
         }
     }
 
+    /// Applies a command. A rejection is rendered, as the gateway does, so it matches at every format level.
     pub fn run(&mut self, command: &Command) -> Reply {
         self.at.index += 1;
         let decision =
@@ -187,7 +188,10 @@ impl World {
         if self.checks_invariants {
             self.check();
         }
-        decision.reply
+        match decision.reply {
+            Reply::Refused(rejection) => Reply::Refused(rejection.rendered()),
+            reply => reply,
+        }
     }
 
     pub fn check(&self) {
